@@ -8,7 +8,7 @@ The static scene is rigid, so its flow lies on epipolar lines, and each object h
 3. `ego_motion` estimates the camera's motion and the road from the matches that lie on texture.
 4. `background` proposes the flow of the static scene, and `foreground` the motions of objects.
    In a sequence, `traffic` adds the moving objects that it remembers or finds.
-5. `choice` lets a small network choose among these flows, the given one and DIS, and rate its choice.
+5. `choice` lets a small network choose among these flows, the input flow and DIS, and rate its choice.
 6. `corrections` repeats that choice around labeled objects, and marks what moves independently.
 7. `cars` gives near labeled cars the flow of a car's shape.
 

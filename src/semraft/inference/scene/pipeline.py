@@ -58,13 +58,13 @@ def refine_scene(
     """
     raise_trim_threshold()
     size = image1.shape[:2]
-    box, first, second = _without_bars(image1, image2)
+    box, cropped1, cropped2 = _crop_bars(image1, image2)
     hints = replace(hints, levels=hints.levels or measure_picture(image1, image2))
     flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
     with joining_side_tasks() if size[0] * size[1] >= MIN_THREADED_PIXELS else without_spare_threads():
-        scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
-    if first.shape[:2] != size:
-        scene = _with_bars(scene.resized(first.shape[:2]), box, size)
+        scene = _refine(cropped1, cropped2, flow, objects, options, hints.cropped(*box))
+    if cropped1.shape[:2] != size:
+        scene = _pad_bars(scene.resized(cropped1.shape[:2]), box, size)
     size = scene.moving.shape if stays_reduced else size
     fixed = None if hints.fixed is None else resize_mask(hints.fixed, size)
     return scene.resized(size, fixed, on_demand=True)
@@ -72,9 +72,9 @@ def refine_scene(
 
 def precompute(image1: Image, image2: Image, levels: Levels, with_rough_flow: bool) -> None:
     """Cache what `refine_scene` derives from two shared frames and their levels."""
-    _, first, second = _without_bars(image1, image2)
-    small = reduced_size(first.shape, SceneOptions().max_pixels)
-    first, second = (standardize(resize(image, small), levels) for image in (first, second))
+    _, first, second = _crop_bars(image1, image2)
+    working_size = reduced_size(first.shape, SceneOptions().max_pixels)
+    first, second = (standardize(resize(image, working_size), levels) for image in (first, second))
     gray1, gray2 = to_gray(first), to_gray(second)
     smooth_colors(first)
     halve_brightness(sharp_features(gray2))
@@ -82,10 +82,12 @@ def precompute(image1: Image, image2: Image, levels: Levels, with_rough_flow: bo
         search_roughly(gray1, gray2)
 
 
-def _without_bars(image1: Image, image2: Image) -> tuple[Box, np.ndarray, np.ndarray]:
+def _crop_bars(image1: Image, image2: Image) -> tuple[Box, np.ndarray, np.ndarray]:
     box = find_picture(image1, image2)
-    first, second = (crop(image, *((part.start, part.stop) for part in box)) for image in (image1, image2))
-    return box, first, second
+    cropped1, cropped2 = (
+        crop(image, *((span.start, span.stop) for span in box)) for image in (image1, image2)
+    )
+    return box, cropped1, cropped2
 
 
 def _refine(
@@ -97,44 +99,48 @@ def _refine(
     hints: Hints,
 ) -> Scene:
     size = image1.shape[:2]
-    small = reduced_size(size, options.max_pixels)
+    working_size = reduced_size(size, options.max_pixels)
     if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
         flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
-    small_hints = hints.resized(size, small)
+    working_hints = hints.resized(size, working_size)
     first, second = (
-        standardize(resize(image, small), required(small_hints.levels)) for image in (image1, image2)
+        standardize(resize(image, working_size), required(working_hints.levels)) for image in (image1, image2)
     )
-    proposals, start = propose(
+    proposals, dense_flow = propose(
         first,
         second,
-        None if flow is None else resize_flow(flow, small),
-        None if objects is None else resize_mask(objects, small) > 0,
-        small_hints,
+        None if flow is None else resize_flow(flow, working_size),
+        None if objects is None else resize_mask(objects, working_size) > 0,
+        working_hints,
         options,
     )
     if hints.memory and proposals.geometry.motion is not None:
         proposals = add_traffic(proposals, hints.memory)
     if flow is None and objects is None and proposals.is_road_known:
         # No proposal has more detail than the half grid, and a median does most of what the refinement would.
-        selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
-        refined = np.asarray(cv2.medianBlur(selection.flow, 5))
+        selection = select(
+            proposals, resize_flow(dense_flow, (working_size[0] // 2, working_size[1] // 2)), None
+        )
+        refined_flow = np.asarray(cv2.medianBlur(selection.flow, 5))
     else:
-        given = resize_flow(start, size) if flow is None else flow
-        selection = select(proposals, given, None)
+        input_flow = resize_flow(dense_flow, size) if flow is None else flow
+        selection = select(proposals, input_flow, None)
         if objects is not None:
             proposals, selection, objects = apply_labels(
-                proposals, selection, given, objects, small_hints, options
+                proposals, selection, input_flow, objects, working_hints, options
             )
-        refined = selection.flow
+        refined_flow = selection.flow
         if options.subpixel:
-            if small != size:
+            if working_size != size:
                 first, second = (standardize(image, required(hints.levels)) for image in (image1, image2))
-            refined = _add_subpixel_detail(first, second, selection, proposals, keeps_given=flow is not None)
+            refined_flow = _add_subpixel_detail(
+                first, second, selection, proposals, keeps_input=flow is not None
+            )
     if proposals.is_road_known:
-        _restore_road(refined, proposals, hints.veiled, objects)
-    targets = proposals.pair.targets_of(resize_flow(refined, small))
+        _restore_road(refined_flow, proposals, hints.veiled, objects)
+    targets = proposals.pair.targets_of(resize_flow(refined_flow, working_size))
     if proposals.geometry.motion is not None and (objects is not None or proposals.on_object.any()):
-        proposals, targets = _restore_hidden_parts(refined, targets, proposals)
+        proposals, targets = _restore_hidden_parts(refined_flow, targets, proposals)
     if hints.memory:
         hints.memory.on_object = proposals.on_object
     # The marks do not use the shapes, because an oncoming car also fits as a nearer car that is parked.
@@ -142,24 +148,24 @@ def _refine(
     if proposals.geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
     if objects is not None and shapes_cars(options):
-        proposals = shape_cars(refined, proposals, selection, objects, hints)
-        targets = proposals.pair.targets_of(resize_flow(refined, small))
+        proposals = shape_cars(refined_flow, proposals, selection, objects, hints)
+        targets = proposals.pair.targets_of(resize_flow(refined_flow, working_size))
         moving &= ~proposals.behind
-    return _describe(refined, targets, moving, proposals, selection, objects)
+    return _build_scene(refined_flow, targets, moving, proposals, selection, objects)
 
 
 def _add_subpixel_detail(
-    image1: Image, image2: Image, selection: Selection, proposals: Proposals, keeps_given: bool
+    image1: Image, image2: Image, selection: Selection, proposals: Proposals, keeps_input: bool
 ) -> Flow:
     """Refine the selected flow. A network's flow that the selector prefers has its own detail."""
-    refined = selection.flow.copy()
+    refined_flow = selection.flow.copy()
     if proposals.geometry.road is None:
-        refined = refine_variationally(image1, image2, refined, smoothness=OFF_ROAD_SMOOTHNESS)
+        refined_flow = refine_variationally(image1, image2, refined_flow, smoothness=OFF_ROAD_SMOOTHNESS)
     else:  # On a road, occlusions and reflections make further iterations useless.
-        refined = refine_variationally(image1, image2, refined, iterations=2)
-    if keeps_given:
-        refined += (selection.flow - refined) * cv2.merge([selection.given_share] * 2)
-    return refined
+        refined_flow = refine_variationally(image1, image2, refined_flow, iterations=2)
+    if keeps_input:
+        refined_flow += (selection.flow - refined_flow) * cv2.merge([selection.input_share] * 2)
+    return refined_flow
 
 
 def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objects: ObjectIds | None) -> None:
@@ -167,29 +173,31 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
     pair = proposals.pair
     size = flow.shape[:2]
     targets = pair.targets_of(resize_flow(flow, pair.size))
-    bare = _find_bare_road(proposals, targets)
-    is_road = from_half_grid(np.uint8(255) * bare, pair, size) > 50
+    is_bare = _find_bare_road(proposals, targets)
+    is_road = from_half_grid(np.uint8(255) * is_bare, pair, size) > 50
     if veiled is not None:
         is_road |= resize_mask(veiled, size)
     if objects is not None:
         is_road &= (objects == 0) | resize_mask(proposals.behind, size)
     if is_road.any():
-        cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
+        cv2.copyTo(_targets_to_flow(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
 
 
 def _find_bare_road(proposals: Proposals, targets: Positions) -> Region:
     """Return the points of the road whose flow lags, and that have no texture to justify it."""
     pair = proposals.pair
-    bare = (required(proposals.geometry.road) > 0) & ~proposals.on_object
+    is_bare = (required(proposals.geometry.road) > 0) & ~proposals.on_object
     # The margin above the horizon covers the windows of the filters.
-    box = slice(max(int(bare.any(axis=1).argmax()) - 3, 0), None), slice(None)
-    targets, road, pixels = (one[:, *box] for one in (targets, proposals.candidates.road, pair.pixels))
-    bare[box] &= is_lagging(targets - pixels, road - pixels)
-    bare[box] &= is_not_static(pair, proposals.geometry, targets, box)
-    if bare.any():
-        is_clear = can_distinguish(pair, targets, road, box)
-        bare[box] &= local_mean(is_clear.astype(np.float32), 5) < BARE_FRAC
-    return np.asarray(bare)
+    box = slice(max(int(is_bare.any(axis=1).argmax()) - 3, 0), None), slice(None)
+    targets, road, pixels = (
+        positions[:, *box] for positions in (targets, proposals.candidates.road, pair.pixels)
+    )
+    is_bare[box] &= is_lagging(targets - pixels, road - pixels)
+    is_bare[box] &= is_not_static(pair, proposals.geometry, targets, box)
+    if is_bare.any():
+        is_textured = can_distinguish(pair, targets, road, box)
+        is_bare[box] &= local_mean(is_textured.astype(np.float32), 5) < BARE_FRAC
+    return np.asarray(is_bare)
 
 
 def _restore_hidden_parts(
@@ -204,12 +212,12 @@ def _restore_hidden_parts(
     hidden, corrected = find_hidden_parts(proposals, targets)
     if not hidden.any():
         return proposals, targets
-    in_pixels = from_half_grid(np.uint8(255) * hidden, pair, flow.shape) > 100
-    cv2.copyTo(_flow_to(corrected, pair, flow.shape), in_pixels.view(np.uint8), flow)
+    hidden_pixels = from_half_grid(np.uint8(255) * hidden, pair, flow.shape) > 100
+    cv2.copyTo(_targets_to_flow(corrected, pair, flow.shape), hidden_pixels.view(np.uint8), flow)
     return proposals._replace(on_object=proposals.on_object | hidden), np.where(hidden, corrected, targets)
 
 
-def _describe(
+def _build_scene(
     flow: Flow,
     targets: Positions,
     moving: Region,
@@ -224,7 +232,9 @@ def _describe(
     confidence = SideTask(from_half_grid, selection.confidence, pair, size)
     parallax = static_parallax(proposals, targets, moving)
     inverse_depth = SideTask(from_half_grid, parallax, pair, size) if geometry.status == "driving" else None
-    static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
+    static_flow = (
+        _targets_to_flow(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
+    )
     is_unlabeled = (proposals.objects == 0) | proposals.added
     scene = Scene(
         flow=flow,
@@ -245,16 +255,16 @@ def _describe(
     return scene
 
 
-def _flow_to(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow:
+def _targets_to_flow(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow:
     """Return the flow to the targets of the half grid, for images of any size."""
     factors = scaling(pair.size, size).diagonal()[:2, None, None].astype(np.float32)
     flow = (targets - pair.pixels) * factors
-    return np.asarray(cv2.merge([from_half_grid(axis, pair, size) for axis in flow]))
+    return np.asarray(cv2.merge([from_half_grid(component, pair, size) for component in flow]))
 
 
-def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:
+def _pad_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:
     """Pad a scene with the black bars that were cropped, which are fixed to the camera."""
-    margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
+    margins = [(span.start, side - span.stop) for span, side in zip(box, size, strict=True)]
     shift = np.array([[1.0, 0, box[1].start], [0, 1, box[0].start], [0, 0, 1]])
     return replace(
         scene,

@@ -11,9 +11,9 @@ from semraft.inference.scene.correspondence.matching import HALF, dilate
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, proposals_of, street
 
 
-def priors_of(proposals, given_logit=0.0):
+def priors_of(proposals, input_logit=0.0):
     before = np.zeros((COUNT, HEIGHT // 4, WIDTH // 4), np.float32)
-    before[Candidates._fields.index("given")] = given_logit
+    before[Candidates._fields.index("input")] = input_logit
     after = before.copy()
     _add_priors(after, proposals)
     return dict(zip(Candidates._fields, after - before, strict=True))
@@ -35,6 +35,6 @@ def test_the_record_of_a_flow_in_a_dispute_counts_everywhere_but_never_against_a
     scene = street()
     flow = scene.flow.copy()
     flow[:, 40:80] = 9
-    prior = priors_of(proposals_of(scene, flow, scene.objects), given_logit=5.0 * sign)["given"]
+    prior = priors_of(proposals_of(scene, flow, scene.objects), input_logit=5.0 * sign)["input"]
     assert (sign * prior[cells_in(scene.objects == 0)] > 1).all()
     assert (prior[cells_in(scene.objects > 0)] <= 0).all()

@@ -150,7 +150,7 @@ def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it(ha
     found, _ = propose(blank, blank, flow, None, Hints(is_stationary=True), NO_SEARCH)
     found = found._replace(on_object=np.pad(np.ones((20, 20), bool), 22))
     if has_two_flows:
-        found = found._replace(candidates=found.candidates._replace(dis=found.candidates.given.copy()))
+        found = found._replace(candidates=found.candidates._replace(dis=found.candidates.input.copy()))
     weights = np.full((64, 64, 6), 1 / 6, np.float32)
     favor_agreement(weights, found, [np.zeros((64, 64), np.float32)] * 6)
     names = found.candidates._fields

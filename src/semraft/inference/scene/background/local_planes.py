@@ -41,7 +41,7 @@ def fit_local_planes(
     points that are not `wanted` get an arbitrary finite value.
     """
     # A plane across two surfaces has a wrong slope, so it needs sharper edges than a mean does.
-    links = [one * one * one for one in affinities]
+    links = [affinity * affinity * affinity for affinity in affinities]
     ground = np.full_like(parallax, np.inf) if road is None else GROUND_RATIO * road
     epipole_on_grid = epipole / np.array([2.0, 2.0, 1.0])
     along_path = ALONG_PATH * px_per_unit**2

@@ -62,7 +62,7 @@ def sweep(
     Args:
         parallax: The parallax of the matches.
         px_per_unit: The flow that one unit of parallax causes.
-        known: Where the given parallax is trusted. It sets the range of the sweep and breaks ties.
+        known: Where `parallax` is trusted. It sets the range of the sweep and breaks ties.
         lowest: The smallest plausible parallax of each pixel.
         is_road_known: Whether the road comes from a sequence.
 
@@ -86,7 +86,7 @@ def sweep(
             codes1[rows], codes2, *camera.at(rows, slice(None)), levels, outside, _UNIT, costs
         )
         pull = known[rows] * np.float32(PULL_COST * _UNIT)
-        expected, floor = ((one[rows] - levels[0]) / spacing for one in (parallax, lowest))
+        expected, floor = ((parallax_map[rows] - levels[0]) / spacing for parallax_map in (parallax, lowest))
         surfaces_per_level = px_per_unit[rows] * (spacing / SURFACE_PX)
         sweep_numba.average_and_add_priors(costs, surfaces_per_level, expected, pull, floor, below)
         return costs[band.start - rows.start : band.stop - rows.start]
@@ -94,22 +94,24 @@ def sweep(
     bands = map_side_by_side(rate_band, split_rows(len(known)))
     costs = bands[0] if len(bands) == 1 else np.concatenate(bands)
     jump_cost = JUMP_COST + COMPRESSED_JUMP_COST * pair.levels.copied_texture
-    jumps = (((STEP_COST + (jump_cost - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
-    best = sweep_numba.semi_global_levels(costs, (*jumps, *_step_costs(pair, camera.epipole)))
+    jumps = (
+        ((STEP_COST + (jump_cost - STEP_COST) * affinity) * _UNIT).astype(np.int16) for affinity in affinities
+    )
+    best_level = sweep_numba.semi_global_levels(costs, (*jumps, *_step_costs(pair, camera.epipole)))
 
-    found = levels[0] + spacing * best
-    targets = camera.targets(found)
+    best_parallax = levels[0] + spacing * best_level
+    targets = camera.targets(best_parallax)
     cost = pair.local_cost(targets)
     height, width = pair.size
     reliable = in_frame(targets[0] - 4, targets[1] - 4, (height - 8, width - 8)) & (cost < MAX_MATCH_COST)
     if pair.is_open is not None:
         reliable &= pair.contains(targets)
     unoccluded = np.empty_like(parallax)
-    sweep_numba.best_at_same_target(found, targets, cost, reliable, unoccluded)
-    reliable &= np.abs(unoccluded - found) * px_per_unit < SURFACE_PX
-    patches = np.where(reliable, best + 1.5, 0).astype(np.int16)
+    sweep_numba.best_at_same_target(best_parallax, targets, cost, reliable, unoccluded)
+    reliable &= np.abs(unoccluded - best_parallax) * px_per_unit < SURFACE_PX
+    patches = np.where(reliable, best_level + 1.5, 0).astype(np.int16)
     cv2.filterSpeckles(patches, 0, MIN_PATCH, 1)
-    return found, patches > 0
+    return best_parallax, patches > 0
 
 
 def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map, is_road_known: bool) -> np.ndarray:
@@ -137,7 +139,7 @@ def _step_costs(pair: ImagePair, epipole: Float32[np.ndarray, " 3"]) -> list[Int
     rightward = (pair.size[1] / 2 * z * offset / (offset**2 + 1e-6)).clip(-1, 1)
     downward = np.ones(len(pair.texture))
     factors = (np.stack([1 - SLANT * nearer, 1 + SLANT * nearer]) for nearer in (rightward, downward))
-    return [(STEP_COST * _UNIT * one).astype(np.int16) for one in factors]
+    return [(STEP_COST * _UNIT * factor).astype(np.int16) for factor in factors]
 
 
 def _to_codes(features: Features) -> UInt32[np.ndarray, "_ _"]:

@@ -57,18 +57,20 @@ def solve_static_scene(
     road = geometry.road
     affinities = matches.affinities
     slopes = SideTask(_slope_along_lines, pair, camera)
-    given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
+    flow_parallax, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
     slope = slopes.result()
-    lowest = np.full_like(given, -1e3)
+    lowest = np.full_like(flow_parallax, -1e3)
     if road is not None:
         is_flat = (road > 0) & (slope < FLAT_SLOPE)
         lowest = np.where(is_flat, road * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit, lowest)
-    known = matches.trusted & on_line & (given > lowest)
+    known = matches.trusted & on_line & (flow_parallax > lowest)
     if known.sum() < MIN_KNOWN_POINTS:
-        return camera.targets(np.maximum(given, lowest)), known, road
+        return camera.targets(np.maximum(flow_parallax, lowest)), known, road
 
     is_road_known = road is not None and not search_road
-    parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
+    parallax, reliable = sweep(
+        pair, camera, flow_parallax, px_per_unit, known, lowest, affinities, is_road_known
+    )
     known = reliable & matches.usable & (pair.texture >= REMNANT_TEXTURE * pair.levels.noisiness)
     targets = camera.targets(parallax)
     measured = known & (length(targets - pair.pixels) > 1)
@@ -76,14 +78,14 @@ def solve_static_scene(
     known &= slope >= copied_slope * (KNOWN_ROAD_FACTOR if is_road_known else 1)
     if search_road:
         voters = measured & matches.textured & (slope >= ROAD_SEARCH_FACTOR * copied_slope)
-        better = find_road(pair, camera, targets, voters, MAX_SWEPT_BELOW_FRAC)
-        if better is not None:
-            road = better
-        marked = find_marked_road(pair, camera, road, matches.usable & (slope > MARK_SLOPE))
-        if marked is not None:
-            road = marked
+        swept_road = find_road(pair, camera, targets, voters, MAX_SWEPT_BELOW_FRAC)
+        if swept_road is not None:
+            road = swept_road
+        marked_road = find_marked_road(pair, camera, road, matches.usable & (slope > MARK_SLOPE))
+        if marked_road is not None:
+            road = marked_road
 
-    floor = np.full_like(given, -1e3)
+    floor = np.full_like(flow_parallax, -1e3)
     if road is not None:
         ground = _lower_ground(road, parallax, measured, slope, affinities)
         floor = np.where(road > 0, ground, floor)

@@ -99,14 +99,16 @@ def fit_hypotheses(
     """Improve the state of each hypothesis, and return the probable ones with the best first."""
     terms = tuple(build_faces()), view.projection, tuple(outline), tuple(matches)
     fitted = []
-    for one in hypotheses:
-        state = one.state.copy()
+    for hypothesis in hypotheses:
+        state = hypothesis.state.copy()
         lower = np.eye(at.SIZE)
-        cost = fit_state(state, one.mean, one.std, terms, effort.iterations, lower)
-        cost += np.log(lower.diagonal()).sum() + one.penalty + rate_state(state)
-        fitted.append(one._replace(state=state, cost=float(cost) if cost < np.inf else np.inf, lower=lower))
+        cost = fit_state(state, hypothesis.mean, hypothesis.std, terms, effort.iterations, lower)
+        cost += np.log(lower.diagonal()).sum() + hypothesis.penalty + rate_state(state)
+        fitted.append(
+            hypothesis._replace(state=state, cost=float(cost) if cost < np.inf else np.inf, lower=lower)
+        )
     fitted.sort(key=attrgetter("cost"))
-    return [one for one in fitted[: effort.max_count] if one.cost <= fitted[0].cost + effort.max_excess]
+    return [fit for fit in fitted[: effort.max_count] if fit.cost <= fitted[0].cost + effort.max_excess]
 
 
 def compile_fit() -> None:

@@ -94,7 +94,7 @@ def propose_poses(
         mean[at.TRAVEL] = view.travel
         std[at.TRAVEL] = view.travel * (TRAVEL_STD_FRAC + TRAVEL_STD_PER_M * distance_m) + 1e-4
 
-    row = [one[at.HEADING] for one in others if np.linalg.norm((one - mean)[at.POSITION]) < ROW_M]
+    row = [car[at.HEADING] for car in others if np.linalg.norm((car - mean)[at.POSITION]) < ROW_M]
 
     def turn(heading_rad: float, std_rad: float, penalty: float) -> Hypothesis:
         turned = with_entry(mean, at.HEADING, heading_rad)

@@ -50,7 +50,7 @@ class Canvas(NamedTuple):
     earlier: Positions
     """The unchanged flow on the half grid."""
     trust: float
-    """The typical weight that the selector gave to the given flow. It is high only for a strong network."""
+    """The typical weight that the selector gave to the input flow. It is high only for a strong network."""
 
 
 def paint_car(canvas: Canvas, car: CarFlow) -> Region:
@@ -58,28 +58,28 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     label = car.label
     difference = canvas.earlier[:, *car.box] - car.flow
     flow = car.flow + difference * (KEPT_STDS * car.std_px / (length(difference) + 1e-6)).clip(max=1)
-    own = label.mask[car.box]
+    label_mask = label.mask[car.box]
     if not label.is_box:
         if label.number in canvas.proposals.regions:
             is_car = _find_car_in_region(canvas, car, flow)
         else:
-            is_car = ~_find_contradicted(canvas, car, car.box, flow, own, car.reliability)
+            is_car = ~_find_contradicted(canvas, car, car.box, flow, label_mask, car.reliability)
         _paint(canvas, car.box, flow, is_car, label.number)
-        _paint(canvas, car.box, flow, is_car & own & canvas.proposals.added[car.box], 0)
-        return np.asarray(is_car & own)
+        _paint(canvas, car.box, flow, is_car & label_mask & canvas.proposals.added[car.box], 0)
+        return np.asarray(is_car & label_mask)
 
     # The car may also lie in the box of a farther object, or in the background of a nearer one.
     ids = canvas.proposals.objects[car.box]
     behind = canvas.proposals.behind[car.box]
-    saved = _saved_cost(canvas, car.box, car.flow)
+    saved_cost = _saved_cost(canvas, car.box, car.flow)
     rim_m = 0 if car.is_moving else BOX_RIM_M
-    is_car = (car.gaps_m + rim_m).clip(-MAX_GAP_M) < GAIN_M * saved
-    is_car &= np.where(label.nearer[car.box], behind & (saved > 0.01), behind | (ids > 0))
+    is_car = (car.gaps_m + rim_m).clip(-MAX_GAP_M) < GAIN_M * saved_cost
+    is_car &= np.where(label.nearer[car.box], behind & (saved_cost > 0.01), behind | (ids > 0))
     # What looks like its glass may be another object, so all matches count.
     is_car &= ~_find_contradicted(canvas, car, car.box, flow, is_car)
     _paint(canvas, car.box, flow, is_car)
-    ids[is_car & own] = label.number
-    behind[is_car & own] = False
+    ids[is_car & label_mask] = label.number
+    behind[is_car & label_mask] = False
     return np.asarray(is_car)
 
 
@@ -89,15 +89,15 @@ def _find_car_in_region(canvas: Canvas, car: CarFlow, flow: Positions) -> Region
     A region can spill over the car's outline, and can include a part of the next car.
     """
     pair = canvas.proposals.pair
-    own = car.label.mask[car.box]
+    label_mask = car.label.mask[car.box]
     earlier = canvas.earlier[:, *car.box]
     at_infinity = canvas.proposals.geometry.camera.targets(np.zeros_like(pair.texture))
     rotation = (at_infinity - pair.pixels)[:, *car.box]
     is_distant = length(earlier - rotation) < REFLECTION_FRAC * length(flow - rotation)
     weights = np.where(is_distant & (car.gaps_m < -REGION_RIM_M), car.reliability, 1)
-    is_other = find_contradicted_parts(pair, car.box, own, flow, earlier, weights)
+    is_other = find_contradicted_parts(pair, car.box, label_mask, flow, earlier, weights)
     # The votes of the next car must not reject this one too, so a whole area needs a clear majority.
-    is_other |= find_contradicted(pair, car.box, own, flow, earlier, np.inf, car.reliability)
+    is_other |= find_contradicted(pair, car.box, label_mask, flow, earlier, np.inf, car.reliability)
     return np.asarray((car.gaps_m < OUTLINE_STD_M) & ~is_other)
 
 
@@ -141,7 +141,7 @@ def _find_contradicted(
 def _saved_cost(canvas: Canvas, box: Box, flow: Positions) -> Map:
     """Return the local matching cost that a new flow saves. It is zero where either flow leaves the image."""
     pair = canvas.proposals.pair
-    new, old = (pair.pixels[:, *box] + one for one in (flow, canvas.earlier[:, *box]))
+    new, old = (pair.pixels[:, *box] + displacement for displacement in (flow, canvas.earlier[:, *box]))
     saved = pair.cost(old, box) - pair.cost(new, box)
     return local_mean(saved * (pair.contains(new) & pair.contains(old)), 5)
 

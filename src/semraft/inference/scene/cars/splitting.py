@@ -96,14 +96,14 @@ def _is_large(mask: Region) -> bool:
 
 def _fill_holes(objects: ObjectIds, number: int) -> Region:
     """Return a region with the background that it encloses, because segmenters often miss a car's windows."""
-    own = objects == number
-    enclosed = own.astype(np.uint8, order="C")
+    region = objects == number
+    enclosed = region.astype(np.uint8, order="C")
     for side in (0, -1):  # The image's border closes a window that it cuts.
-        if len(rows := np.flatnonzero(own[:, side])):
+        if len(rows := np.flatnonzero(region[:, side])):
             enclosed[rows[0] : rows[-1], side] = 1
     contours, _ = cv2.findContours(enclosed, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
     cv2.drawContours(enclosed, contours, -1, 1, cv2.FILLED)
-    return np.asarray(own | ((enclosed > 0) & (objects == 0)))
+    return np.asarray(region | ((enclosed > 0) & (objects == 0)))
 
 
 def _enlarge(numbers: ObjectIds, region: Region, small: tuple[int, ...], size: tuple[int, ...]) -> ObjectIds:
@@ -130,9 +130,9 @@ def _find_cars(row: _Row, max_misfit: float) -> Iterator[Region]:
         candidates = _list_candidates(row, np.arange(len(sizes)) == nearest)
         if count == 0:  # The flow of a lone car that moves fast can fall into any segments.
             candidates.append(sizes > 0)
-        distinct = {one.tobytes(): one for one in candidates}.values()
-        rated = [(_fit_candidate(row, one)[0], one) for one in distinct]
-        misfit, chosen = min(rated, key=lambda both: both[0] - SIZE_BONUS * np.log(sizes[both[1]].sum()))
+        distinct = {candidate.tobytes(): candidate for candidate in candidates}.values()
+        trials = [(_fit_candidate(row, candidate)[0], candidate) for candidate in distinct]
+        misfit, chosen = min(trials, key=lambda trial: trial[0] - SIZE_BONUS * np.log(sizes[trial[1]].sum()))
         car = chosen[row.segments]
         row.segments[car] = 0
         row.nearer[row.box] |= car

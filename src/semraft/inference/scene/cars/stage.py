@@ -68,7 +68,7 @@ def shape_cars(
         hints.memory.remember_cars(later)
 
     proposals = proposals._replace(objects=proposals.objects.copy(), behind=proposals.behind.copy())
-    trust = float(np.median(selection.given_share[::16, ::16]))
+    trust = float(np.median(selection.input_share[::16, ::16]))
     canvas = Canvas(flow, objects, proposals, old, trust)
     for car in cars:
         paint_shadow(canvas, view, car)
@@ -92,10 +92,10 @@ def may_be_car(number: int, hints: Hints) -> bool:
 
 def _find_near_cars(proposals: Proposals, ids: ObjectIds, flow: Positions, hints: Hints) -> Iterator[Label]:
     """Yield the large and fast objects that are cars or have no known class."""
-    found = {int(ids[box][mask][0]): (box, mask) for box, mask in object_masks(ids)}
-    bottoms = np.full(max(found, default=0) + 1, -2)
-    bottoms[list(found)] = [box[0].stop for box, _ in found.values()]
-    for number, (box, mask) in found.items():
+    objects_by_id = {int(ids[box][mask][0]): (box, mask) for box, mask in object_masks(ids)}
+    bottoms = np.full(max(objects_by_id, default=0) + 1, -2)
+    bottoms[list(objects_by_id)] = [box[0].stop for box, _ in objects_by_id.values()]
+    for number, (box, mask) in objects_by_id.items():
         if not may_be_car(number, hints) or 4 * mask.sum() < MIN_PIXELS:
             continue
         if (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1:

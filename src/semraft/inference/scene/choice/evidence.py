@@ -25,20 +25,20 @@ CHANNELS = COUNT * PER_PROPOSAL + COUNT * (COUNT - 1) // 2 + _SHARED
 def collect_evidence(ratings: list[Rating], shared: list[Map]) -> Float32[np.ndarray, "C h w"]:
     """Return `CHANNELS` maps of about unit range, from `rate_candidates` and `describe_pair`."""
     keys = [id(rating) for rating in ratings]
-    found = dict(zip(keys, ratings, strict=True))
+    rating_of = dict(zip(keys, ratings, strict=True))
     # A point is occluded if another point matches its target better, under any proposal.
-    best_arrivals = np.min([one.best_arrivals for one in found.values()], axis=0)
+    best_arrivals = np.min([rating.best_arrivals for rating in rating_of.values()], axis=0)
     occlusion = {
-        key: 5 * np.maximum(one.cost - sample(best_arrivals, one.target_cells), 0) * one.match.inside
-        for key, one in found.items()
+        key: 5 * np.maximum(rating.cost - sample(best_arrivals, rating.target_cells), 0) * rating.match.inside
+        for key, rating in rating_of.items()
     }
-    apart = {
-        frozenset((first, second)): compress(length(found[first].flow - found[second].flow)) / 1.5
-        for first, second in combinations(found, 2)
+    distances = {
+        frozenset((first, second)): compress(length(rating_of[first].flow - rating_of[second].flow)) / 1.5
+        for first, second in combinations(rating_of, 2)
     }
-    channels = [channel for key in keys for channel in (*found[key].channels, occlusion[key])]
-    same = np.zeros_like(best_arrivals)
-    channels += [apart.get(frozenset(two), same) for two in combinations(keys, 2)]
+    channels = [channel for key in keys for channel in (*rating_of[key].channels, occlusion[key])]
+    zero_distance = np.zeros_like(best_arrivals)
+    channels += [distances.get(frozenset(key_pair), zero_distance) for key_pair in combinations(keys, 2)]
     return np.stack(channels + shared)
 
 

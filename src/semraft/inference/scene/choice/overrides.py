@@ -50,7 +50,7 @@ HOOD_GAIN = 2.0
 """The weight that DIS gains on a hood."""
 MIN_HOOD_WIDTH_FRAC = 0.75
 """The fraction of the columns in which a hood has motionless texture. Compressed asphalt reaches a third."""
-_GIVEN, _DIS, _STATIC, _ROAD, _AFFINE, _NEAR = range(len(Candidates._fields))
+_INPUT, _DIS, _STATIC, _ROAD, _AFFINE, _NEAR = range(len(Candidates._fields))
 
 
 def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) -> None:
@@ -60,22 +60,22 @@ def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) ->
     in a blank sky, so it needs a second witness: another dense flow, or else an outline that moves.
     """
     pair = proposals.pair
-    given, dis, _, still, *_ = proposals.candidates
+    input_targets, dis, _, still, *_ = proposals.candidates
     change = np.abs(sample(pair.features[1], still)[..., 3] - pair.sources[..., 3])
     is_unchanged = (local_mean(change, 3) < NOISE_LEVELS) & (proposals.objects == 0)
     flow_px = length(dis - still)
-    rests = (flow_px < MOVING_PX) | (local_mean(costs[_DIS] - costs[_ROAD], 5) > NOISE_COST)
-    # The outline of a sequence's object is coarse, so its rim and surroundings rest unless they change.
+    is_stationary = (flow_px < MOVING_PX) | (local_mean(costs[_DIS] - costs[_ROAD], 5) > NOISE_COST)
+    # The outline of a sequence's object is coarse, so its rim and surroundings are stationary if unchanged.
     is_unchanged &= dilate(~proposals.on_object, 7)
-    rests |= dilate(proposals.on_object, 17)
-    moves = is_unchanged & ~rests & (length(given - dis) < flow_px / 2)
+    is_stationary |= dilate(proposals.on_object, 17)
+    moves = is_unchanged & ~is_stationary & (length(input_targets - dis) < flow_px / 2)
     # With labels, such a motion is the blur around an object.
     if not proposals.objects.any() and moves.any():
-        if given is dis:
+        if input_targets is dis:
             explained = change - np.abs(sample(pair.features[1], dis)[..., 3] - pair.sources[..., 3])
             moves = _keep_outlined(moves, local_mean(explained, 3) > OUTLINE_LEVELS)
         weights[..., _DIS] += np.float32(STILL_GAIN) * moves
-    weights[..., _ROAD] += np.float32(STILL_GAIN) * (is_unchanged & rests)
+    weights[..., _ROAD] += np.float32(STILL_GAIN) * (is_unchanged & is_stationary)
     _normalize(weights)
 
 
@@ -89,7 +89,7 @@ def _keep_outlined(blank: Region, outlines: Region) -> Region:
 
 
 def favor_hood(weights: Weights, proposals: Proposals) -> None:
-    """Favor DIS on a strip along the bottom whose texture rests where the road would have to move."""
+    """Favor DIS on a strip along the bottom whose texture is stationary where the road would have to move."""
     pair = proposals.pair
     box = slice(round((1 - HOOD_FRAC) * len(weights)), None), slice(None)
     pixels = pair.pixels[:, *box]
@@ -98,26 +98,26 @@ def favor_hood(weights: Weights, proposals: Proposals) -> None:
     is_slow = local_mean(is_slow.astype(np.float32), 5) > 0.5
     strip = np.logical_and.accumulate(is_slow[::-1])[::-1]
     is_matched = pair.local_cost(pixels, 5, box) < MATCHED_COST
-    rests = strip & is_matched & can_distinguish(pair, pixels, road, box)
-    if rests.any(axis=0).mean() > MIN_HOOD_WIDTH_FRAC:
+    is_stationary = strip & is_matched & can_distinguish(pair, pixels, road, box)
+    if is_stationary.any(axis=0).mean() > MIN_HOOD_WIDTH_FRAC:
         # DIS is also slow on the flat asphalt above the hood's outline.
-        outline = dilate(local_mean(rests.astype(np.float32), 3) > 0.5, 1, 9)
+        outline = dilate(local_mean(is_stationary.astype(np.float32), 3) > 0.5, 1, 9)
         weights[*box, _DIS] += np.float32(HOOD_GAIN) * (strip & np.logical_or.accumulate(outline))
         _normalize(weights)
 
 
 def favor_better_matches(weights: Weights, proposals: Proposals, costs: list[Map]) -> None:
-    """On texture, weaken each proposal that matches worse than the given flow or DIS."""
+    """On texture, weaken each proposal that matches worse than the input flow or DIS."""
     pair = proposals.pair
     costs = [local_mean(cost, 5) for cost in costs]
-    dense = np.minimum(costs[_GIVEN], costs[_DIS])
-    given, dis, _, still, *_ = proposals.candidates
-    # Without a given flow, DIS has no second opinion, and only its small motions get the higher limit.
-    agree = length((still if given is dis else given) - dis) < AGREE_PX
+    dense = np.minimum(costs[_INPUT], costs[_DIS])
+    input_targets, dis, _, still, *_ = proposals.candidates
+    # Without an input flow, DIS has no second opinion, and only its small motions get the higher limit.
+    agree = length((still if input_targets is dis else input_targets) - dis) < AGREE_PX
     is_confirmed = dense < np.where(agree, MAX_COST, MAX_LONE_COST)
-    # If the selector prefers the given flow or an object's motion, their outlines are sharper than DIS's.
-    of_objects = (weights[..., _AFFINE] + weights[..., _NEAR]) * proposals.has_object_motion
-    sharper = weights[..., _GIVEN] + of_objects
+    # If the selector prefers the input flow or an object's motion, their outlines are sharper than DIS's.
+    object_weight = (weights[..., _AFFINE] + weights[..., _NEAR]) * proposals.has_object_motion
+    sharper = weights[..., _INPUT] + object_weight
     decides = is_confirmed & (pair.texture > MIN_TEXTURE) & (sharper < 0.5)
     weights[..., _DIS] += np.float32(DIS_WEIGHT) * decides
     for index, (targets, cost) in enumerate(zip(proposals.candidates, costs, strict=True)):

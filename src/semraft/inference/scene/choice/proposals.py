@@ -1,7 +1,7 @@
 """The candidate flows among which the selection chooses.
 
-Six candidate flows are computed. The first two are the given flow and OpenCV's DIS, initialized with the
-given flow. The next two are the static scene, from semi-global matching along the epipolar lines, and the
+Six candidate flows are computed. The first two are the input flow and OpenCV's DIS, initialized with the
+input flow. The next two are the static scene, from semi-global matching along the epipolar lines, and the
 road plane. The last two are an affine motion for each object and, for near labeled objects, a rigid body with
 its own epipole and a curved surface. Objects without a label are found by matching patches that the static
 scene does not explain.
@@ -45,7 +45,7 @@ CHANGE_MARGIN = 15
 class Candidates(NamedTuple):
     """The targets of each proposal. Where a proposal does not apply, it repeats a more general one."""
 
-    given: Positions
+    input: Positions
     dis: Positions
     static: Positions
     road: Positions
@@ -98,7 +98,7 @@ def propose(
     hints: Hints,
     options: SceneOptions,
 ) -> tuple[Proposals, Flow]:
-    """Compute the proposals without labels, and return them with the given flow, or with DIS if it is None.
+    """Compute the proposals without labels, and return them with the input flow, or with DIS if it is None.
 
     The pixels `labeled` matter only if they mislead the estimate of the camera's motion.
     """
@@ -109,10 +109,10 @@ def propose(
     if flow is None:
         # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
         flow = dense_inverse_search(*pair.grays, is_rough=hints.road is not None)
-        given = dis = pair.targets_of(flow)
+        input_targets = dis = pair.targets_of(flow)
     else:
-        given = pair.targets_of(flow)
-        dis = pair.targets_of(opencv_flow(image1, image2, start=flow)) if options.dis else given
+        input_targets = pair.targets_of(flow)
+        dis = pair.targets_of(opencv_flow(image1, image2, start=flow)) if options.dis else input_targets
     nowhere = np.zeros(pair.texture.shape, bool)
     ids = np.zeros(nowhere.shape, np.int32)
     labeled = nowhere if labeled is None else labeled[HALF]
@@ -120,15 +120,15 @@ def propose(
     if hints.veiled is not None and options.road:
         fixed = fixed | (hints.veiled[HALF] & ~labeled)  # A reflection is excluded from the fits too.
 
-    matches = find_matches(pair, given, dis, fixed, options.min_texture)
+    matches = find_matches(pair, input_targets, dis, fixed, options.min_texture)
     geometry, matches = _fit_camera(pair, matches, labeled, hints, options)
     if hints.is_trial and geometry.is_close_call:
         geometry = geometry._replace(status="not rigid", motion=None)
     geometry, static, road, matched = _propose_background(pair, geometry, matches, dis, hints, options)
-    found = Proposals(
+    proposals = Proposals(
         pair,
         geometry,
-        Candidates(given, dis, static, road, affine=static, near=static),
+        Candidates(input_targets, dis, static, road, affine=static, near=static),
         ids,
         matched,
         matches.affinities,
@@ -142,14 +142,14 @@ def propose(
         fixed=fixed,
         on_object=nowhere,
     )
-    rated = SideTask(rate_candidates, found)
+    rating_task = SideTask(rate_candidates, proposals)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
-        free = find_movable(found)
+        movable = find_movable(proposals)
         discoveries = find_unlabeled_objects(
-            pair, geometry, static, matches.targets, free, found.is_road_known
+            pair, geometry, static, matches.targets, movable, proposals.is_road_known
         )
-        found = add_discoveries(found, discoveries)
-    return found._replace(rated=tuple(rated.result())), flow
+        proposals = add_discoveries(proposals, discoveries)
+    return proposals._replace(rated=tuple(rating_task.result())), flow
 
 
 def find_movable(proposals: Proposals) -> Region:
@@ -195,7 +195,7 @@ def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: Scen
     matched = plain.matched
     if options.static_scene:
         static, matched = refill_static_scene(plain.geometry, static, matched, matches)
-    found = plain._replace(
+    proposals = plain._replace(
         candidates=plain.candidates._replace(static=static, affine=static, near=static),
         objects=ids,
         matched=matched,
@@ -205,27 +205,33 @@ def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: Scen
         regions=hints.regions,
     )
     if options.object_motion and ids.any():
-        found = _add_labeled_objects(found, matches._replace(objects=ids), prior, hints, options)
+        proposals = _add_labeled_objects(proposals, matches._replace(objects=ids), prior, hints, options)
     # The discovered motion of a labeled object would spread it to the road around it.
-    others = tuple(one for one in plain.discoveries if not _is_labeled(one, found.has_object_motion, hints))
-    return add_discoveries(found, others)
+    unlabeled = tuple(
+        discovery
+        for discovery in plain.discoveries
+        if not _is_labeled(discovery, proposals.has_object_motion, hints)
+    )
+    return add_discoveries(proposals, unlabeled)
 
 
-def _is_labeled(one: Discovery, labeled: Region, hints: Hints) -> bool:
+def _is_labeled(discovery: Discovery, labeled: Region, hints: Hints) -> bool:
     """Return whether labels cover a discovery. A confirmed object also supplies what a label misses."""
-    if one.is_confirmed:  # Its outline is coarse, so a rim around exact labels does not count.
-        return bool(dilate(labeled[one.box], 1 if hints.incomplete else 9)[one.hull].mean() > 0.97)
-    return bool(labeled[one.box][one.hull].mean() >= 0.5)
+    if discovery.is_confirmed:  # Its outline is coarse, so a rim around exact labels does not count.
+        return bool(
+            dilate(labeled[discovery.box], 1 if hints.incomplete else 9)[discovery.hull].mean() > 0.97
+        )
+    return bool(labeled[discovery.box][discovery.hull].mean() >= 0.5)
 
 
 def rate_candidates(proposals: Proposals) -> list[Rating]:
     """Return the rating of each candidate. Candidates that are the same array share one rating."""
     cells = find_cells(proposals.pair, proposals.geometry)
-    found = {id(rating.targets): rating for rating in proposals.rated}
-    missing = {id(dense): dense for dense in proposals.candidates if id(dense) not in found}
+    rating_by_id = {id(rating.targets): rating for rating in proposals.rated}
+    missing = {id(dense): dense for dense in proposals.candidates if id(dense) not in rating_by_id}
     ratings = map_side_by_side(lambda dense: rate_proposal(proposals.pair, cells, dense), missing.values())
-    found.update(zip(missing, ratings, strict=True))
-    return [found[id(dense)] for dense in proposals.candidates]
+    rating_by_id.update(zip(missing, ratings, strict=True))
+    return [rating_by_id[id(dense)] for dense in proposals.candidates]
 
 
 def _propose_background(
@@ -246,54 +252,56 @@ def _propose_background(
 
 
 def _add_labeled_objects(
-    found: Proposals, matches: Matches, prior: Map, hints: Hints, options: SceneOptions
+    proposals: Proposals, matches: Matches, prior: Map, hints: Hints, options: SceneOptions
 ) -> Proposals:
     """Give each label its motions, and leave the background in a box to the static scene."""
-    pair = found.pair
-    static = found.candidates.static
-    boxed = found.boxed
-    behind = found.behind
-    incomplete = hints.incomplete - set(np.unique(found.objects[boxed]).tolist())
+    pair = proposals.pair
+    static = proposals.candidates.static
+    boxed = proposals.boxed
+    behind = proposals.behind
+    incomplete = hints.incomplete - set(np.unique(proposals.objects[boxed]).tolist())
     affine, near, has_motion, ids = move_objects(
-        pair, matches, found.geometry, static, options.near_objects, hints.bodies, prior > 0, incomplete
+        pair, matches, proposals.geometry, static, options.near_objects, hints.bodies, prior > 0, incomplete
     )
     if incomplete:
-        found = found._replace(affinities=separate_objects(found.matches, ids * ~boxed).affinities)
+        proposals = proposals._replace(
+            affinities=separate_objects(proposals.matches, ids * ~boxed).affinities
+        )
     if boxed.any():
-        behind = find_background(pair, found.affinities, boxed, prior, static, near)
+        behind = find_background(pair, proposals.affinities, boxed, prior, static, near)
         affine = np.where(behind, static, affine)
         near = np.where(behind, static, near)
         ids = ids * ~behind
         has_motion = has_motion & ~behind
-        cut_outlines(found.affinities, ids * boxed)
-    candidates = found.candidates._replace(affine=affine, near=near)
-    return found._replace(
+        cut_outlines(proposals.affinities, ids * boxed)
+    candidates = proposals.candidates._replace(affine=affine, near=near)
+    return proposals._replace(
         candidates=candidates,
         objects=ids,
         has_object_motion=has_motion,
         behind=behind,
-        added=(ids > 0) & (found.objects == 0),
+        added=(ids > 0) & (proposals.objects == 0),
     )
 
 
-def add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Proposals:
+def add_discoveries(proposals: Proposals, discoveries: tuple[Discovery, ...]) -> Proposals:
     """Give each point around the discovered objects the best of their motions, unless a label has one."""
-    labeled = found.has_object_motion
-    affine = found.candidates.affine.copy()
+    labeled = proposals.has_object_motion
+    affine = proposals.candidates.affine.copy()
     cost = np.full(labeled.shape, np.inf, np.float32)
     hulls = np.zeros_like(labeled)
     on_object = np.zeros_like(labeled)
-    for box, hull, targets, own_cost, is_confirmed, _ in discoveries:
-        taken = (own_cost < cost[box]) & ~labeled[box] & ~found.fixed[box]
-        np.copyto(affine[:, *box], targets, where=taken)
-        np.copyto(cost[box], own_cost, where=taken)
-        np.copyto(hulls[box], hull, where=taken)
+    for box, hull, targets, motion_cost, is_confirmed, _ in discoveries:
+        is_better = (motion_cost < cost[box]) & ~labeled[box] & ~proposals.fixed[box]
+        np.copyto(affine[:, *box], targets, where=is_better)
+        np.copyto(cost[box], motion_cost, where=is_better)
+        np.copyto(hulls[box], hull, where=is_better)
         if is_confirmed:
             on_object[box] |= hull & ~labeled[box]
     around = np.isfinite(cost)
-    near = np.where(around, affine, found.candidates.near) if labeled.any() else affine
-    return found._replace(
-        candidates=found.candidates._replace(affine=affine, near=near),
+    near = np.where(around, affine, proposals.candidates.near) if labeled.any() else affine
+    return proposals._replace(
+        candidates=proposals.candidates._replace(affine=affine, near=near),
         on_object=on_object,
         has_object_motion=labeled | around,
         hulls=hulls,

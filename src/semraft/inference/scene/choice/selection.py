@@ -2,7 +2,7 @@
 
 A U-Net of 80,000 parameters chooses among the proposals, and predicts the confidence and the moving pixels.
 It reads the labels, a small gray image, and evidence such as matching costs, occlusion and distances from the
-epipolar lines. Where there is a road, priors that were chosen on real pairs favor the geometry, and a given
+epipolar lines. Where there is a road, priors that were chosen on real pairs favor the geometry, and an input
 flow that proves accurate. Matching costs, colors and outlines then decide the borders.
 
 `python -m benchmarks.tools.train_selector` trains the U-Net in 21 minutes on one core. It uses only synthetic
@@ -53,14 +53,14 @@ RAISED_TEXTURE = 2.0
 """The standard deviation of the gray levels that it needs, because flat ground matches at any height."""
 RAISED_SIDE = 25
 """The side of a window, in cells. The prior is full if such matches cover a quarter of the window."""
-GIVEN_PRIOR = 2.0
-"""The most that the given flow's logit gains or loses by its record in the whole image."""
+INPUT_PRIOR = 2.0
+"""The most that the input flow's logit gains or loses by its record in the whole image."""
 DISPUTE_PX = 3.0
-"""That record counts the points at which the given flow is farther than this from the static scene."""
+"""That record counts the points at which the input flow is farther than this from the static scene."""
 DISPUTE_TEXTURE = 3.0
 """The standard deviation of the gray levels that such a point needs."""
 EVEN_RECORD = 0.25
-"""The fraction of those points that the given flow must win to keep its logit."""
+"""The fraction of those points that the input flow must win to keep its logit."""
 COST_WEIGHT = 8.0
 """The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
 OBJECT_AFFINITY = 0.95
@@ -68,50 +68,61 @@ OBJECT_AFFINITY = 0.95
 
 
 class Selection(NamedTuple):
-    """The selected flow at the size of the given flow, and the selector's ratings on the half grid."""
+    """The selected flow at the size of the input flow, and the selector's ratings on the half grid."""
 
     flow: Flow
-    given_share: Map
-    """The weight of the given flow in each pixel of `flow`."""
+    input_share: Map
+    """The weight of the input flow in each pixel of `flow`."""
     confidence: Map
     moving: Map
     """The probability that a point moves independently."""
 
 
-def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Selection:
-    """Choose a proposal for each pixel of the given flow, which may be larger than the pair."""
+def select(proposals: Proposals, input_flow: Flow, objects: ObjectIds | None) -> Selection:
+    """Choose a proposal for each pixel of the input flow, which may be larger than the pair."""
     pair = proposals.pair
     shared = SideTask(describe_pair, proposals)
     targets = SideTask(_interleave, proposals.candidates)
-    rated = rate_candidates(proposals)
-    costs = [one.match.point_cost for one in rated]
+    ratings = rate_candidates(proposals)
+    costs = [rating.match.point_cost for rating in ratings]
     fits = SideTask(_rate_costs, costs)
-    evidence = collect_evidence(rated, shared.result())
+    evidence = collect_evidence(ratings, shared.result())
     with isolated_inference():
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous().numpy()
     _add_priors(logits[:COUNT], proposals)
     cells = _to_lanes(list(_softmax(logits[:COUNT])))
-    ratings = [SideTask(_to_probability, logits[one], pair.texture.shape) for one in (CONFIDENCE, MOVING)]
+    probabilities = [
+        SideTask(_to_probability, logits[channel], pair.texture.shape) for channel in (CONFIDENCE, MOVING)
+    ]
     weights = _weigh_points(proposals, cells, fits.result(), costs)
 
-    to_pair = scaling(given.shape, pair.size).astype(np.float32)
-    x, y = (np.arange(side, dtype=np.float32) for side in given.shape[1::-1])
+    to_pair = scaling(input_flow.shape, pair.size).astype(np.float32)
+    x, y = (np.arange(side, dtype=np.float32) for side in input_flow.shape[1::-1])
     columns = ((x * to_pair[0, 0] + to_pair[0, 2]) / 2).clip(0, weights.shape[1] - 1)
     rows = ((y * to_pair[1, 1] + to_pair[1, 2]) / 2).clip(0, weights.shape[0] - 1)
     xs, ys = targets.result()
-    flow = np.empty_like(given)
-    given_share = np.empty(given.shape[:2], np.float32)
+    flow = np.empty_like(input_flow)
+    input_share = np.empty(input_flow.shape[:2], np.float32)
     ids = np.zeros((0, 0), np.int32) if objects is None else np.ascontiguousarray(objects)
     scale = 1 / to_pair.diagonal()
 
     def blend(band: slice) -> None:
-        outputs = flow[band], given_share[band]
+        outputs = flow[band], input_share[band]
         scene_numba.blend_proposals(
-            given[band], xs, ys, weights, columns, rows[band], scale, ids[band], proposals.objects, *outputs
+            input_flow[band],
+            xs,
+            ys,
+            weights,
+            columns,
+            rows[band],
+            scale,
+            ids[band],
+            proposals.objects,
+            *outputs,
         )
 
     map_side_by_side(blend, split_rows(len(rows)))
-    return Selection(flow, given_share, *(one.result() for one in ratings))
+    return Selection(flow, input_share, *(task.result() for task in probabilities))
 
 
 def _softmax(logits: Float32[np.ndarray, "proposals h w"]) -> Float32[np.ndarray, "proposals h w"]:
@@ -149,19 +160,19 @@ def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: li
 def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposals) -> None:
     """Add to the selector's logits what synthetic scenes do not show, in place."""
     geometry = proposals.geometry
-    given, _, _, road, _, _ = logits
+    input_logits, _, _, road_logits, _, _ = logits
     if geometry.road is None:
         return
     logits += np.array(ROAD_PRIOR, np.float32)[:, None, None]
-    road -= RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
+    road_logits -= RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
-        road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - to_cells(proposals.on_object))
+        road_logits += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - to_cells(proposals.on_object))
     if noisiness := proposals.pair.levels.noisiness:
         is_blank = local_mean(proposals.pair.texture, 15) < REMNANT_TEXTURE
-        road += NOISY_SKY_PRIOR * noisiness * to_cells(is_blank & (geometry.road <= 0))
-    rating = _rate_given_flow(proposals, _softmax(logits)[0])
+        road_logits += NOISY_SKY_PRIOR * noisiness * to_cells(is_blank & (geometry.road <= 0))
+    rating = _rate_input_flow(proposals, _softmax(logits)[0])
     # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
-    given += GIVEN_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))
+    input_logits += INPUT_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))
 
 
 def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:
@@ -175,12 +186,12 @@ def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:
     return np.asarray(support * to_cells(is_raised))
 
 
-def _rate_given_flow(proposals: Proposals, probability: Map) -> float:
-    """Rate the given flow from -1 to 1 by its `probability` where it contradicts the static scene on texture.
+def _rate_input_flow(proposals: Proposals, probability: Map) -> float:
+    """Rate the input flow from -1 to 1 by its `probability` where it contradicts the static scene on texture.
 
     A flow that wins there is also likely to be right where the images cannot decide.
     """
-    apart_px = length(proposals.candidates.given - proposals.candidates.static)
+    apart_px = length(proposals.candidates.input - proposals.candidates.static)
     disputed = to_cells((apart_px > DISPUTE_PX) & (proposals.pair.texture > DISPUTE_TEXTURE))
     # One more cell with an even record keeps a flow without any dispute at 0.
     record = ((probability * disputed).sum() + EVEN_RECORD) / (disputed.sum() + 1)

@@ -25,7 +25,7 @@ def _convolution(inputs: int, outputs: int, size: int = 3, stride: int = 1) -> n
 
 
 class Selector(nn.Module):
-    """A U-Net over the evidence, with a global branch that rates the overall quality of the given flow."""
+    """A U-Net over the evidence, with a global branch that rates the overall quality of the input flow."""
 
     def __init__(self, width: int = 32) -> None:
         super().__init__()

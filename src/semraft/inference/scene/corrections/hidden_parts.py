@@ -59,9 +59,9 @@ def _erode(region: Region) -> Region:
 
 def _list_objects(proposals: Proposals) -> Iterator[tuple[Box, Region, Positions]]:
     """Yield the region and the targets of each remembered object and of each mask."""
-    for one in proposals.discoveries:
-        if one.remembered is not None:
-            yield one.box, one.remembered, one.targets
+    for discovery in proposals.discoveries:
+        if discovery.remembered is not None:
+            yield discovery.box, discovery.remembered, discovery.targets
     if proposals.objects.any():
         for box, mask in object_masks(proposals.objects * (proposals.has_object_motion & ~proposals.boxed)):
             yield box, mask, proposals.candidates.near[:, *box]

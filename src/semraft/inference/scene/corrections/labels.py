@@ -28,7 +28,7 @@ REACH_FRAC = 0.6
 def apply_labels(
     plain: Proposals,
     selected: Selection,
-    given: Flow,
+    input_flow: Flow,
     objects: ObjectIds,
     hints: Hints,
     options: SceneOptions,
@@ -47,13 +47,13 @@ def apply_labels(
         is_unsplit = resize_mask((cars == 0) & (objects > 0), pair.size)[HALF]
         objects = cars
     proposals = add_labels(plain, resize_mask(objects, pair.size), hints, options)
-    labeled = select(proposals, given, objects)
+    labeled = select(proposals, input_flow, objects)
     claimed = pair.targets_of(resize_flow(labeled.flow, pair.size))
     is_changed = _find_accepted(proposals, claimed - pair.pixels, earlier - pair.pixels, hints) & ~is_unsplit
-    in_pixels = (from_half_grid(np.uint8(255) * is_changed, pair, given.shape) > 127).view(np.uint8)
+    in_pixels = (from_half_grid(np.uint8(255) * is_changed, pair, input_flow.shape) > 127).view(np.uint8)
     selection = Selection(
         np.asarray(cv2.copyTo(labeled.flow, in_pixels, selected.flow.copy())),
-        np.asarray(cv2.copyTo(labeled.given_share, in_pixels, selected.given_share.copy())),
+        np.asarray(cv2.copyTo(labeled.input_share, in_pixels, selected.input_share.copy())),
         np.where(is_changed, labeled.confidence, selected.confidence),
         np.where(is_unsplit, selected.moving, labeled.moving),
     )
@@ -65,21 +65,21 @@ def _find_accepted(proposals: Proposals, claimed: Positions, earlier: Positions,
     ids = proposals.objects
     is_near = np.zeros(ids.shape, bool)
     is_contradicted = np.zeros(ids.shape, bool)
-    for tight, mask in object_masks(ids):
-        number = int(ids[tight][mask][0])
+    for tight_box, mask in object_masks(ids):
+        number = int(ids[tight_box][mask][0])
         reach = round(REACH_FRAC * max(mask.shape))
-        rows, columns = (slice(max(part.start - reach, 0), part.stop + reach) for part in tight)
+        rows, columns = (slice(max(part.start - reach, 0), part.stop + reach) for part in tight_box)
         box = rows, columns
         is_near[box] = True
-        is_box = bool(proposals.boxed[tight][mask].any())
-        own = ids[box] == number
+        is_box = bool(proposals.boxed[tight_box][mask].any())
+        label_mask = ids[box] == number
         is_instance = number not in hints.regions
         # A track has followed the object's motion over many pairs, so only a clear majority overrules it.
         is_tracked = is_instance and number <= len(hints.bodies) and hints.bodies[number - 1] is not None
-        is_misplaced = proposals.on_object[tight].any()  # A confirmed object extends beyond the label.
+        is_misplaced = proposals.on_object[tight_box].any()  # A confirmed object extends beyond the label.
         credit = np.inf if is_tracked and not is_misplaced else rate_label(mask, is_box)
         flows = claimed[:, *box], earlier[:, *box]
-        is_contradicted[box] |= find_contradicted(proposals.pair, box, own, *flows, credit)
+        is_contradicted[box] |= find_contradicted(proposals.pair, box, label_mask, *flows, credit)
         is_contradicted[box] |= find_contradicted(proposals.pair, box, ids[box] == 0, *flows, credit)
     # Without the dilation, a seam of background would follow the edge of a label across its object.
     return np.asarray(is_near & ~is_contradicted & ~dilate(proposals.on_object, 3))

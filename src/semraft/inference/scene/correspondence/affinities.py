@@ -29,23 +29,25 @@ def find_affinities(colors: UInt8[np.ndarray, "h w 3"], step_px: int = 2) -> Aff
     """Compute the affinities of neighbors that are `step_px` apart, from their colors."""
     affinities = []
     decay = np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
-    for one, other in _NEIGHBORS:
-        difference = cv2.absdiff(colors[one], colors[other]).astype(np.float32)
+    for pixels, neighbors in _NEIGHBORS:
+        difference = cv2.absdiff(colors[pixels], colors[neighbors]).astype(np.float32)
         affinities.append(np.exp(-step_px / REACH_PX - cv2.transform(difference, decay)))
     return Affinities(*affinities)
 
 
 def cut_outlines(affinities: Affinities, objects: Integer[np.ndarray, "h w"]) -> None:
     """Weaken the affinities across the outlines of objects, in place."""
-    for affinity, (one, other) in zip(affinities, _NEIGHBORS, strict=True):
-        affinity[objects[one] != objects[other]] *= OUTLINE_AFFINITY
+    for affinity, (pixels, neighbors) in zip(affinities, _NEIGHBORS, strict=True):
+        affinity[objects[pixels] != objects[neighbors]] *= OUTLINE_AFFINITY
 
 
 def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], least: float) -> Affinities:
     """Raise the affinities within each object to at least `least`."""
     if not objects.any():
         return affinities
-    inside = ((objects[one] == objects[other]) & (objects[one] > 0) for one, other in _NEIGHBORS)
+    inside = (
+        (objects[pixels] == objects[neighbors]) & (objects[pixels] > 0) for pixels, neighbors in _NEIGHBORS
+    )
     return Affinities(*map(np.maximum, affinities, (np.float32(least) * tied for tied in inside)))
 
 

@@ -113,7 +113,7 @@ def follow_both_ways(
 
 def _follow(gray1: Gray, gray2: Gray, points: Points, levels: int) -> tuple[Points, Bool[np.ndarray, " _"]]:
     stop = (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 0.02)
-    ends, found, _ = cv2.calcOpticalFlowPyrLK(
+    ends, status, _ = cv2.calcOpticalFlowPyrLK(
         gray1, gray2, points, points.copy(), winSize=(12, 12), maxLevel=levels, criteria=stop
     )
-    return ends, found[:, 0] > 0
+    return ends, status[:, 0] > 0

@@ -56,18 +56,18 @@ class Matches(NamedTuple):
 
 
 def find_matches(
-    pair: ImagePair, given: Positions, dis: Positions, fixed: Region, min_texture: float
+    pair: ImagePair, input_targets: Positions, dis: Positions, fixed: Region, min_texture: float
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
     objects = np.zeros(fixed.shape, np.int32)
     affinities = SideTask(lambda: find_affinities(smooth_colors(pair.image1)))
-    targets = given
-    cost = pair.local_cost(given)
-    if dis is not given:
-        other_cost = pair.local_cost(dis)
-        is_better = pair.contains(given) & (other_cost < cost)
-        targets = np.where(is_better, dis, given)
-        cost = np.where(is_better, other_cost, cost)
+    targets = input_targets
+    cost = pair.local_cost(input_targets)
+    if dis is not input_targets:
+        dis_cost = pair.local_cost(dis)
+        is_better = pair.contains(input_targets) & (dis_cost < cost)
+        targets = np.where(is_better, dis, input_targets)
+        cost = np.where(is_better, dis_cost, cost)
     usable = ~dilate(fixed, 5)
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
     textured = pair.texture > min_texture

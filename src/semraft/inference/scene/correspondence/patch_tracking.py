@@ -30,6 +30,6 @@ def track_corners(
         Their ends, whether each end leads back to its corner, and the mean difference of the two windows.
     """
     options: dict[str, Any] = {"winSize": (WINDOW_PX, WINDOW_PX), "maxLevel": 2}
-    ends, found, errors = cv2.calcOpticalFlowPyrLK(first, second, corners, NOTHING, **options)
+    ends, status, errors = cv2.calcOpticalFlowPyrLK(first, second, corners, NOTHING, **options)
     back, _, _ = cv2.calcOpticalFlowPyrLK(second, first, ends, NOTHING, **options)
-    return ends, (found[:, 0] > 0) & (np.abs(back - corners).max(axis=1) < 1), errors[:, 0]
+    return ends, (status[:, 0] > 0) & (np.abs(back - corners).max(axis=1) < 1), errors[:, 0]

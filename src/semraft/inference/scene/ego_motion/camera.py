@@ -36,12 +36,12 @@ class ParallaxModel(NamedTuple):
 
     def parallax(self, targets: Positions) -> tuple[Map, Map]:
         """Return the parallax that best explains the targets, and the flow per unit of parallax."""
-        found = np.empty((2, *targets.shape[1:]), np.float32)
+        parallax_and_scale = np.empty((2, *targets.shape[1:]), np.float32)
         points = np.ascontiguousarray(targets, np.float32).reshape(2, -1)
         scene_numba.parallax_of_targets(
-            self._flatten(points.shape[1]), self.epipole, points, found.reshape(2, -1)
+            self._flatten(points.shape[1]), self.epipole, points, parallax_and_scale.reshape(2, -1)
         )
-        return found[0], found[1]
+        return parallax_and_scale[0], parallax_and_scale[1]
 
     def _flatten(self, count: int) -> Float32[np.ndarray, "3 _"]:
         return np.ascontiguousarray(self.at_infinity, np.float32).reshape(3, count)

@@ -52,8 +52,10 @@ def choose_road(
     adopted = known.with_road(camera, parallax)
     grounds = [adopted] if _do_agree(pair, known, adopted) else [known, adopted]
     if (road := find_road(pair, camera, matches, voters)) is not None:
-        own, expected = (np.median(one[_SOME][is_near[_SOME]]) for one in (road, parallax))
-        if SPEED_RATIOS[0] * expected < own < SPEED_RATIOS[1] * expected:
+        road_parallax, known_parallax = (
+            np.median(parallax_map[_SOME][is_near[_SOME]]) for parallax_map in (road, parallax)
+        )
+        if SPEED_RATIOS[0] * known_parallax < road_parallax < SPEED_RATIOS[1] * known_parallax:
             grounds.append(known.with_road(camera, road))
     best = grounds[0] if len(grounds) == 1 else _find_best(pair, grounds, is_near)
     return None if best is known else best.road
@@ -73,7 +75,7 @@ def _find_best(pair: ImagePair, grounds: list[Ground], is_near: Region) -> Groun
     targets = [ground.targets(box) for ground in grounds]
     is_textured = can_distinguish(pair, targets[0], pair.pixels[:, *box], box)
     support = np.array(
-        [(is_textured & (pair.local_cost(one, 5, box) < MAX_COST))[is_near[box]].mean() for one in targets]
+        [(is_textured & (pair.local_cost(ends, 5, box) < MAX_COST))[is_near[box]].mean() for ends in targets]
     )
     support[0] = CLEAR_RATIO * support[0] + CLEAR_FRAC
     return grounds[support.argmax()]

@@ -27,8 +27,8 @@ def fit_pan(size: tuple[int, int], starts: Points, ends: Points) -> Matrix | Non
     center = np.array(size[::-1]) / 2
     (x, y), (x2, y2) = ((points - center).T for points in (starts, ends))
     # The unknowns are a shift, a zoom, a roll and a yaw's perspective. They lack the shear of the ground.
-    one, zero = np.ones_like(x), np.zeros_like(x)
-    rows = np.stack([np.c_[one, zero, x, -y, -x * x2], np.c_[zero, one, y, x, -x * y2]], axis=1)
+    ones, zeros = np.ones_like(x), np.zeros_like(x)
+    rows = np.stack([np.c_[ones, zeros, x, -y, -x * x2], np.c_[zeros, ones, y, x, -x * y2]], axis=1)
     start = np.r_[np.median(flow[flow_px >= np.median(flow_px)], axis=0), 0, 0, 0]
     solution, squares = fit_robustly(rows, flow, start, _SCALES_PX, RobustLoss.GEMAN_MCCLURE, ridge=1e-3)
 

@@ -38,14 +38,14 @@ TEXT_FRAC = 0.1
 SHAKE_PX = 2.0
 """The largest common shift of the corners that counts as no motion."""
 MIN_REGIONS = 8
-MIN_RESTING_FRAC = 0.6
+MIN_STATIONARY_FRAC = 0.6
 """The fraction of the sides' textured regions that must hold a motionless corner."""
 MIN_BESIDE_FRAC = 0.2
 """The same limit for the regions that are level with a flow that looks like a drive."""
 FAINT_STILL_PX = 0.45
 """The noise of the track of a faint corner, as on a floor or in a dim or enlarged image."""
 LEVEL_FRAC, STEEP_FRAC = 0.85, 0.3
-"""The fraction of the regions that must rest in each third of the image, by the rival drive's direction.
+"""The fraction of stationary regions that each third of the image needs, by the rival drive's direction.
 
 The less that direction suits a vehicle, the less evidence is needed. Reflections in a windshield reach 0.75.
 """
@@ -57,20 +57,20 @@ CHANGE_BAND = 2
 """The band of the noise that has the scale of those changes."""
 
 
-class RestingRegions(NamedTuple):
+class StationaryRegions(NamedTuple):
     """The numbers of regions in the upper, the middle and the lower third of the rows."""
 
-    resting: Int[np.ndarray, " 3"]
+    stationary: Int[np.ndarray, " 3"]
     tracked: Int[np.ndarray, " 3"]
 
     @property
     def lowest_frac(self) -> float:
-        """The resting fraction of the worst third. The sky, the distance and the hood each fill only one."""
-        return float((self.resting / np.maximum(self.tracked, MIN_REGIONS)).min())
+        """The stationary fraction of the worst third. Sky, distance and hood each fill only one third."""
+        return float((self.stationary / np.maximum(self.tracked, MIN_REGIONS)).min())
 
 
-def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Region | None) -> bool:
-    """Return whether clear corners rest at the sides of the image, or corners of any strength all over it.
+def is_background_stationary(pair: ImagePair, direction: Values | None, on_road: Region | None) -> bool:
+    """Return whether clear corners are stationary at the image's sides, or any corners all over it.
 
     Args:
         direction: The unit translation of the drive that fits the flow, if there is one.
@@ -81,20 +81,20 @@ def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Re
         return False
     gray1, gray2 = (shrink(gray, size) for gray in pair.grays)
     fixed = np.zeros(size, bool) if pair.is_open is None else resize_mask(pair.is_open, size) == 0
-    if _rests_at_sides(gray1, gray2, fixed, on_road):
+    if _is_stationary_at_sides(gray1, gray2, fixed, on_road):
         return True
     is_steep = direction is not None and abs(direction[1]) > STEEP_SINE
     needed_frac = STEEP_FRAC if is_steep else LEVEL_FRAC
-    return count_resting_regions(track_corners(gray1, gray2, fixed), size).lowest_frac >= needed_frac
+    return count_stationary_regions(track_corners(gray1, gray2, fixed), size).lowest_frac >= needed_frac
 
 
-def count_resting_regions(tracks: CornerTracks, size: tuple[int, ...]) -> RestingRegions:
+def count_stationary_regions(tracks: CornerTracks, size: tuple[int, ...]) -> StationaryRegions:
     """Count the regions that hold a motionless track, and those that hold any track."""
-    rests = _find_resting(tracks.ends - tracks.starts, FAINT_STILL_PX)
+    is_still = _find_stationary(tracks.ends - tracks.starts, FAINT_STILL_PX)
     regions = to_regions(tracks.starts, size)
     thirds = [3 * tracks.starts[:, 1] // size[0] == third for third in range(3)]
-    return RestingRegions(
-        resting=np.array([len(set(regions[third & rests])) for third in thirds]),
+    return StationaryRegions(
+        stationary=np.array([len(set(regions[third & is_still])) for third in thirds]),
         tracked=np.array([len(set(regions[third])) for third in thirds]),
     )
 
@@ -109,7 +109,7 @@ def find_changed(pair: ImagePair, textured: Region) -> Region:
     return np.asarray(changes > NOISE_RATIO * max(np.quantile(changes[textured], 0.75), amplified))
 
 
-def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | None) -> bool:
+def _is_stationary_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | None) -> bool:
     size = fixed.shape
     corners = find_corners(gray1, fixed, CLEAR_CORNER)
     across, down = ((corners + 0.5) / size[::-1]).T
@@ -117,21 +117,21 @@ def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | N
         (np.minimum(across, 1 - across) < SIDE_FRAC) & (down > TEXT_FRAC) & (down < 1 - HOOD_FRAC)
     ]
     ends, is_found = follow_both_ways(gray1, gray2, corners)
-    rests = _find_resting(np.where(is_found[:, None], ends - corners, np.inf), STILL_PX)
+    is_still = _find_stationary(np.where(is_found[:, None], ends - corners, np.inf), STILL_PX)
     regions = to_regions(corners, size)
-    if len(set(regions[rests])) < max(MIN_REGIONS, MIN_RESTING_FRAC * len(set(regions))):
+    if len(set(regions[is_still])) < max(MIN_REGIONS, MIN_STATIONARY_FRAC * len(set(regions))):
         return False
     if on_road is None or not on_road.any():
         return True
-    # Distant hills rest above the flow of a drive, and drops on the windshield are a minority within it.
+    # Distant hills are stationary above a drive's flow, and drops on the windshield are a minority in it.
     follows = resize_mask(on_road, size)
     x, y = corners.astype(int).T
     is_beside = y >= np.quantile(np.nonzero(follows)[0], 0.1)
-    rests_beside = len(set(regions[is_beside & rests])) >= MIN_BESIDE_FRAC * len(set(regions[is_beside]))
-    return bool(rests_beside and rests.sum() > (~rests & follows[y, x]).sum())
+    is_enough = len(set(regions[is_beside & is_still])) >= MIN_BESIDE_FRAC * len(set(regions[is_beside]))
+    return bool(is_enough and is_still.sum() > (~is_still & follows[y, x]).sum())
 
 
-def _find_resting(flow: Points, tolerance_px: float) -> Bool[np.ndarray, " N"]:
+def _find_stationary(flow: Points, tolerance_px: float) -> Bool[np.ndarray, " N"]:
     """Mark the corners that share the most common small shift, because a camera on a pole sways."""
     small = flow[np.linalg.norm(flow, axis=1) < SHAKE_PX]
     if not len(small):

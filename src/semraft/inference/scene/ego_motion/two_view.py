@@ -33,7 +33,7 @@ from semraft.inference.scene.ego_motion.camera import (
 from semraft.inference.scene.ego_motion.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
 from semraft.inference.scene.ego_motion.known_road import Ground, choose_road
 from semraft.inference.scene.ego_motion.pan import fit_pan
-from semraft.inference.scene.ego_motion.resting import find_changed, is_background_at_rest
+from semraft.inference.scene.ego_motion.resting import find_changed, is_background_stationary
 from semraft.inference.scene.ego_motion.road import find_road, static_matches
 from semraft.inference.scene.ego_motion.shutter import fit_row_shift, row_terms
 from semraft.ops.kernels.side_tasks import SideTask
@@ -43,8 +43,8 @@ MIN_POINTS = 60
 MAX_POINTS = 2000
 PLANE_PX = 1.0
 """Maximum reprojection error of an inlier of a homography."""
-RESTING_PX = 0.25
-"""The same limit for a background that is known to rest. It keeps slow traffic out of the fit."""
+STATIONARY_PX = 0.25
+"""The same limit for a background that is known to be stationary. It keeps slow traffic out of the fit."""
 STATIONARY_FRAC = 0.85
 """The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
 CLEAR_FRAC = 0.9
@@ -61,8 +61,8 @@ MAX_GAINING_FRAC = 0.15
 """In a pair that differs only by noise, a smaller fraction of the matches exceeds `NOISE_GAIN`."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
-MIN_RESTING_VOTES = 0.2
-"""With a smaller fraction of such matches, the test for a resting background is not worth its time."""
+MIN_STATIONARY_VOTES = 0.2
+"""With a smaller fraction of such matches, the test for a stationary background is not worth its time."""
 STILL_PX = 0.5
 """The flow below which a match may be fixed to the camera."""
 MIN_FLOWING_FRAC = 0.15
@@ -109,29 +109,31 @@ def estimate_two_view(
     if intrinsics is None:
         intrinsics = assumed if hints.road is None else hints.road.camera.intrinsics
     matched = _Matched(pair, matches, intrinsics)
-    known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
+    known_road = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
     flow_px = length(matches - pair.pixels)
     # Traffic may outvote the background, which a stationary camera moves by very little.
-    resting = voters & (flow_px < ROCKING_PX)
+    still = voters & (flow_px < ROCKING_PX)
     if hints.is_stationary:
-        stationary = _fit_stationary(matched, resting)
+        stationary = _fit_stationary(matched, still)
         return stationary._replace(reason="the sequence shows that the camera is stationary")
     flowing = voters & (flow_px > STILL_PX)
-    if known:
-        return _fit_with_known_road(matched, flowing, known)
+    if known_road:
+        return _fit_with_known_road(matched, flowing, known_road)
     if pair.levels.noisiness and _is_only_noise(matched, voters):
-        return _fit_stationary(matched, resting)._replace(reason="the images differ only by noise")
-    found = _fit_majority(matched, voters, flowing, options)
-    is_open = found.status in ("driving", "not rigid") or found.is_close_call
-    may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
-    direction = required(found.motion).translation if found.status == "driving" else None
-    if may_rest and is_background_at_rest(pair, direction, _find_street(pair, found, matches, flowing)):
-        stationary = _fit_stationary(matched, resting)
+        return _fit_stationary(matched, still)._replace(reason="the images differ only by noise")
+    geometry = _fit_majority(matched, voters, flowing, options)
+    is_open = geometry.status in ("driving", "not rigid") or geometry.is_close_call
+    may_be_stationary = is_open and still.sum() > MIN_STATIONARY_VOTES * voters.sum()
+    direction = required(geometry.motion).translation if geometry.status == "driving" else None
+    if may_be_stationary and is_background_stationary(
+        pair, direction, _find_street(pair, geometry, matches, flowing)
+    ):
+        stationary = _fit_stationary(matched, still)
         return stationary._replace(reason="the texture beside the moving things is motionless")
     is_sideways = direction is not None and abs(direction[2]) < MAX_PAN_COSINE
     if is_sideways and (pan := fit_pan(pair.size, *matched.sample(voters))) is not None:
         return _from_homography(matched, pan, "the camera pans after a subject")
-    return found
+    return geometry
 
 
 def _is_only_noise(matched: _Matched, voters: Region) -> bool:
@@ -146,11 +148,13 @@ def _is_only_noise(matched: _Matched, voters: Region) -> bool:
     return bool(np.mean(gains > NOISE_GAIN) < MAX_GAINING_FRAC)
 
 
-def _find_street(pair: ImagePair, found: TwoView, matches: Positions, flowing: Region) -> Region | None:
+def _find_street(pair: ImagePair, geometry: TwoView, matches: Positions, flowing: Region) -> Region | None:
     """Return the flowing matches that fit a drive. Return None if nothing suggests a drive along a road."""
-    if found.status != "driving" or (found.road is None and is_across(required(found.motion).translation)):
+    if geometry.status != "driving" or (
+        geometry.road is None and is_across(required(geometry.motion).translation)
+    ):
         return None
-    parallax, _, on_line = static_matches(pair.pixels, found.camera, matches)
+    parallax, _, on_line = static_matches(pair.pixels, geometry.camera, matches)
     return np.asarray(flowing & on_line & (parallax > 0))
 
 
@@ -176,19 +180,21 @@ def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: S
     return stationary._replace(is_close_call=stationary.fit_frac <= CLEAR_FRAC)
 
 
-def _fit_stationary(matched: _Matched, use: Region, tolerance_px: float = RESTING_PX) -> TwoView:
+def _fit_stationary(matched: _Matched, use: Region, tolerance_px: float = STATIONARY_PX) -> TwoView:
     """Fit a camera that only rotates."""
     first, second = matched.sample(use)
     plane_frac = 0.0
     homography: Matrix = np.eye(3)
     if len(first) >= MIN_POINTS:
-        found, on_plane = cv2.findHomography(first, second, cv2.RANSAC, tolerance_px, maxIters=HYPOTHESES)
-        if found is not None:
+        ransac_fit, on_plane = cv2.findHomography(
+            first, second, cv2.RANSAC, tolerance_px, maxIters=HYPOTHESES
+        )
+        if ransac_fit is not None:
             plane_frac = float(on_plane.mean())
             # A fit to the gaps in the traffic is wrong far from them, so it must explain more than no motion.
             still_frac = np.mean(length((second - first).T) < tolerance_px)
-            if tolerance_px > RESTING_PX or still_frac < STATIONARY_FRAC * plane_frac:
-                homography = found
+            if tolerance_px > STATIONARY_PX or still_frac < STATIONARY_FRAC * plane_frac:
+                homography = ransac_fit
     reason = f"{plane_frac:.0%} of the matches fit one homography"
     return _from_homography(matched, homography, reason)._replace(fit_frac=plane_frac)
 

@@ -19,7 +19,7 @@ def carry_labels(objects: ObjectIds, flow: Flow) -> ObjectIds:
     """Move each label along the flow. The object that ends lower is nearer, and covers the others."""
     boxed, prior = rate_boxes(objects, objects > 0)
     carried = np.zeros_like(objects)
-    for box, mask in sorted(object_masks(objects), key=lambda found: found[0][0].stop):
+    for box, mask in sorted(object_masks(objects), key=lambda box_and_mask: box_and_mask[0][0].stop):
         is_box = boxed[box][mask].any()
         rows, columns = np.nonzero(mask & (prior[box] > 0))  # The corners of a box are background.
         starts = np.array([columns + box[1].start, rows + box[0].start], np.float32)

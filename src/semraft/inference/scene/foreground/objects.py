@@ -74,12 +74,12 @@ def move_objects(
     """
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))
-    found = MovedObjects(static.copy(), static.copy(), np.zeros_like(core), matches.objects.copy())
-    matches = matches._replace(objects=found.ids)
+    moved_objects = MovedObjects(static.copy(), static.copy(), np.zeros_like(core), matches.objects.copy())
+    matches = matches._replace(objects=moved_objects.ids)
     # The sweep also matches a car that drives along, but at a depth that no parked car could have.
     is_traffic = is_not_static(pair, geometry, static)
-    for box, whole in list(object_masks(found.ids)):
-        number = found.ids[box][whole][0]
+    for box, whole in list(object_masks(moved_objects.ids)):
+        number = moved_objects.ids[box][whole][0]
         body = bodies[number - 1] if number <= len(bodies) else None
         is_stationary = body is not None and body.is_stationary
         mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
@@ -89,11 +89,11 @@ def move_objects(
             continue
         if number in incomplete and is_near and not is_stationary:
             box, whole = complete_mask(pair, matches, static, box, whole, motion)
-            found.ids[box][whole] = number
+            moved_objects.ids[box][whole] = number
             mask = whole
             motion = align(motion, thin_out(pair.pixels[:, *box][:, mask]), scales)
         proposed = motion.targets(pair.pixels[:, *box])
-        np.copyto(found.affine[:, *box], proposed, where=whole)
+        np.copyto(moved_objects.affine[:, *box], proposed, where=whole)
         if near_objects and is_near:
             curved = motion.as_quadratic()
             if motion.base is None or is_stationary:
@@ -103,9 +103,9 @@ def move_objects(
             may_be_parked = is_stationary or (body is None and is_traffic[box][mask].mean() < 0.5)
             if may_be_parked and _is_static_better(pair, box, mask, proposed, static[:, *box]):
                 proposed = static[:, *box]
-        np.copyto(found.near[:, *box], proposed, where=whole)
-        found.has_motion[box] |= whole
-    return found
+        np.copyto(moved_objects.near[:, *box], proposed, where=whole)
+        moved_objects.has_motion[box] |= whole
+    return moved_objects
 
 
 def _is_static_better(pair: ImagePair, box: Box, mask: Region, rigid: Positions, static: Positions) -> bool:

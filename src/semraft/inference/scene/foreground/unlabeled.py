@@ -1,4 +1,4 @@
-"""Detection of moving objects that have no label and that the given flow may have missed.
+"""Detection of moving objects that have no label and that the input flow may have missed.
 
 Flow methods often miss small, fast objects, such as a crossing car. Such an object is unexplained by the
 static scene in both images. Patches are matched between these regions, and matches that agree propose a
@@ -95,7 +95,7 @@ def find_unlabeled_objects(
 
     Args:
         explained: The targets of the static scene.
-        dense: The better of the given flow and DIS at each point.
+        dense: The better of the input flow and DIS at each point.
         free: The points that may belong to an unlabeled object.
         is_road_known: Whether the road comes from a sequence, so that the sky need not be searched.
     """
@@ -109,11 +109,11 @@ def find_unlabeled_objects(
         top = max(int((geometry.road > 0).any(axis=1).argmax() - ABOVE_HORIZON_FRAC * len(free)), 0)
     starts, ends = _match_patches(halves, unexplained1 & free, dilate(~dilate(reached, 3), 3), top)
     x, y = (starts / 2).astype(np.intp)
-    own = ends - explained[:, y, x]
-    is_new = length(own) > AGREE_PX
+    residual_flow = ends - explained[:, y, x]
+    is_new = length(residual_flow) > AGREE_PX
     if geometry.status == "driving" and geometry.road is None:
         # The scene may not be a street, and repeated patterns match too, so only crossing traffic counts.
-        is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
+        is_new &= (np.abs(residual_flow[1]) < np.abs(residual_flow[0]) / 4) & (length(residual_flow) > _PATCH)
     groups = _propose_motions(starts[:, is_new], ends[:, is_new])
     return tuple(filter(None, map_side_by_side(lambda group: _fit_object(pair, dense, *group), groups)))
 
@@ -204,7 +204,9 @@ def _propose_motions(starts: Points, ends: Points) -> Iterator[tuple[Affine, Poi
     """Yield the affine motions of groups of neighboring matches, the largest first, each with its matches."""
     starts = np.ascontiguousarray(starts)
     ends = np.ascontiguousarray(ends)
-    apart_px, flows_apart_px = (length(one[:, None] - one[..., None]) for one in (starts, ends - starts))
+    apart_px, flows_apart_px = (
+        length(vectors[:, None] - vectors[..., None]) for vectors in (starts, ends - starts)
+    )
     agree = (apart_px < NEIGHBOR_PX) & (flows_apart_px < AGREE_PX + MAX_STRAIN * apart_px)
     is_near = apart_px < NEIGHBOR_PX / 2
     unused = np.ones(starts.shape[1], bool)

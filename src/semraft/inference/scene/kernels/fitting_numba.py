@@ -73,16 +73,16 @@ def align_motion(features, wanted, terms, base, slope_gain, coefficients):
                 x, y = x + coefficients[0, k] * terms[point, k], y + coefficients[1, k] * terms[point, k]
             if 0 <= x <= width - 1 and 0 <= y <= height - 1:
                 left, top = min(int(x), width - 2), min(int(y), height - 2)
-                at = 4 * (top * width + left)
-                upper, lower = load(features, at, 4), load(features, at + 4 * width, 4)
-                upper += (load(features, at + 4, 4) - upper) * (x - left)
-                lower += (load(features, at + 4 * width + 4, 4) - lower) * (x - left)
-                found = upper + (lower - upper) * (y - top)
+                offset = 4 * (top * width + left)
+                upper, lower = load(features, offset, 4), load(features, offset + 4 * width, 4)
+                upper += (load(features, offset + 4, 4) - upper) * (x - left)
+                lower += (load(features, offset + 4 * width + 4, 4) - lower) * (x - left)
+                target_features = upper + (lower - upper) * (y - top)
                 for k in range(count):
                     term = terms[point, k] / slope_gain
-                    equation[k], equation[count + k] = found[1] * term, found[2] * term
-                miss = equation[2 * count] = wanted[point] - found[0]
-                _add_equation(system, equation, 1 / (1 + (miss / 0.3) ** 2))
+                    equation[k], equation[count + k] = target_features[1] * term, target_features[2] * term
+                residual = equation[2 * count] = wanted[point] - target_features[0]
+                _add_equation(system, equation, 1 / (1 + (residual / 0.3) ** 2))
         damping = 1e-6
         largest = 0.0
         for k in range(2 * count):

@@ -82,10 +82,12 @@ def weigh_proposals(cells, fits, weights):
 
 
 @kernel
-def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_objects, out, given_share):
+def blend_proposals(
+    input_flow, xs, ys, weights, columns, rows, scale, objects, grid_objects, out, input_share
+):
     """Write the weighted mean of each pixel's heaviest group of proposals within 1 px + 3 % of one of them.
 
-    Proposal 0 is the flow `given` at full resolution. The targets `xs` and `ys` of the others and all
+    Proposal 0 is `input_flow` at full resolution. The targets `xs` and `ys` of the others and all
     `weights` are on the half grid (`h w LANES`). `columns` and `rows` are the pixels' positions on it, and
     `scale` converts its flow. A pixel is interpolated only from the points of its own object, if there are
     any among the nearest four.
@@ -102,9 +104,9 @@ def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_
             b, d = (one - down) * across, down * across
             a, c = one - down - b, down - d
             if objects.size:
-                own = objects[y, x]
-                same = a * (grid_objects[top, left] == own), b * (grid_objects[top, right] == own)
-                same_low = c * (grid_objects[low, left] == own), d * (grid_objects[low, right] == own)
+                label = objects[y, x]
+                same = a * (grid_objects[top, left] == label), b * (grid_objects[top, right] == label)
+                same_low = c * (grid_objects[low, left] == label), d * (grid_objects[low, right] == label)
                 share = same[0] + same[1] + same_low[0] + same_low[1]
                 if 0 < share < 0.999:
                     a, b, c, d = same[0] / share, same[1] / share, same_low[0] / share, same_low[1] / share
@@ -113,8 +115,8 @@ def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_
             u = (_interpolate(xs, at, LANES * width, corners) - two * (np.float32(left) + b + d)) * scale[0]
             v = (_interpolate(ys, at, LANES * width, corners) - two * (np.float32(top) + c + d)) * scale[1]
             w = where(w >= 0.04, w, 0)
-            u = where(lanes >= 1, u, given[y, x, 0])
-            v = where(lanes >= 1, v, given[y, x, 1])
+            u = where(lanes >= 1, u, input_flow[y, x, 0])
+            v = where(lanes >= 1, v, input_flow[y, x, 1])
             heaviest = zero
             for i in range(LANES):
                 if w[i] > 0:
@@ -125,7 +127,7 @@ def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_
                     if total > heaviest:
                         heaviest, group = total, group * (one / total)
                         out[y, x, 0], out[y, x, 1] = u[i] + lane_sum(group * du), v[i] + lane_sum(group * dv)
-                        given_share[y, x] = group[0]
+                        input_share[y, x] = group[0]
                     if total > 0.6:  # No other group can be heavier by much.
                         break
 

@@ -29,7 +29,7 @@ def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, co
     for y in range(codes1.shape[0]):
         for x in range(codes1.shape[1]):
             far_x, far_y, far_z, code = far[0, y, x], far[1, y, x], far[2, y, x], codes1[y, x]
-            at = (y * codes1.shape[1] + x) * count
+            base = (y * codes1.shape[1] + x) * count
             for k in range(0, count, LANES):
                 scale = 1 / max(load(along_z, k, LANES) + far_z, 0.3)
                 u, v = (load(along_x, k, LANES) + far_x) * scale, (load(along_y, k, LANES) + far_y) * scale
@@ -41,12 +41,14 @@ def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, co
                     matches[np.uint32(k + lane)] = flat[np.uint32(max(places[np.uint32(k + lane)], 0))]
             for k in range(0, count, LANES):
                 match = load(matches, k, LANES)
-                one, other = view(match, np.uint8), view((match & 0) + code, np.uint8)
-                apart = view(max(one, other) - min(one, other), np.int32)
-                total = min((apart & 255) + (apart >> 8 & 255) + (apart >> 16 & 255), max_cost)
+                match_bytes, code_bytes = view(match, np.uint8), view((match & 0) + code, np.uint8)
+                diffs = view(max(match_bytes, code_bytes) - min(match_bytes, code_bytes), np.int32)
+                total = min((diffs & 255) + (diffs >> 8 & 255) + (diffs >> 16 & 255), max_cost)
                 total = where(view(match, np.int32) >> 24 >= 1, total, outside_cost)
                 store(
-                    costs, at + k, convert(where(load(places, k, LANES) >= 0, total, outside_cost), np.uint8)
+                    costs,
+                    base + k,
+                    convert(where(load(places, k, LANES) >= 0, total, outside_cost), np.uint8),
                 )
 
 
@@ -159,8 +161,8 @@ def _follow_paths(back, start, stop, costs, penalties, paths, least, forward, ba
                     winners = min(winners, where(is_best, load(levels, k, LANES), count))
                 k = min(max(lane_min(winners), 1), count - 2)
                 slope = totals[k - 1] - totals[k + 1]
-                bend = totals[k - 1] + totals[k + 1] - 2 * totals[k]
-                best[y, x] = k + min(max(slope / max(2.0 * bend, 1e-6), -1.0), 1.0)
+                curvature = totals[k - 1] + totals[k + 1] - 2 * totals[k]
+                best[y, x] = k + min(max(slope / max(2.0 * curvature, 1e-6), -1.0), 1.0)
 
 
 @expanded

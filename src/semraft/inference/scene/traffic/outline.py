@@ -96,28 +96,30 @@ def to_points(box: Box, step: int = 1) -> Box:
     return rows, columns
 
 
-def find_outline(found: Proposals, background: Background, points: Points, motion: Motion) -> Outline | None:
+def find_outline(
+    proposals: Proposals, background: Background, points: Points, motion: Motion
+) -> Outline | None:
     """Grow a region from some points of an object. Return None unless its witnesses show traffic."""
     box = _surround(points, background.cost.shape)
     seed = mark_cells(points, box)
-    targets = motion.targets(found.pair.pixels[:, *to_points(box)])
+    targets = motion.targets(proposals.pair.pixels[:, *to_points(box)])
     flow = targets[:, ::2, ::2] - background.cells.pixels[:, *box]
-    match = compare_images(found.pair, targets, to_points(box))
+    match = compare_images(proposals.pair, targets, to_points(box))
     lags = is_lagging(flow, background.road.flow[:, *box] * (background.cells.road[box] > 0))
     gain, witnesses = _compare_with_background(background, box, flow, match, lags)
     if not (witnesses & seed).any():
         return None
     gain += SEED_GAIN * (fill_hull(np.argwhere((witnesses & seed).T), seed.shape) + seed * (1 - match.inside))
-    grown = _grow(found, box, gain)
-    if found.geometry.road is not None:
-        grown = _remove_ground(grown, witnesses, lags, found.geometry.road[to_points(box, 2)])
+    grown = _grow(proposals, box, gain)
+    if proposals.geometry.road is not None:
+        grown = _remove_ground(grown, witnesses, lags, proposals.geometry.road[to_points(box, 2)])
     mask = _keep_witnessed_parts(grown, witnesses & seed)
 
     is_wide = mask.any(axis=0).sum() > 3 * mask.any(axis=1).sum()  # Such a band is the dashboard's image.
     needed = np.where(length(flow) < 1, 1 if is_wide else STILL_WITNESS_FRAC, WITNESS_FRAC) * match.inside
     is_confirmed = witnesses[mask].sum() >= MIN_WITNESSES + needed[mask].sum()
     outline = Outline(box, mask, witnesses & mask, targets, match)
-    return outline if is_confirmed and _is_traffic(found, outline) else None
+    return outline if is_confirmed and _is_traffic(proposals, outline) else None
 
 
 def _to_cells(points: Points) -> np.ndarray:
@@ -142,12 +144,12 @@ def mark_cells(points: Points, box: Box) -> Region:
     return close_gaps(marked, 3)
 
 
-def _grow(found: Proposals, box: Box, gain: Map) -> Region:
+def _grow(proposals: Proposals, box: Box, gain: Map) -> Region:
     """Return the cells whose neighbors of similar color gain from a motion, without thin lines."""
     corners = to_points(box, 2)
-    affinities = find_affinities(smooth_colors(found.pair.image1)[corners].copy(), CELL_PX)
+    affinities = find_affinities(smooth_colors(proposals.pair.image1)[corners].copy(), CELL_PX)
     mean_gain = spread(gain[None], np.ones(gain.shape, bool), affinities)[0]
-    is_background = (mean_gain <= MIN_MEAN_GAIN) | found.fixed[corners]
+    is_background = (mean_gain <= MIN_MEAN_GAIN) | proposals.fixed[corners]
     return dilate(~dilate(is_background, 3), 3)
 
 
@@ -190,14 +192,16 @@ def _compare_with_background(
     return np.where(lags & ~witnesses, gain.clip(max=-MIN_GAIN), gain), witnesses
 
 
-def _is_traffic(found: Proposals, outline: Outline) -> bool:
+def _is_traffic(proposals: Proposals, outline: Outline) -> bool:
     """Return whether a region moves, and rises from the road if there is one."""
-    geometry = found.geometry
+    geometry = proposals.geometry
     corners = to_points(outline.box, 2)
     targets = outline.targets[:, ::2, ::2]
-    moves = is_not_static(found.pair, geometry, targets, corners)[outline.witnesses].mean() > MIN_MOVING_FRAC
+    moves = (
+        is_not_static(proposals.pair, geometry, targets, corners)[outline.witnesses].mean() > MIN_MOVING_FRAC
+    )
     looks_aside = geometry.status == "driving" and is_across(required(geometry.motion).translation)
-    if looks_aside and found.pair.pixels[1][corners][outline.mask].min() > found.pair.size[0] / 2:
+    if looks_aside and proposals.pair.pixels[1][corners][outline.mask].min() > proposals.pair.size[0] / 2:
         return False  # This is a reflection in the vehicle's own body.
     if geometry.road is None:
         return bool(moves)
@@ -207,17 +211,19 @@ def _is_traffic(found: Proposals, outline: Outline) -> bool:
     height = 1 - geometry.road[corners][outline.witnesses].min() / ground
     ratio = np.median(geometry.camera.at(*corners).parallax(targets)[0][outline.witnesses]) / ground
     is_oncoming = ONCOMING_RATIOS[0] < ratio < ONCOMING_RATIOS[1] and height < MAX_ONCOMING_HEIGHT
-    return bool(height > MIN_HEIGHT and (moves or is_oncoming) and not _is_fence(found, outline))
+    return bool(height > MIN_HEIGHT and (moves or is_oncoming) and not _is_fence(proposals, outline))
 
 
-def _is_fence(found: Proposals, outline: Outline) -> bool:
+def _is_fence(proposals: Proposals, outline: Outline) -> bool:
     """Return whether a static wall along the road matches too, so that the motion only skips some slats."""
     y, x = 2 * (np.argwhere(outline.witnesses) + [part.start for part in outline.box]).T
     y, x = (axis[None, :: 1 + len(axis) // 100].repeat(len(WALLS), 0) for axis in (y, x))
-    far = found.geometry.camera.at_infinity[:, y, x]
-    epipole = found.geometry.camera.epipole[:, None, None]
+    far = proposals.geometry.camera.at_infinity[:, y, x]
+    epipole = proposals.geometry.camera.epipole[:, None, None]
     # The parallax of such a wall grows with the distance from the epipole's column.
     aside = abs(far[0] * epipole[2] - far[2] * epipole[0]) + 1
-    parallax = WALLS * aside * (required(found.geometry.road)[y, x] / aside).max()
-    costs = found.pair.cost_of_points(found.pair.pixels[:, y, x], to_pixels(far + parallax * epipole)).mean(1)
+    parallax = WALLS * aside * (required(proposals.geometry.road)[y, x] / aside).max()
+    costs = proposals.pair.cost_of_points(
+        proposals.pair.pixels[:, y, x], to_pixels(far + parallax * epipole)
+    ).mean(1)
     return bool(costs.min() < FENCE_COST_FRAC * np.median(costs))

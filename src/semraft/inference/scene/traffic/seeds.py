@@ -38,24 +38,29 @@ class Seed(NamedTuple):
     is_remembered: bool = False
 
 
-def find_seeds(found: Proposals, background: Background) -> list[Seed]:
+def find_seeds(proposals: Proposals, background: Background) -> list[Seed]:
     """Return the largest groups of matches that are not static, seem to float, or follow a discovery."""
     cells, static, road, is_textured, *_ = background
-    matches = found.matches.targets[:, *cells.corners]
+    matches = proposals.matches.targets[:, *cells.corners]
     swept = cells.pixels + static.flow
-    rival = np.minimum(road.cost, np.where(length(matches - swept) > APART_PX, static.cost, 1))
-    moves = is_textured & (found.matches.cost[cells.corners] < rival.clip(max=NEUTRAL_COST))
-    moves &= is_not_static(found.pair, found.geometry, matches, cells.corners)
+    rival_cost = np.minimum(road.cost, np.where(length(matches - swept) > APART_PX, static.cost, 1))
+    moves = is_textured & (proposals.matches.cost[cells.corners] < rival_cost.clip(max=NEUTRAL_COST))
+    moves &= is_not_static(proposals.pair, proposals.geometry, matches, cells.corners)
 
     parallax, px_per_unit = cells.camera.parallax(swept)
     is_raised = (parallax - RAISED_RATIO * cells.road) * px_per_unit > MOVING_PX
     ground_below = np.minimum.accumulate(np.where(is_raised, np.inf, cells.road)[::-1])[::-1]
     floats = is_raised & (cells.road > 0) & (parallax > ONCOMING_RATIOS[0] * ground_below)
-    floats &= found.matched[cells.corners] & (road.cost - static.cost > 2 * MIN_GAIN)
+    floats &= proposals.matched[cells.corners] & (road.cost - static.cost > 2 * MIN_GAIN)
 
     seeds = [*_split(moves, cells, matches), *_split(floats, cells, swept)]
-    for one in found.discoveries:
-        seeds.append(Seed(_sample(found.pair.pixels[:, *one.box], one.hull), _sample(one.targets, one.hull)))
+    for discovery in proposals.discoveries:
+        seeds.append(
+            Seed(
+                _sample(proposals.pair.pixels[:, *discovery.box], discovery.hull),
+                _sample(discovery.targets, discovery.hull),
+            )
+        )
     return sorted(seeds, key=lambda seed: -seed.points.size)[:MAX_NEW_SEEDS]
 
 
@@ -71,19 +76,19 @@ def _sample(values: Positions, mask: Region) -> Points:
     return np.asarray(values[:, ::2, ::2][:, mask[::2, ::2]])
 
 
-def extrapolate(found: Proposals, one: Discovery) -> KnownObject:
+def extrapolate(proposals: Proposals, discovery: Discovery) -> KnownObject:
     """Predict an object in the next pair, if it keeps its velocity relative to the camera."""
-    turned = to_pixels(found.geometry.camera.at_infinity[:, *one.box])
+    turned = to_pixels(proposals.geometry.camera.at_infinity[:, *discovery.box])
     # The growth of its height is the ratio of its depths, also on a side that is foreshortened.
-    growth = (np.gradient(one.targets[1], axis=0) / 2).clip(0.7, 1.4)
-    flow = (one.targets - turned) * (growth / (2 - growth))
-    return KnownObject(_sample(one.targets, one.hull), _sample(flow, one.hull))
+    growth = (np.gradient(discovery.targets[1], axis=0) / 2).clip(0.7, 1.4)
+    flow = (discovery.targets - turned) * (growth / (2 - growth))
+    return KnownObject(_sample(discovery.targets, discovery.hull), _sample(flow, discovery.hull))
 
 
-def to_seed(found: Proposals, known: KnownObject) -> Seed:
+def to_seed(proposals: Proposals, known: KnownObject) -> Seed:
     """Add the camera's rotation to a remembered object, and drop the points that have left the image."""
-    is_inside = in_frame(known.points[0], known.points[1], found.pair.size)
+    is_inside = in_frame(known.points[0], known.points[1], proposals.pair.size)
     points = known.points[:, is_inside]
     x, y = (points / 2).astype(np.intp)
-    turn = to_pixels(found.geometry.camera.at_infinity[:, y, x]) - found.pair.pixels[:, y, x]
+    turn = to_pixels(proposals.geometry.camera.at_infinity[:, y, x]) - proposals.pair.pixels[:, y, x]
     return Seed(points, points + turn + known.flow[:, is_inside], is_remembered=True)

@@ -37,24 +37,24 @@ OUTLINE_BONUS = 0.2
 _FITTED_POINTS = 600
 
 
-def add_traffic(found: Proposals, memory: Memory) -> Proposals:
+def add_traffic(proposals: Proposals, memory: Memory) -> Proposals:
     """Add the moving objects to the proposals. Only their confirmation waits for the preceding pair."""
-    cells = find_cells(found.pair, found.geometry)
-    _, _, static, road, _, _ = found.rated
-    is_textured = ((found.pair.texture > MIN_TEXTURE) & find_movable(found))[cells.corners]
+    cells = find_cells(proposals.pair, proposals.geometry)
+    _, _, static, road, _, _ = proposals.rated
+    is_textured = ((proposals.pair.texture > MIN_TEXTURE) & find_movable(proposals))[cells.corners]
     is_textured &= static.match.inside == 1  # Any false match beats a static scene that leaves the image.
-    x, y = compute_gradient(found.pair)
+    x, y = compute_gradient(proposals.pair)
     structure = np.stack([to_cells(product) for product in (x * x, x * y, y * y)])
     background = Background(cells, static, road, is_textured, structure, road.match.cost.clip(max=MAX_COST))
-    new = find_seeds(found, background)
+    new_seeds = find_seeds(proposals, background)
 
-    remembered = [to_seed(found, known) for known in memory.recall_objects()]
+    remembered_seeds = [to_seed(proposals, known) for known in memory.recall_objects()]
     explained = np.full((*is_textured.shape, 2), np.nan, np.float32)
     objects = []
-    for seed in remembered + new:
+    for seed in remembered_seeds + new_seeds:
         if seed.points.shape[1] < MIN_SEED_CELLS or _is_explained(seed, explained):
             continue
-        if (outline := _confirm(found, background, seed)) is not None:
+        if (outline := _confirm(proposals, background, seed)) is not None:
             box, mask, _, targets, match = outline
             # Windows and wheels follow neither the object nor the background.
             is_changed = road.match.brightness[box] > CHANGED_LEVELS
@@ -68,10 +68,10 @@ def add_traffic(found: Proposals, memory: Memory) -> Proposals:
             objects.append(
                 Discovery(to_points(box), hull, targets, cost, is_confirmed=True, remembered=before)
             )
-    largest = sorted(objects, key=lambda one: -np.count_nonzero(one.hull))[:MAX_PROPOSALS]
-    memory.remember_objects(tuple(extrapolate(found, one) for one in largest))
-    plain = found._replace(has_object_motion=np.zeros_like(found.hulls))
-    return add_discoveries(plain, (*found.discoveries, *objects)) if objects else found
+    largest = sorted(objects, key=lambda discovery: -np.count_nonzero(discovery.hull))[:MAX_PROPOSALS]
+    memory.remember_objects(tuple(extrapolate(proposals, discovery) for discovery in largest))
+    plain = proposals._replace(has_object_motion=np.zeros_like(proposals.hulls))
+    return add_discoveries(plain, (*proposals.discoveries, *objects)) if objects else proposals
 
 
 def _is_explained(seed: Seed, explained: np.ndarray) -> bool:
@@ -81,21 +81,21 @@ def _is_explained(seed: Seed, explained: np.ndarray) -> bool:
     return bool((apart_px < AGREE_PX + 0.1 * length(targets - points)).mean() > 0.5)
 
 
-def _confirm(found: Proposals, background: Background, seed: Seed) -> Outline | None:
-    if (motion := _fit_motion(found, seed)) is None:
+def _confirm(proposals: Proposals, background: Background, seed: Seed) -> Outline | None:
+    if (motion := _fit_motion(proposals, seed)) is None:
         return None
-    outline = find_outline(found, background, seed.points, motion)
+    outline = find_outline(proposals, background, seed.points, motion)
     if outline is not None and outline.mask.sum() > MAX_GROWTH * seed.points.shape[1]:
         points = background.cells.pixels[:, *outline.box][:, outline.mask]
         motion = motion.as_quadratic() if points.shape[1] > CURVED_CELLS else motion
-        motion = align(motion, thin_out(points, _FITTED_POINTS), [found.pair.features])
-        outline = find_outline(found, background, points, motion)
+        motion = align(motion, thin_out(points, _FITTED_POINTS), [proposals.pair.features])
+        outline = find_outline(proposals, background, points, motion)
     return outline
 
 
-def _fit_motion(found: Proposals, seed: Seed) -> Motion | None:
+def _fit_motion(proposals: Proposals, seed: Seed) -> Motion | None:
     """Align a seed's motion to the images. If a remembered motion fails, try the dense matches too."""
-    pair = found.pair
+    pair = proposals.pair
     points, targets = thin_out(seed.points, _FITTED_POINTS), thin_out(seed.targets, _FITTED_POINTS)
     best, cost = None, np.inf
     if seed.is_remembered:
@@ -104,7 +104,7 @@ def _fit_motion(found: Proposals, seed: Seed) -> Motion | None:
         expected = blank._replace(coefficients=np.linalg.lstsq(terms.T, targets.T, rcond=None)[0].T)
         best = align(expected, points, [pair.features])
         cost = mean_cost(pair, points, best) - LEAVING_BONUS * (1 - pair.contains(targets).mean())
-        targets = found.matches.targets[:, *(points[::-1] / 2).astype(np.intp)]
+        targets = proposals.matches.targets[:, *(points[::-1] / 2).astype(np.intp)]
     if cost < GOOD_COST or (affine := fit_affine(points, targets, 2.0)) is None:
         return best
     motion = align(to_motion(affine, points), points, [pair.features])

@@ -1,4 +1,4 @@
-"""The evidence that a camera rests. Its landmarks are large structures beside and above the road.
+"""The evidence that a camera is stationary. Its landmarks are large structures beside and above the road.
 
 Motionless corners are not sufficient evidence, because many things stay fixed while driving too. Raindrops,
 text and frozen compression blocks are excluded by their small size, and reflections and the hood by their low
@@ -17,7 +17,7 @@ from semraft.inference.scene.correspondence.corners import (
     to_regions,
 )
 from semraft.inference.scene.ego_motion.camera import is_across
-from semraft.inference.scene.ego_motion.resting import CLEAR_CORNER, count_resting_regions
+from semraft.inference.scene.ego_motion.resting import CLEAR_CORNER, count_stationary_regions
 from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.video.drive.camera.fixed_parts import MIN_FRAMES, Exposure
 from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
@@ -32,8 +32,8 @@ MIN_OFF_AXIS = 0.15
 """Within this angle of the heading, in radians, there is little flow at any speed."""
 SUDDEN_PX = 1.5
 """A vehicle that starts has less flow than this at first."""
-MAX_CREEPING_REST = 0.5
-"""The highest `RestingRegions.lowest_frac` of a vehicle that creeps."""
+MAX_CREEPING_FRAC = 0.5
+"""The highest `StationaryRegions.lowest_frac` of a vehicle that creeps."""
 MAX_DISTANT_REGIONS = 11
 """The distant lights of a drive are motionless in at most this many of the middle third's 20 regions."""
 MIN_CLEAR_FRAC = 0.25
@@ -58,10 +58,10 @@ def has_driven(exposure: Exposure | None) -> bool:
 
 
 def may_be_fixed(pair: GrayPair, exposure: Exposure | None) -> bool:
-    """Return whether a camera that has never driven has a resting background. Walkers imitate a road."""
+    """Return whether a camera that has never driven has a stationary background. Walkers imitate a road."""
     if has_driven(exposure):
         return False
-    return count_resting_regions(pair.tracks, pair.ignored.shape).lowest_frac > MAX_CREEPING_REST
+    return count_stationary_regions(pair.tracks, pair.ignored.shape).lowest_frac > MAX_CREEPING_FRAC
 
 
 def has_motionless_scenery(pair: GrayPair) -> bool:
@@ -69,8 +69,8 @@ def has_motionless_scenery(pair: GrayPair) -> bool:
 
     Unlike landmarks, they prove no stop. The faint corners of a reflection do not count.
     """
-    regions = count_resting_regions(pair.tracks, pair.ignored.shape)
-    if regions.lowest_frac <= MAX_CREEPING_REST and regions.resting[1] <= MAX_DISTANT_REGIONS:
+    regions = count_stationary_regions(pair.tracks, pair.ignored.shape)
+    if regions.lowest_frac <= MAX_CREEPING_FRAC and regions.stationary[1] <= MAX_DISTANT_REGIONS:
         return False
     columns, rows = pair.tracks.starts.astype(int).T
     response = np.quantile(cv2.cornerMinEigenVal(pair.grays[0], 5)[rows, columns], 1 - MIN_CLEAR_FRAC)
@@ -79,7 +79,7 @@ def has_motionless_scenery(pair: GrayPair) -> bool:
 
 
 def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) -> GrayPair:
-    """Remove the fast tracks of a slow camera if they cross its heading while the background rests.
+    """Remove the fast tracks of a slow camera if they cross its heading while the background is stationary.
 
     A near truck outvotes the background, but a vehicle cannot suddenly move sideways.
     """
@@ -88,9 +88,9 @@ def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) ->
     if min(is_slow.sum(), (~is_slow).sum()) < MIN_TRACKS:
         return pair
     blocked = pair._replace(tracks=tracks.select(is_slow), is_blocked=True)
-    rests = fit_rotation(blocked)[1] < STILL_PX
-    regions = np.unique(to_regions(blocked.tracks.starts[rests], pair.ignored.shape))
-    if rests.mean() < 0.5 or np.count_nonzero(regions < UPPER_REGIONS) < 2:
+    is_still = fit_rotation(blocked)[1] < STILL_PX
+    regions = np.unique(to_regions(blocked.tracks.starts[is_still], pair.ignored.shape))
+    if is_still.mean() < 0.5 or np.count_nonzero(regions < UPPER_REGIONS) < 2:
         return pair
     sideways = np.array([heading[2], heading[1], -heading[0]])
     odometry = fit_odometry(pair, Prior(sideways, UNKNOWN_STD, distance_m, may_reverse=True))
@@ -111,7 +111,7 @@ def count_still_landmarks(
     intrinsics = pair.intrinsics
     back = intrinsics @ rotation.T @ np.linalg.inv(intrinsics)
     turned = cv2.warpPerspective(pair.grays[1], back, gray.shape[::-1], borderMode=cv2.BORDER_REPLICATE)
-    small, later = (cv2.medianBlur(cv2.pyrDown(one)[::2, ::2].copy(), 5) for one in (gray, turned))
+    small, later = (cv2.medianBlur(cv2.pyrDown(image)[::2, ::2].copy(), 5) for image in (gray, turned))
     x, y = (cv2.Sobel(small, cv2.CV_32F, order, 1 - order, scale=1 / 8) for order in (1, 0))
     rows, columns = SHRINK * np.indices(small.shape, np.float32)
     focus = intrinsics @ heading
@@ -122,8 +122,8 @@ def count_still_landmarks(
     column, row = (tracks.starts // SHRINK).astype(int).T
     # The two sides of a cluster of drops cancel in the mean.
     slopes, changes = (
-        np.abs(cv2.blur(one, (5, 5))[row, column])
-        for one in (slope, cv2.absdiff(small, later).astype(np.float32))
+        np.abs(cv2.blur(image, (5, 5))[row, column])
+        for image in (slope, cv2.absdiff(small, later).astype(np.float32))
     )
     # A track may stick to a raindrop in front of a moving background.
     counts = slopes > MIN_GRADIENT
