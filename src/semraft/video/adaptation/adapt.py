@@ -186,7 +186,7 @@ def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> l
         clips += [(Clip([path], options), source) for path in _list_inputs(Path(drive), options.home)]
     for source in dict.fromkeys(objects):
         report_shared_labels(source, sum(used == source for _, used in clips))
-    if (count := sum(clip.found.count for clip, _ in clips)) < MIN_PAIRS:
+    if (count := sum(clip.frame_pairs.count for clip, _ in clips)) < MIN_PAIRS:
         raise ValueError(
             f"the drives have {count} pairs of consecutive frames, and at least {MIN_PAIRS} are needed to "
             "train and to check the result: add videos or folders of frames"
@@ -214,7 +214,7 @@ def _choose_pairs(
         stretches = recorded_stretches(recorded)
     else:
         default = CPU_PAIRS if device.type == "cpu" else GPU_PAIRS
-        stretches = choose_stretches([clip.found for clip, _ in clips], pairs or default)
+        stretches = choose_stretches([clip.frame_pairs for clip, _ in clips], pairs or default)
     return [
         Drive(clip, chosen, objects, options.object_options, device)
         for (clip, objects), chosen in zip(clips, stretches, strict=True)
@@ -276,7 +276,7 @@ def _make_targets(
 
 def _copy_drive(drive: Drive, folder: Path, request: Request) -> None:
     """Copy a drive atomically, and record the request with the first one."""
-    for notice in filter(None, (drive.clip.found.gaps, *drive.clip.found.notices)):
+    for notice in filter(None, (drive.clip.frame_pairs.gaps, *drive.clip.frame_pairs.notices)):
         warn(notice)
     unfinished = folder.with_name(".copying")
     shutil.rmtree(unfinished, ignore_errors=True)

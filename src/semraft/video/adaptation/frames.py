@@ -61,7 +61,7 @@ class Drive:
     @cached_property
     def source(self) -> ObjectSource | None:
         """The source of the objects, or None if there are none or no pair can be read."""
-        if not self.objects or (first := next(self.clip.found.pairs, None)) is None:
+        if not self.objects or (first := next(self.clip.frame_pairs.pairs, None)) is None:
             return None
         frames = self.clip.frames(first.image1.shape[:2])
         return open_objects(self.objects, frames, self.object_options, self.device)
@@ -70,19 +70,19 @@ class Drive:
 def choose_stretches(inputs: Sequence[FramePairs], most_pairs: int) -> list[list[Stretch]]:
     """Spread about `most_pairs` pairs over the inputs, and return the stretches of each."""
     stretches = []
-    for number, found in enumerate(inputs):
-        ends = accumulate(found.lengths or [found.count], initial=0)
+    for number, frame_pairs in enumerate(inputs):
+        ends = accumulate(frame_pairs.lengths or [frame_pairs.count], initial=0)
         for sequence, (first, stop) in enumerate(pairwise(ends)):
             for start in range(first, stop, STRETCH_PAIRS):
                 stretches.append((number, Stretch(sequence, start, min(start + STRETCH_PAIRS, stop))))
-    fraction = most_pairs / sum(found.count for found in inputs)
+    fraction = most_pairs / sum(frame_pairs.count for frame_pairs in inputs)
     chosen = spread(stretches, math.ceil(fraction * len(stretches)))
-    return [[stretch for of, stretch in chosen if of == number] for number in range(len(inputs))]
+    return [[stretch for owner, stretch in chosen if owner == number] for number in range(len(inputs))]
 
 
 def copy_frames(drive: Drive, out: Path) -> None:
     """Write the frames, their times and their labels below one folder for each camera and size."""
-    numbers = _numbers_in_names(drive.clip.found)
+    numbers = _numbers_in_names(drive.clip.frame_pairs)
     tracker = Tracker()
     copies: dict[Path, _Copies] = {}
     for sequence, pair in _read_stretches(drive):
@@ -94,8 +94,8 @@ def copy_frames(drive: Drive, out: Path) -> None:
             tracker.reset()
         number = copy.add(pair, _find_moment(pair, numbers))
         if drive.source is not None:
-            found = tracker.follow(drive.source, pair.source, pair.image1)
-            _write_labels(folder / "labels", number, found, copy.size)
+            instances = tracker.follow(drive.source, pair.source, pair.image1)
+            _write_labels(folder / "labels", number, instances, copy.size)
     for copy in copies.values():
         copy.write_times()
     if copies and drive.source is not None:
@@ -113,10 +113,10 @@ def first_original(drive: Drive, folder: Path) -> FramePair:
     sequence = int(folder.name.partition("-")[0])
     starts = [
         clip.sequences[sequence].start,
-        *(one.start for one in drive.stretches if one.sequence == sequence),
+        *(stretch.start for stretch in drive.stretches if stretch.sequence == sequence),
     ]
     for start in starts:
-        for pair in pairs_at(clip.found, clip.cut, start, STRETCH_PAIRS):
+        for pair in pairs_at(clip.frame_pairs, clip.cut, start, STRETCH_PAIRS):
             if _folder_name(sequence, pair) == folder.name:
                 return pair
     raise ValueError(f"{clip.inputs[0]} has changed since {folder} was copied from it: delete that run")
@@ -182,8 +182,8 @@ def _end_s(pair: FramePair) -> float | None:
     return None if pair.time_s is None or pair.duration_s is None else pair.time_s + pair.duration_s
 
 
-def _numbers_in_names(found: FramePairs) -> dict[Path, int]:
-    sequences = numbered_pairs(list(found.names))
+def _numbers_in_names(frame_pairs: FramePairs) -> dict[Path, int]:
+    sequences = numbered_pairs(list(frame_pairs.names))
     return {frame.path: frame.number for pairs in sequences for pair in pairs for frame in pair}
 
 
@@ -204,7 +204,7 @@ def _read_stretches(drive: Drive) -> Iterator[tuple[int, FramePair]]:
     lost = sum(stretch.stop - stretch.start for stretch in drive.stretches)
     with tqdm(total=lost, desc=clip.name, unit="pair") as progress:
         for sequence, start, stop in drive.stretches:
-            for pair in pairs_at(clip.found, clip.cut, start, stop - start):
+            for pair in pairs_at(clip.frame_pairs, clip.cut, start, stop - start):
                 lost -= 1
                 progress.update()
                 yield sequence, pair
@@ -212,11 +212,13 @@ def _read_stretches(drive: Drive) -> Iterator[tuple[int, FramePair]]:
         warn(f"{clip.inputs[0]}: {lost} pairs are left out, because a frame is corrupt or has another size")
 
 
-def _write_labels(folder: Path, number: int, found: Instances, size: tuple[int, int]) -> None:
+def _write_labels(folder: Path, number: int, instances: Instances, size: tuple[int, int]) -> None:
     """Write objects as `semraft label` does. Those of an unknown class count as cars."""
-    known = map(common_class, found.classes or [""] * found.count)
-    classes = np.array([IGNORE_LABEL, *(one if one in THINGS else COMMON["car"] for one in known)], np.uint8)
-    ids = cv2.resize(found.ids, size, interpolation=cv2.INTER_NEAREST_EXACT)
+    labels = map(common_class, instances.classes or [""] * instances.count)
+    classes = np.array(
+        [IGNORE_LABEL, *(label if label in THINGS else COMMON["car"] for label in labels)], np.uint8
+    )
+    ids = cv2.resize(instances.ids, size, interpolation=cv2.INTER_NEAREST_EXACT)
     for kind in ("classes", "instances"):
         (folder / kind).mkdir(parents=True, exist_ok=True)
     write_palette(folder / f"classes/{number:06d}.png", classes[ids], PALETTE)

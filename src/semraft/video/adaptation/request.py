@@ -52,12 +52,12 @@ def _name_and_size(file: Path) -> tuple[str, int]:
 
 def _digest_drive(drive: Drive) -> str:
     """Hash a video, or the chosen frames of a folder and their times."""
-    found = drive.clip.found
-    if found.video is not None:
+    frame_pairs = drive.clip.frame_pairs
+    if frame_pairs.video is not None:
         return digest_frames(drive.clip.files)
-    pairs = (pair for _, start, stop in drive.stretches for pair in found.files[start:stop])
+    pairs = (pair for _, start, stop in drive.stretches for pair in frame_pairs.files[start:stop])
     files = dict.fromkeys(file for pair in pairs for file in pair)
-    return digest(digest_frames(files), [found.times_s.get(file) for file in files])
+    return digest(digest_frames(files), [frame_pairs.times_s.get(file) for file in files])
 
 
 def read_request(root: Path) -> Request | None:

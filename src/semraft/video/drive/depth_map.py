@@ -121,19 +121,19 @@ def _place_objects(inverse_depth: Map, moving: Region, sources: DepthSources) ->
         reading = sources.readings[ids[box][mask][0] - 1]
         window = inverse_depth[box]
         # The corners of a box show the background, unless they move.
-        own = mask & (is_core[box] | moving[box])
+        on_object = mask & (is_core[box] | moving[box])
         if reading.moves or (reading.distance_m is not None and not reading.is_stationary):
             window[mask] = 0
         if reading.distance_m is None:
             continue
         nearest = sources.distance_m / reading.distance_m
-        is_measured = own & (window > 0)
+        is_measured = on_object & (window > 0)
         if is_measured.any():
             ratio = np.quantile(window[is_measured], 1 - NEAREST_FRAC) / nearest
             window[is_measured] *= np.clip(ratio, 1 - AGREEMENT_FRAC, 1 + AGREEMENT_FRAC) / ratio
         columns = np.arange(box[1].start, box[1].stop) * to_frame[0, 0] + to_frame[0, 2]
         shape = 1 if reading.body is None else reading.body.nearness(columns)
-        np.copyto(window, nearest * shape, "unsafe", own & ~is_measured)
+        np.copyto(window, nearest * shape, "unsafe", on_object & ~is_measured)
 
 
 def _is_flat(image: Image, along: Positions) -> Region:
@@ -154,15 +154,15 @@ def _drives_ahead(depth: Map, ground: Map, px_per_unit: Map, moving: Region) -> 
     """Find the objects that would lie below the road if they were static, including their upper parts."""
     is_sunken = (depth < (1 - SUNKEN_FRAC) * ground) & ((ground - depth) * px_per_unit > MOVING_PX / 2)
     is_sunken = dilate(~dilate(~is_sunken | moving, 3), 3)
-    found = is_sunken.copy()
+    is_ahead = is_sunken.copy()
     foot = np.zeros(depth.shape[1], np.float32)
     rows = np.flatnonzero(is_sunken.any(axis=1))
     for row in range(rows[-1] if len(rows) else 0, 0, -1):
         foot = np.where(is_sunken[row], depth[row], foot)
-        found[row - 1] |= found[row] & (np.abs(depth[row - 1] - foot) < SAME_FRAC * foot)
-        if row <= rows[0] and not found[row - 1].any():
+        is_ahead[row - 1] |= is_ahead[row] & (np.abs(depth[row - 1] - foot) < SAME_FRAC * foot)
+        if row <= rows[0] and not is_ahead[row - 1].any():
             break
-    return found
+    return is_ahead
 
 
 def _has_visible_base(moving: Region, fixed: Region) -> Region:

@@ -25,12 +25,12 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
                 tried[count] = level
                 count += 1
                 last_x, last_y = x, y
-        found = _compare_patch(image, patches, far, dips, epipole, patch, tried[:count])
+        tried_costs = _compare_patch(image, patches, far, dips, epipole, patch, tried[:count])
         below = 0
-        for at, level in enumerate(levels):
+        for index, level in enumerate(levels):
             below += level > tried[below + 1]
             share = (level - tried[below]) / (tried[below + 1] - tried[below])
-            costs[patch, at] = found[below] + share * (found[below + 1] - found[below])
+            costs[patch, index] = tried_costs[below] + share * (tried_costs[below + 1] - tried_costs[below])
 
 
 @finite_kernel
@@ -40,32 +40,32 @@ def _compare_patch(image, patches, far, dips, epipole, patch, levels):
     height, width = image.shape
     places = np.empty(len(levels), np.int32)
     parts = np.empty((2, len(levels)), np.float32)
-    seen = np.empty_like(levels)
+    image_grays = np.empty_like(levels)
     sums, products, squares = np.zeros_like(levels), np.zeros_like(levels), np.zeros_like(levels)
-    own = np.float32(0)
+    energy = np.float32(0)
     for line in range(lines):
         mean = np.float32(patches[patch, line].mean())
         for sample in range(samples):
-            here = patches[patch, line, sample] - mean
-            own += here * here
-            for at in range(len(levels)):
-                x, y = _project(far, dips, epipole, patch, line, sample, levels[at])
+            patch_gray = patches[patch, line, sample] - mean
+            energy += patch_gray * patch_gray
+            for k in range(len(levels)):
+                x, y = _project(far, dips, epipole, patch, line, sample, levels[k])
                 x = min(max(x, np.float32(0)), np.float32(width - 1.001))
                 y = min(max(y, np.float32(0)), np.float32(height - 1.001))
-                places[at] = np.int32(y) * width + np.int32(x)
-                parts[0, at], parts[1, at] = x - np.floor(x), y - np.floor(y)
-            for at in range(len(levels)):
-                both = load(image, places[at], 2)
-                both += (load(image, places[at] + width, 2) - both) * parts[1, at]
-                seen[at] = both[0] + (both[1] - both[0]) * parts[0, at] - mean
-            for at in range(len(levels)):
-                sums[at] += seen[at]
-                products[at] += seen[at] * here
-                squares[at] += seen[at] * seen[at]
-        for at in range(len(levels)):
-            squares[at] -= sums[at] ** 2 / samples
-            sums[at] = 0
-    return 2 * own * (own + squares - 2 * products) / (own + squares + 1e-3) / (lines * samples)
+                places[k] = np.int32(y) * width + np.int32(x)
+                parts[0, k], parts[1, k] = x - np.floor(x), y - np.floor(y)
+            for k in range(len(levels)):
+                neighbors = load(image, places[k], 2)
+                neighbors += (load(image, places[k] + width, 2) - neighbors) * parts[1, k]
+                image_grays[k] = neighbors[0] + (neighbors[1] - neighbors[0]) * parts[0, k] - mean
+            for k in range(len(levels)):
+                sums[k] += image_grays[k]
+                products[k] += image_grays[k] * patch_gray
+                squares[k] += image_grays[k] * image_grays[k]
+        for k in range(len(levels)):
+            squares[k] -= sums[k] ** 2 / samples
+            sums[k] = 0
+    return 2 * energy * (energy + squares - 2 * products) / (energy + squares + 1e-3) / (lines * samples)
 
 
 @expanded

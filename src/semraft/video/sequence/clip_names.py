@@ -60,12 +60,12 @@ def parse_clip_name(path: Path) -> ClipName | None:
 def _split_time(name: str) -> tuple[float | None, str]:
     """Return the time in a name in seconds, and the name without it."""
     for pattern in DATES_WITH_TIME:
-        for found in pattern.finditer(name):
-            year, month, day = map(int, found.group("year", "month", "day"))
-            hour, minute, second = map(int, found.group("hour", "minute", "second"))
+        for match in pattern.finditer(name):
+            year, month, day = map(int, match.group("year", "month", "day"))
+            hour, minute, second = map(int, match.group("hour", "minute", "second"))
             with suppress(ValueError):  # The digits are not a date.
                 start = datetime(year if year > 99 else 2000 + year, month, day, hour, minute, second, 0, UTC)
-                return start.timestamp(), name.replace(found[0], "/", 1)
+                return start.timestamp(), name.replace(match[0], "/", 1)
     if stamp := UNIX_TIME.search(name):
         return float(stamp[1]), name.replace(stamp[0], "/", 1)
     return None, name

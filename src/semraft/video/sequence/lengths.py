@@ -58,7 +58,11 @@ def _read_header(path: Path, track: int | None) -> VideoLength | None:
 
 def _suits_file_size(frames: int, container: InputContainer, stream: av.VideoStream) -> bool:
     """Return whether so many frames would about fill the file, judging by its first frames."""
-    packets = (one for one in read_packets(container) if one is not None and one.stream_index == stream.index)
+    packets = (
+        packet
+        for packet in read_packets(container)
+        if packet is not None and packet.stream_index == stream.index
+    )
     following = next(islice(packets, PROBED_PACKETS, None), None)
     if following is None or not following.pos or not container.size:
         return False

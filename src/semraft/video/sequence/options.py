@@ -93,9 +93,9 @@ class StreamOptions:
                 f"({option('model.conditioning', 'truth')}), which frames do not have: score it with "
                 "`semraft evaluate` on a dataset with labels"
             )
-        given = [name for name in ("mask", "camera_height") if getattr(self, name) is not None]
-        given += self.lens.options
-        implying = [option(name) for name in (["objects"] if self.objects else given)]
+        camera_options = [name for name in ("mask", "camera_height") if getattr(self, name) is not None]
+        camera_options += self.lens.options
+        implying = [option(name) for name in (["objects"] if self.objects else camera_options)]
         return resolve_settings(
             network,
             self.num_updates,

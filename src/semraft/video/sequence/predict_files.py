@@ -191,16 +191,16 @@ def predict_files(
     paths = user_paths(inputs)
     results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
     first, *others = sorted(results, key=lambda result: result.number)
-    found = first.found
+    frames = first.found
     last = (first, *others)[-1]
     for other in others:
         for name in ("frames", "count", "sequences", "left_out", "damaged", "notices"):
-            setattr(found, name, getattr(found, name) + getattr(other.found, name))
-        found.notices += filter(None, [other.found.gaps])
-    left_out = [f"{len(found.left_out)} left out, such as {found.left_out[0]}"] if found.left_out else []
-    for notice in filter(None, (found.gaps, *found.notices, *left_out)):
+            setattr(frames, name, getattr(frames, name) + getattr(other.found, name))
+        frames.notices += filter(None, [other.found.gaps])
+    left_out = [f"{len(frames.left_out)} left out, such as {frames.left_out[0]}"] if frames.left_out else []
+    for notice in filter(None, (frames.gaps, *frames.notices, *left_out)):
         warn(notice)
-    return PredictedFiles(sum(one.written for one in (first, *others)), found, last.objects, last.overlay)
+    return PredictedFiles(sum(job.written for job in (first, *others)), frames, last.objects, last.overlay)
 
 
 def run_jobs(
@@ -226,7 +226,7 @@ def run_jobs(
     workspaces = []
     problems = []
     with (
-        PairBar({one.name: one.pairs for one in recordings}) as bar,
+        PairBar({recording.name: recording.pairs for recording in recordings}) as bar,
         closing(predict_all(method, recordings, bar)) as results,
     ):
         for result in results:

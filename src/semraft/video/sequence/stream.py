@@ -34,7 +34,7 @@ from semraft.video.sequence.options import (
 )
 from semraft.video.sequence.pairs.clock import Clock, to_stamp
 from semraft.video.sequence.pairs.live_lens import LiveLens
-from semraft.video.sequence.pairs.steps import Steps, discover
+from semraft.video.sequence.pairs.steps import Steps, find_moving_regions
 from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.writers.tables import REPEATED, measured_travel
 
@@ -115,7 +115,7 @@ class Stream:
         finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
         object_options: The options of "detect" and "decoder".
         camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
-            measures only how the lens bends lines, so without a lens its speeds are uncertain by a third.
+            measures only the lens distortion, so without a lens its speeds are uncertain by a third.
         fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
         average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
             The average starts again at a cut, and `independent` turns it off.
@@ -187,13 +187,17 @@ class Stream:
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         self._table = KnownTable(label_table or options.object_options.label_table)
-        source = None
+        object_source = None
         if isinstance(objects, str):
-            source = open_network_objects(network, settings, objects, None, object_options, not independent)
+            object_source = open_network_objects(
+                network, settings, objects, None, object_options, not independent
+            )
             warn_of_unused(options.object_options, objects, is_tracked=not independent)
         elif replace(options.object_options, label_table=None) != ObjectOptions():
             warn('object_options has no effect unless objects is "detect" or "decoder"')
-        self._open_steps = partial(Steps, network, options, settings, source, outputs=options.head_outputs)
+        self._open_steps = partial(
+            Steps, network, options, settings, object_source, outputs=options.head_outputs
+        )
         self._steps = self._open_steps()
         self._class_names = network.class_names
         self._frames = 0
@@ -239,9 +243,11 @@ class Stream:
             ValueError: An argument has a wrong type or size. The frame is then ignored.
         """
         time_s = to_stamp(time_s)
-        image, *others = map(np.array, to_images("frame", _to_rgb(frame), self._steps.settings.max_side))
-        if others:
-            raise ValueError(f"frame: expected one image, got a batch of {len(others) + 1}")
+        image, *extra_images = map(
+            np.array, to_images("frame", _to_rgb(frame), self._steps.settings.max_side)
+        )
+        if extra_images:
+            raise ValueError(f"frame: expected one image, got a batch of {len(extra_images) + 1}")
         if objects is None and self._detect is not None:
             objects = self._detect(image.copy())  # A detector may draw on its image.
         if objects is not None and self._steps.settings.finish != "rigid":
@@ -251,24 +257,24 @@ class Stream:
             self._forget_frames()
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
         self._steps.pinhole_for(image)
-        before = self._latest
+        previous_frame = self._latest
         self._latest = _Frame(image, instances, time_s)
-        number = self._frames - 1
+        frame_number = self._frames - 1
         self._frames = self._frames + 1
-        if before is None:
+        if previous_frame is None:
             return None
-        return self._predict(number, before, self._latest)
+        return self._predict(frame_number, previous_frame, self._latest)
 
-    def _predict(self, number: int, first: _Frame, second: _Frame) -> StreamResult:
+    def _predict(self, frame_number: int, first: _Frame, second: _Frame) -> StreamResult:
         duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
-        name, name2 = str(number), str(number + 1)
-        pair = FramePair(name, first.image, second.image, name2, number, first.time_s, duration_s)
+        name, name2 = str(frame_number), str(frame_number + 1)
+        pair = FramePair(name, first.image, second.image, name2, frame_number, first.time_s, duration_s)
         try:
-            self._follow_lens(pair)
+            self._update_lens(pair)
             with self._steps.precomputing(pair, expects_road=self._had_road):
                 task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
-            found = self._steps.solve(task)
-            motions = self._steps.conclude(task, found, discover(task, found))
+            estimate = self._steps.solve(task)
+            motions = self._steps.conclude(task, estimate, find_moving_regions(task, estimate))
         except BaseException:
             self._steps.abandon_pair()
             raise
@@ -278,30 +284,32 @@ class Stream:
         # The warnings come last, because a caller may have turned them into errors.
         if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
             self._clock.explain(first.time_s, second.time_s, duration_s)
-        return self._report(number, task, found, motions)
+        return self._build_result(frame_number, task, estimate, motions)
 
-    def _follow_lens(self, pair: FramePair) -> None:
-        """Measure the bending of an unknown lens, and rectify the frames once it is clear."""
+    def _update_lens(self, pair: FramePair) -> None:
+        """Measure the distortion of an unknown lens, and rectify the frames once it is clear."""
         share(pair.image1, pair.image2)
         steps = self._steps
         pinhole = steps.pinhole_for(pair.image1)
         if (
             self._lens is None
             and steps.uses_sequence
-            and steps.conditions.may_measure_bending(pinhole.camera)
+            and steps.conditions.may_measure_distortion(pinhole.camera)
         ):
             self._lens = LiveLens(pinhole.camera, pinhole.hints.fixed)
         if self._lens is not None and (
             camera := self._lens.observe(pair.image1, pair.image2, steps.find_levels(pair))
         ):
             steps.change_lens(camera)
-            found = "without distortion" if camera.is_pinhole else describe_bending(camera)
-            inform(f"camera since frame {pair.name}, {found}")
+            lens_description = "without distortion" if camera.is_pinhole else describe_bending(camera)
+            inform(f"camera since frame {pair.name}, {lens_description}")
 
-    def _report(self, number: int, task: Task, found: Estimate, motions: list[ObjectMotion]) -> StreamResult:
+    def _build_result(
+        self, number: int, task: Task, estimate: Estimate, motions: list[ObjectMotion]
+    ) -> StreamResult:
         step = task.step
         travel = measured_travel(task.step)
-        scene = found.scene
+        scene = estimate.scene
         was_rejected = self._was_rejected
         self._was_rejected = scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
@@ -310,7 +318,7 @@ class Stream:
             scene = replace(scene, status="unknown", reason=REPEATED)
         return StreamResult(
             frame=number,
-            flow=found.flows[-1].copy().view(FlowArray),
+            flow=estimate.flows[-1].copy().view(FlowArray),
             scene=scene,
             objects=deepcopy(motions),
             is_cut=step.is_cut,
@@ -318,10 +326,10 @@ class Stream:
             speed_m_s=travel.speed_m_s,
             speed_std_m_s=travel.speed_std_m_s,
             distance_m=travel.distance_m,
-            labels1=found.labels1,
-            labels2=found.labels2,
-            occluded1=found.occluded1,
-            uncertainty=found.uncertainty,
+            labels1=estimate.labels1,
+            labels2=estimate.labels2,
+            occluded1=estimate.occluded1,
+            uncertainty=estimate.uncertainty,
         )
 
     def reset(self) -> None:

@@ -59,19 +59,19 @@ def test_an_unknown_rate_gives_no_times_and_a_notice(tmp_path):
     video = write_clip(tmp_path / "a.hevc", FRAMES[:3], **RAW_HEVC)
     for path in (video, write_files(tmp_path / "frames", ["0007", "0008", "0009"])):
         clip = open_clip(path)
-        assert [(*clip.position(p), p.duration_s) for p in clip.found.pairs] == [
+        assert [(*clip.position(p), p.duration_s) for p in clip.frame_pairs.pairs] == [
             (n, None, None) for n in (0, 1)
         ]
-        assert "frames_per_s" in clip.found.notices[0]
+        assert "frames_per_s" in clip.frame_pairs.notices[0]
         clip = open_clip(path, frames_per_s=20.0)
-        assert_times(clip.found.pairs, [0, 0.05, 0.1])
-        assert not clip.found.notices
+        assert_times(clip.frame_pairs.pairs, [0, 0.05, 0.1])
+        assert not clip.frame_pairs.notices
 
 
 def test_an_implausible_rate_is_reported(tmp_path):
     path = write_clip(tmp_path / "a.mkv", FRAMES, times_ms=range(12))
-    assert "1000 frames/s" in open_clip(path).found.notices[0]
-    assert not open_clip(path, frames_per_s=30.0).found.notices
+    assert "1000 frames/s" in open_clip(path).frame_pairs.notices[0]
+    assert not open_clip(path, frames_per_s=30.0).frame_pairs.notices
 
 
 START_NS = 1_700_000_000_812_345_678
@@ -230,8 +230,13 @@ def test_every_third_frame_of_a_folder_is_counted_from_each_gap(tmp_path):
     numbers = [0, 1, 2, 3, 4, 5, 6, 7, 20, 21, 22, 23]
     folder = write_files(tmp_path / "frames", [f"f{n:02}" for n in numbers])
     clip = open_clip(folder, cut=Cut(every=3), frames_per_s=30.0)
-    assert_times(clip.found.pairs, np.divide(numbers, 30), [0, 3, 8], every=3)
-    assert (clip.found.count, clip.found.frames, clip.found.left_out, clip.frames_per_s) == (3, 5, [], 10)
+    assert_times(clip.frame_pairs.pairs, np.divide(numbers, 30), [0, 3, 8], every=3)
+    assert (
+        clip.frame_pairs.count,
+        clip.frame_pairs.frames,
+        clip.frame_pairs.left_out,
+        clip.frames_per_s,
+    ) == (3, 5, [], 10)
     names = [name for name, _ in single_frames([folder], Cut(every=3)).frames]
     assert names == ["f00", "f03", "f06", "f20", "f23"]
     for cut, reason in ((Cut(every=8), "too few"), (Cut(20, 23), "0 to 11")):

@@ -147,18 +147,18 @@ def open_chapters(paths, **options):
 
 def test_chapters_have_one_count_and_one_clock(tmp_path):
     paths, times_s = write_chapters(tmp_path, audio_s=2), np.arange(12) / 10
-    found = open_chapters(paths).found
+    found = open_chapters(paths).frame_pairs
     assert (found.count, found.gaps) == (11, "")
     assert_times(pairs_at(found, Cut(), 7, 3), times_s, [7, 8, 9])
     assert_times(found.pairs, times_s)
-    assert_times(open_chapters(paths, cut=Cut(1, 10, 4)).found.pairs, times_s, [1, 5], every=4)
-    assert_times(open_chapters(paths, frames_per_s=5.0).found.pairs, 2 * times_s)
+    assert_times(open_chapters(paths, cut=Cut(1, 10, 4)).frame_pairs.pairs, times_s, [1, 5], every=4)
+    assert_times(open_chapters(paths, frames_per_s=5.0).frame_pairs.pairs, 2 * times_s)
 
 
 def test_no_pair_spans_the_lost_end_of_a_chapter(tmp_path):
     paths = write_chapters(tmp_path, muxer={"movflags": "faststart"})
     paths[0].write_bytes(paths[0].read_bytes()[: packet_spans(paths[0])[4][0]])
-    found = open_chapters(paths).found
+    found = open_chapters(paths).frame_pairs
     assert [number_of(pair.image2) for pair in found.pairs] == [1, 2, 3, *range(6, 12)]
     assert found.damaged == 1
 

@@ -62,7 +62,7 @@ def test_long_footage_is_searched_in_windows_that_hold_a_turn(monkeypatch, clips
     scanned = []
 
     def scan(footage, window, stride):
-        scanned.append((footage.found.frames, len(window) / rate, len(window) // stride))
+        scanned.append((footage.frame_pairs.frames, len(window) / rate, len(window) // stride))
         return np.zeros(0)
 
     monkeypatch.setattr(lens_search, "_scan", scan)

@@ -23,9 +23,9 @@ from tests.unit.video.sequence.drives import drive_frames, write_folder
 def test_a_range_counts_the_files_of_a_folder_in_the_order_of_time(tmp_path, names):
     folder = write_files(tmp_path / "frames", names)
     clip = open_clip(folder, cut=Cut(1, 11, 3))
-    found = [(clip.position(pair)[0], pair.name, pair.name2) for pair in clip.found.pairs]
+    found = [(clip.position(pair)[0], pair.name, pair.name2) for pair in clip.frame_pairs.pairs]
     assert found == [(number, names[number], names[number + 3]) for number in (1, 4, 7)]
-    assert (clip.found.frames, clip.found.left_out) == (4, [])
+    assert (clip.frame_pairs.frames, clip.frame_pairs.left_out) == (4, [])
     assert set(single_frames([folder], Cut(1, 11, 3)).names) == set(names[1:12:3])
     assert single_frames([folder], Cut(11, 99)).names == names[11:]
     with pytest.raises(ValueError, match="12 frames"):

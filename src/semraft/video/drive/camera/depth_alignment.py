@@ -13,9 +13,9 @@ from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 
 MIN_AGREEING_FRAC = 0.6
 """The minimum fraction of the points matched in both pairs whose depths agree."""
-MAX_BENT_COST_FRAC = 0.95
+MAX_BARREL_COST_FRAC = 0.95
 """The distortion's term must lower the cost to this fraction, because it is extrapolated to the corners."""
-MAX_BENDING = 2.0
+MAX_DISTORTION = 2.0
 """The limit on that term's coefficient. A lens of 120 degrees has about 0.8."""
 _SCALES = 8, 4, 2, 1, 0.5, 0.5
 _COST_SCALE = 0.25
@@ -23,20 +23,22 @@ _COST_SCALE = 0.25
 
 def align_depth(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Region) -> Map | None:
     """Fit the propagated depth to a pair's depth on the points of `both`. Return None if they disagree."""
-    some = np.flatnonzero(both)[:: 1 + both.sum() // 2000]
-    if len(some) < 100:
+    samples = np.flatnonzero(both)[:: 1 + both.sum() // 2000]
+    if len(samples) < 100:
         return None
     x, y = (2 * pixels - pixels[:, -1:, -1:]) / np.float32(max(both.shape))
     terms = np.stack([carried, x, y, np.ones_like(depth), -carried * carried * (x * x + y * y)])
-    limits = tolerance.ravel()[some, None].astype(float)
-    rows = (terms.reshape(len(terms), -1)[:, some].T / limits)[:, None]
-    wanted = depth.ravel()[some, None] / limits
+    limits = tolerance.ravel()[samples, None].astype(float)
+    rows = (terms.reshape(len(terms), -1)[:, samples].T / limits)[:, None]
+    wanted = depth.ravel()[samples, None] / limits
 
     factors, squares = fit_robustly(rows[..., :4], wanted, np.eye(4)[0], _SCALES, RobustLoss.CAUCHY, 1e-3)
-    bent, bent_squares = fit_robustly(rows, wanted, np.r_[factors, 0], _SCALES[-3:], RobustLoss.CAUCHY, 1e-3)
-    is_barrel = 0 < bent[4] < MAX_BENDING * bent[0] ** 2
-    if is_barrel and _total_cost(bent_squares) < MAX_BENT_COST_FRAC * _total_cost(squares):
-        factors, squares = bent, bent_squares
+    barrel_factors, barrel_squares = fit_robustly(
+        rows, wanted, np.r_[factors, 0], _SCALES[-3:], RobustLoss.CAUCHY, 1e-3
+    )
+    is_barrel = 0 < barrel_factors[4] < MAX_DISTORTION * barrel_factors[0] ** 2
+    if is_barrel and _total_cost(barrel_squares) < MAX_BARREL_COST_FRAC * _total_cost(squares):
+        factors, squares = barrel_factors, barrel_squares
     if (squares < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
         return None
     return np.asarray(np.tensordot(factors.astype(np.float32), terms[: len(factors)], 1))

@@ -70,33 +70,33 @@ class CameraFollower:
         hints = pinhole.hints
         return cls(hints.fixed, hints.intrinsics, state, pinhole.camera.height_m, max_side, pinhole.rectifier)
 
-    def working_size(self, full: tuple[int, ...]) -> tuple[int, int]:
+    def working_size(self, full_size: tuple[int, ...]) -> tuple[int, int]:
         """Return the height and width at which images of this size are followed."""
         pixels: float = WORKING_PIXELS
-        if self.max_side is not None and self.max_side < max(full):
-            pixels = (0.75 * self.max_side) ** 2 * min(full) / max(full)
-        return reduced_size(full, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
+        if self.max_side is not None and self.max_side < max(full_size):
+            pixels = (0.75 * self.max_side) ** 2 * min(full_size) / max(full_size)
+        return reduced_size(full_size, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
 
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
     ) -> Step:
         """Update the state with the next pair and return its estimates. `follows` is False after a gap."""
-        full = image1.shape[:2]
-        if min(full) < MIN_SIDE_PX:
-            given = Hints(fixed=self.fixed, intrinsics=self.intrinsics)
-            return Step(given, is_repeated=np.array_equal(image1, image2))
+        size = image1.shape[:2]
+        if min(size) < MIN_SIDE_PX:
+            stated_hints = Hints(fixed=self.fixed, intrinsics=self.intrinsics)
+            return Step(stated_hints, is_repeated=np.array_equal(image1, image2))
         state, pair = self._track(image1, image2, follows, duration_s)
         if _is_cut(pair, image1, image2):
-            self.state = _after_gap(state, pair.grays[1], is_cut=True)
+            self.state = _reset_after_gap(state, pair.grays[1], is_cut=True)
             step = Step(Hints(), is_cut=True)
         else:
             self.state, step = update_state(state, pair)
 
-        found = self.state.parts.fixed
-        hints = replace(step.hints, fixed=found if found.any() else None).resized(found.shape, full)
+        fixed = self.state.parts.fixed
+        hints = replace(step.hints, fixed=fixed if fixed.any() else None).resized(fixed.shape, size)
         if self.fixed is not None:
             hints = replace(hints, fixed=self.fixed | (False if hints.fixed is None else hints.fixed))
-        travel = step.travel.resized(found.shape, full)
+        travel = step.travel.resized(fixed.shape, size)
         if duration_s is None:
             travel = replace(travel, duration_s=None)
         return step._replace(hints=replace(hints, intrinsics=self.intrinsics), travel=travel)
@@ -108,77 +108,82 @@ class CameraFollower:
         first pair. The `earlier` pairs, which lead up to the first, are read only if too few pairs follow.
         """
         pairs = iter(pairs)
-        first = list(islice(pairs, 1))
-        seen = self._look_ahead(chain(first, pairs))
+        first_pairs = list(islice(pairs, 1))
+        tracked_pairs = self._look_ahead(chain(first_pairs, pairs))
         belief = speed.Belief()
-        if 0 < len(seen) < ENOUGH_PAIRS and (state := self._follow_up_to(first[0], earlier)) is not None:
-            for pair, _ in seen:
+        if (
+            0 < len(tracked_pairs) < ENOUGH_PAIRS
+            and (state := self._observe_earlier_pairs(first_pairs[0], earlier)) is not None
+        ):
+            for pair, _ in tracked_pairs:
                 state, _ = update_state(state, pair)
             self.state = state
             belief = state.belief
         if self.state is None:
             return
-        back = replace(self.state, belief=belief, odometry=None, cadence=Cadence())
-        for pair, frozen_s in reversed(seen):
-            back = replace(back, repeats=Repeats(frozen_s=frozen_s))
-            back, _ = find_road(*update_speed(back, pair, is_backward=True))
+        backward_state = replace(self.state, belief=belief, odometry=None, cadence=Cadence())
+        for pair, frozen_s in reversed(tracked_pairs):
+            backward_state = replace(backward_state, repeats=Repeats(frozen_s=frozen_s))
+            backward_state, _ = find_road(*update_speed(backward_state, pair, is_backward=True))
         # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
-        change = measure_change(*seen[0][0].grays) if seen else 0.0
+        change = measure_change(*tracked_pairs[0][0].grays) if tracked_pairs else 0.0
         repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
         # The clip shows the same pairs again, so a few dropped frames would be counted twice.
-        cadence = back.cadence if back.cadence.unevenness > 0.5 else Cadence()
-        self.state = replace(back, odometry=None, repeats=repeats, cadence=cadence)
+        cadence = backward_state.cadence if backward_state.cadence.unevenness > 0.5 else Cadence()
+        self.state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence)
 
     def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:
         """Learn from pairs until the speed is known. Return each with the time of the repeats before it."""
         self.state = None
-        seen = []
-        for frames in islice(pairs, WARM_UP_PAIRS):
-            if min(frames.image1.shape[:2]) < MIN_SIDE_PX:
+        tracked_pairs = []
+        for frame_pair in islice(pairs, WARM_UP_PAIRS):
+            if min(frame_pair.image1.shape[:2]) < MIN_SIDE_PX:
                 break
-            before, pair = self._track(frames.image1, frames.image2, True, frames.duration_s)
+            previous_state, pair = self._track(
+                frame_pair.image1, frame_pair.image2, True, frame_pair.duration_s
+            )
             is_resized = self.state is not None and self.state.parts.fixed.shape != pair.ignored.shape
-            if is_resized or _is_cut(pair, frames.image1, frames.image2):
+            if is_resized or _is_cut(pair, frame_pair.image1, frame_pair.image2):
                 break
-            self.state, step = update_state(before, pair)
+            self.state, step = update_state(previous_state, pair)
             if not step.is_repeated:
-                seen.append((pair, before.repeats.frozen_s))
-            if len(seen) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
+                tracked_pairs.append((pair, previous_state.repeats.frozen_s))
+            if len(tracked_pairs) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
                 break
-        return seen
+        return tracked_pairs
 
-    def _follow_up_to(self, first: FramePair, pairs: Iterable[FramePair]) -> DriveState | None:
+    def _observe_earlier_pairs(self, first_pair: FramePair, pairs: Iterable[FramePair]) -> DriveState | None:
         """Return the state after some pairs, unless a gap separates them from the first pair of a clip."""
         follower = replace(self, state=None)
-        name = None
+        next_name = None
         for pair in pairs:
-            follower.observe(pair.image1, pair.image2, pair.name == name, pair.duration_s)
-            name = pair.name2
-        return follower.state if name == first.name else None
+            follower.observe(pair.image1, pair.image2, pair.name == next_name, pair.duration_s)
+            next_name = pair.name2
+        return follower.state if next_name == first_pair.name else None
 
     def _track(
         self, image1: Image, image2: Image, follows: bool, duration_s: float | None
     ) -> tuple[DriveState, GrayPair]:
         """Return the state that a pair starts from, and the reduced pair with its tracked corners."""
-        full = image1.shape[:2]
-        size = self.working_size(full)
+        full_size = image1.shape[:2]
+        size = self.working_size(full_size)
         levels = self.levels.without_amplified_artifacts()
         grays = [standardize(shrink(to_gray(image), size), levels) for image in (image1, image2)]
 
         state = self.state
         if state is None or state.parts.fixed.shape != size:
-            state = _blank(size)
+            state = _initial_state(size)
         if not follows:
-            state = _after_gap(state, grays[0], is_cut=False)
+            state = _reset_after_gap(state, grays[0], is_cut=False)
         ignored = state.parts.fixed | (False if self.fixed is None else resize_mask(self.fixed, size))
-        intrinsics = centered_intrinsics(full) if self.intrinsics is None else self.intrinsics
+        intrinsics = centered_intrinsics(full_size) if self.intrinsics is None else self.intrinsics
         tracks = track_corners(grays[0], grays[1], ignored)
         step_s = duration_s or ASSUMED_STEP_S
-        reduced = scaling(full, size) @ intrinsics
+        reduced_intrinsics = scaling(full_size, size) @ intrinsics
         return state, GrayPair(
             grays,
             ignored,
-            reduced,
+            reduced_intrinsics,
             tracks,
             step_s,
             self.height_m,
@@ -189,24 +194,24 @@ class CameraFollower:
 
 def _is_cut(gray_pair: GrayPair, image1: Image, image2: Image) -> bool:
     tracks = gray_pair.tracks
-    is_near = np.linalg.norm(tracks.ends - tracks.starts, axis=1) < 1  # A cut shifts text a little.
-    overlaid = np.count_nonzero(is_near & is_in_margin(tracks.starts[:, 1], len(gray_pair.ignored)))
-    if len(tracks.starts) - overlaid > CUT_FRAC * (tracks.tried - overlaid):
+    is_still = np.linalg.norm(tracks.ends - tracks.starts, axis=1) < 1  # A cut shifts text a little.
+    text_corners = np.count_nonzero(is_still & is_in_margin(tracks.starts[:, 1], len(gray_pair.ignored)))
+    if len(tracks.starts) - text_corners > CUT_FRAC * (tracks.tried - text_corners):
         return False
     return is_scene_change(image1, image2, gray_pair.ignored)
 
 
-def _blank(size: tuple[int, ...]) -> DriveState:
+def _initial_state(size: tuple[int, ...]) -> DriveState:
     return DriveState(parts=FixedParts(np.zeros(size, bool), *np.zeros((2, *size), np.float32)))
 
 
-def _after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
+def _reset_after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
     """Reset the speed. Keep the heading and the fixed parts only if the camera seems to be the same."""
-    is_same = not is_cut
+    is_same_camera = not is_cut
     if state.exposure is not None and state.parts.fixed.any():
-        old, new = (
+        old_dy, new_dy = (
             cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.parts.fixed] for image in (state.exposure.gray, gray)
         )
-        is_same = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1) > 0.5
-    kept = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None)
-    return kept if is_same else _blank(gray.shape)
+        is_same_camera = old_dy @ new_dy / (np.linalg.norm(old_dy) * np.linalg.norm(new_dy) + 1) > 0.5
+    reset_state = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None)
+    return reset_state if is_same_camera else _initial_state(gray.shape)

@@ -18,20 +18,20 @@ def restore_step(pinhole: Pinhole, step: Step) -> Step:
         return step
     fixed = pinhole.fixed
     if step.hints.fixed is not None:
-        found = rectifier.labels_to_frame(step.hints.fixed) & ~rectifier.beyond
-        fixed = found if fixed is None else found | fixed
+        detected_mask = rectifier.labels_to_frame(step.hints.fixed) & ~rectifier.beyond
+        fixed = detected_mask if fixed is None else detected_mask | fixed
     hints = Hints(intrinsics=pinhole.camera.intrinsics, fixed=fixed, is_stationary=step.hints.is_stationary)
     travel = replace(step.travel, camera=rectifier.motion_to_frame(step.travel.camera))
     return step._replace(hints=hints, travel=travel)
 
 
 def convert_state(state: DriveState, old: Pinhole, new: Pinhole, size: tuple[int, ...]) -> DriveState:
-    """Resample the images of a state for another bending of the same camera, at a new working size.
+    """Resample the images of a state for another distortion of the same camera, at a new working size.
 
     The speed, the heading and the tilt stay, because both lenses agree near the center.
     """
     sources = _find_sources(old, new, state.parts.fixed.shape, size)
-    fixed, reflection, support = (sample(one.astype(np.float32), sources) for one in state.parts)
+    fixed, reflection, support = (sample(image.astype(np.float32), sources) for image in state.parts)
     streaks = state.heading.streaks
     return replace(
         state,

@@ -48,7 +48,7 @@ class Measurements(NamedTuple):
 def measure_pair(
     pair: GrayPair, prior: Prior, tilt: Tilt, exposure: Exposure | None, before: speed.Belief
 ) -> Measurements:
-    """Fit a drive and a rest to a pair, and weigh all distances. `before` is the preceding pair's speed."""
+    """Fit a drive and a stop to a pair, and weigh all distances. `before` is the preceding pair's speed."""
     was_slow = before.below(speed.SLOW_M_S) > speed.CERTAIN
     odometry = fit_odometry(pair, prior)
     chance_tracks = MAX_NOISE_TRACKS * pair.levels.noisiness
@@ -60,7 +60,7 @@ def measure_pair(
     if odometry is None or prior.may_reverse:
         rotation, residuals_px = fit_rotation(pair)
         still, moving = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
-        if pair.is_blocked:  # The hidden landmarks rest too.
+        if pair.is_blocked:  # The hidden landmarks are stationary too.
             still, moving = max(still, MIN_LANDMARKS), 0
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None

@@ -86,7 +86,9 @@ def search_odometry(pair: GrayPair, distance_m: float) -> Odometry | None:
     best = _search_heading(*moving.rays(pair.intrinsics), float(pair.intrinsics[0, 0]))
     # A front camera in a sharp turn resembles a side camera.
     headings = [best] if best[2] > 0.98 else [np.array([0, 0, 1.0]), best]
-    fits = [fit_odometry(pair, Prior(one, UNKNOWN_STD, distance_m, may_reverse=True)) for one in headings]
+    fits = [
+        fit_odometry(pair, Prior(heading, UNKNOWN_STD, distance_m, may_reverse=True)) for heading in headings
+    ]
     return max(filter(None, fits), key=_rate_fit, default=None)
 
 
@@ -190,10 +192,12 @@ def _search_heading(first: np.ndarray, second: np.ndarray, focal_px: float) -> V
     certain = np.full(3, 1e15)
     headings = np.c_[np.sin(yaws), 0 * yaws, np.cos(yaws)]
     residuals = np.empty((len(yaws), len(first)))
-    for heading, own in zip(headings, residuals, strict=True):
+    for heading, errors in zip(headings, residuals, strict=True):
         rotation = np.eye(3)
         for scale_px in (8.0, 3.0, 1.0, 1.0):
-            step = fit_epipolar(first, second, focal_px, scale_px, certain, heading, rotation, heading, own)
+            step = fit_epipolar(
+                first, second, focal_px, scale_px, certain, heading, rotation, heading, errors
+            )
             rotation = cv2.Rodrigues(step[:3])[0] @ rotation
     return np.asarray(headings[np.log1p((residuals / 0.5) ** 2).sum(axis=1).argmin()])
 

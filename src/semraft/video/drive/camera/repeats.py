@@ -41,7 +41,7 @@ class Repeats:
         return 1 + self.padded_s / max(self.used_s, 1e-9)
 
     def repeat(self, step_s: float) -> "Repeats":
-        """Count a repeat. The change fades, so that a scene that comes to rest is not taken as frozen."""
+        """Count a repeat. The change fades, so that a scene that stops moving is not taken as frozen."""
         return replace(self, change=0.7 * self.change, frozen_s=self.frozen_s + step_s)
 
     def advance(self, change: float, step_s: float, duration_s: float) -> "Repeats":

@@ -145,10 +145,12 @@ def match_road(
     x = centers[:, :1, None] + PATCH[0] * along[0] - PATCH[1] * along[1]
     y = centers[:, 1:, None] + PATCH[0] * along[1] + PATCH[1] * along[0]
     points = np.stack([x, y, np.ones_like(x)]).astype(np.float32)
-    at = points[:2].reshape(2, len(centers), -1)
-    patches, unmoved = (sample(image, at).reshape(x.shape) for image in (near, far))
+    positions = points[:2].reshape(2, len(centers), -1)
+    patches, unmoved = (sample(image, positions).reshape(x.shape) for image in (near, far))
     turn = camera.intrinsics @ rotation @ np.linalg.inv(camera.intrinsics)
-    at_infinity, dips = (np.tensordot(one, points, 1).astype(np.float32) for one in (turn, to_ground[2]))
+    at_infinity, dips = (
+        np.tensordot(transform, points, 1).astype(np.float32) for transform in (turn, to_ground[2])
+    )
     costs = np.empty((len(centers), len(LEVELS)), np.float32)
     match_patches(far, patches, at_infinity, dips.clip(0), epipole.astype(np.float32), LEVELS, 0.8, costs)
 

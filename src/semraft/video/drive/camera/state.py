@@ -72,10 +72,10 @@ class DriveState:
 
     def speed_within(self, std_frac: float) -> speed.SpeedEstimate | None:
         """Return the speed of a moving camera, if it is known with this relative standard deviation."""
-        found = self.belief.estimate()
+        estimate = self.belief.estimate()
         is_moving = self.belief.below(STATIONARY_M_S) < 1 - CERTAIN
-        is_precise = found.std_m_s < STD_ALLOWANCE_M_S + std_frac * found.speed_m_s
-        return found if is_moving and is_precise and found.probability > CERTAIN else None
+        is_precise = estimate.std_m_s < STD_ALLOWANCE_M_S + std_frac * estimate.speed_m_s
+        return estimate if is_moving and is_precise and estimate.probability > CERTAIN else None
 
 
 def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:

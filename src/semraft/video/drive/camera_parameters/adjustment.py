@@ -88,27 +88,29 @@ def fit_lens(seen: Observations, side_px: float) -> LensFit | None:
         return None
 
 
-def _adjust(seen: Observations, side_px: float) -> LensFit:
-    links = _link(seen, every=1)
-    some = _link(seen, every=1 + (int(links.corners.max()) + 1) // ROUGH_CORNERS)
-    tried = []
+def _adjust(observations: Observations, side_px: float) -> LensFit:
+    links = _link(observations, every=1)
+    sparse_links = _link(observations, every=1 + (int(links.corners.max()) + 1) // ROUGH_CORNERS)
+    trials = []
     for start in STARTS:
-        steps = _guess_steps(seen, start * side_px)
-        unknowns = _Unknowns(np.array([np.log(start * side_px), 0]), steps, np.zeros(some.corners.max() + 1))
-        unknowns = _fit_depths(unknowns, some, ROUGH_SCALES_PX[0], 2)
+        steps = _guess_steps(observations, start * side_px)
+        unknowns = _Unknowns(
+            np.array([np.log(start * side_px), 0]), steps, np.zeros(sparse_links.corners.max() + 1)
+        )
+        unknowns = _fit_depths(unknowns, sparse_links, ROUGH_SCALES_PX[0], 2)
         for number, scale_px in enumerate(ROUGH_SCALES_PX):
-            unknowns, cost, _ = _improve(unknowns, some, scale_px, holds_lens=number < 2)
-        tried.append((cost, unknowns))
-    unknowns = min(tried, key=lambda one: one[0])[1]
+            unknowns, cost, _ = _improve(unknowns, sparse_links, scale_px, holds_lens=number < 2)
+        trials.append((cost, unknowns))
+    unknowns = min(trials, key=lambda trial: trial[0])[1]
     unknowns = _fit_depths(unknowns._replace(inverse_depths=np.zeros(links.corners.max() + 1)), links, 8.0, 4)
     for number in range(MAX_ITERATIONS):
-        before = unknowns.lens
+        previous_lens = unknowns.lens
         unknowns, _, covariance = _improve(unknowns, links, FINE_SCALE_PX, holds_lens=False)
-        if number > 3 and np.abs(unknowns.lens - before).max() < 1e-3:
+        if number > 3 and np.abs(unknowns.lens - previous_lens).max() < 1e-3:
             break
     residual_px = float(np.median(np.hypot(*_project(unknowns, links).residuals.T)))
-    turned = np.linalg.norm(Rotation.from_matrix(unknowns.steps[:, :3, :3]).as_rotvec().sum(axis=0))
-    return LensFit(unknowns.lens, covariance * residual_px**2, float(np.degrees(turned)), residual_px)
+    turn_rad = np.linalg.norm(Rotation.from_matrix(unknowns.steps[:, :3, :3]).as_rotvec().sum(axis=0))
+    return LensFit(unknowns.lens, covariance * residual_px**2, float(np.degrees(turn_rad)), residual_px)
 
 
 def _without_still_corners(seen: Observations) -> Observations:

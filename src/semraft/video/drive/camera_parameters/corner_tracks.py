@@ -100,8 +100,8 @@ def _find_new_corners(gray: Gray, known: Points, ignored: Region | None) -> Poin
 
 def find_corners(gray: Gray, most: int, quality: float, spacing_px: int, mask: Gray | None = None) -> Points:
     """Return the strongest corners, down to the fraction `quality` of the strongest one."""
-    found: np.ndarray | None = cv2.goodFeaturesToTrack(gray, most, quality, spacing_px, mask=mask)
-    return np.zeros((0, 2), np.float32) if found is None else np.asarray(found.reshape(-1, 2))
+    corners: np.ndarray | None = cv2.goodFeaturesToTrack(gray, most, quality, spacing_px, mask=mask)
+    return np.zeros((0, 2), np.float32) if corners is None else np.asarray(corners.reshape(-1, 2))
 
 
 def _start(points: Points, image: Map, first_number: int) -> _Corners:

@@ -36,7 +36,7 @@ def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectI
         return objects.ids
     areas = np.prod(objects.boxes[:, 2:] - objects.boxes[:, :2], axis=1)
     is_small = areas < MIN_SHAPED_FRAC * objects.ids.size
-    is_kept = np.r_[False, ~(is_small & [one.is_stationary for one in readings])]
+    is_kept = np.r_[False, ~(is_small & [reading.is_stationary for reading in readings])]
     if not is_kept.any():
         return None
     numbers = np.where(is_kept, np.arange(len(is_kept)), 0).astype(np.int32)
@@ -53,12 +53,14 @@ def mark_moving(
         scene = scene.resized(size, None if fixed is None else resize_mask(fixed, size))
     reduced = Instances(resize_mask(objects.ids, size))
     moving = scene.moving.copy()
-    for number, ((left, top, right, bottom), one) in enumerate(zip(reduced.boxes, readings, strict=False), 1):
+    for number, ((left, top, right, bottom), reading) in enumerate(
+        zip(reduced.boxes, readings, strict=False), 1
+    ):
         window = moving[top:bottom, left:right]
         mask = reduced.ids[top:bottom, left:right] == number
-        if one.is_stationary:
+        if reading.is_stationary:
             window[mask] = False
-        elif one.moves and not window[mask].any():
+        elif reading.moves and not window[mask].any():
             window[mask] = True
     return replace(scene, moving=moving)
 

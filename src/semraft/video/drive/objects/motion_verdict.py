@@ -93,7 +93,7 @@ def decide_motion(
         position_m: The object's position relative to the camera.
         lanes: The lanes of the other vehicles.
     """
-    own_m_s = -stationary.innovation
+    velocity_m_s = -stationary.innovation
     error = stationary.jacobian @ track.covariance @ stationary.jacobian.T + stationary.noise
     camera_m_s = float(np.linalg.norm(static_m_s))
     usual_m_s = max(kind.speed_m_s, camera_m_s) if kind.is_vehicle else kind.speed_m_s
@@ -106,26 +106,29 @@ def decide_motion(
     if camera_m_s > SLOW_M_S:
         ahead = static_m_s / camera_m_s
         offset_m = position_m[2] * ahead[0] - position_m[0] * ahead[2]
-        lane = Lane(float(offset_m), float(1 + own_m_s @ ahead / camera_m_s))
-        beside = [one for one in lanes if abs(one.offset_m - lane.offset_m) < LANE_M]
-        if not any(one.is_parked for one in beside):
+        lane = Lane(float(offset_m), float(1 + velocity_m_s @ ahead / camera_m_s))
+        neighbors = [neighbor for neighbor in lanes if abs(neighbor.offset_m - lane.offset_m) < LANE_M]
+        if not any(neighbor.is_parked for neighbor in neighbors):
             components += _traffic_components(kind, static_m_s, lane.offset_m)
             followed = [
-                _following(Weight.IN_LANE / len(beside), (one.approach - 1) * static_m_s) for one in beside
+                _following(Weight.IN_LANE / len(neighbors), (neighbor.approach - 1) * static_m_s)
+                for neighbor in neighbors
             ]
 
     lane = lane if kind.is_vehicle else None
-    log_odds = _log_odds(own_m_s, error, components + followed)
+    log_odds = _log_odds(velocity_m_s, error, components + followed)
     evidence = np.logaddexp.reduce(log_odds)
     if evidence > np.log(MOVING_ODDS[track.moves]):
         # Only an object that is classified without the lane prior marks a lane, so errors do not spread.
         is_sure = np.logaddexp.reduce(log_odds[: len(components)]) > np.log(MOVING_ODDS[None])
         marks_lane = is_sure and lane is not None and abs(lane.approach - 1) > MIN_LANE_FRAC
-        return Verdict(True, float(np.hypot(own_m_s[0], own_m_s[2])), lane=lane if marks_lane else None)
+        return Verdict(
+            True, float(np.hypot(velocity_m_s[0], velocity_m_s[2])), lane=lane if marks_lane else None
+        )
     is_precise = np.trace(error) < (MAX_STATIONARY_FRAC * usual_m_s) ** 2
     if kind.is_vehicle:
         is_precise &= error[2, 2] < (MAX_PASSING_FRAC * max(camera_m_s, SLOW_M_S)) ** 2
-    is_slow = own_m_s[2] ** 2 < MAX_STATIONARY_STDS**2 * error[2, 2] or track.moves is False
+    is_slow = velocity_m_s[2] ** 2 < MAX_STATIONARY_STDS**2 * error[2, 2] or track.moves is False
     if evidence < -np.log(STATIONARY_ODDS) and is_precise and is_slow:
         return Verdict(False, 0.0, lane=lane and lane._replace(approach=1.0))
     return Verdict(seems_static=bool(evidence < 0 and kind.is_vehicle))

@@ -46,12 +46,12 @@ def follow_objects(
     pyramids = [_halve_repeatedly(image) for image in images] if objects.count else []
     readings = []
     tracks = dict(earlier)
-    for at, (box, number) in enumerate(zip(objects.boxes, objects.numbers, strict=False)):
-        mask = objects.ids[box[1] : box[3], box[0] : box[2]] == at + 1
+    for index, (box, number) in enumerate(zip(objects.boxes, objects.numbers, strict=False)):
+        mask = objects.ids[box[1] : box[3], box[0] : box[2]] == index + 1
         height_px, width_px = mask.shape
         # A region without a label may be any part of an object, so its shape tells nothing.
         is_slender = is_labeled and height_px > 2 * width_px
-        kind = kind_of(objects.classes[at] if objects.classes else "", is_slender)
+        kind = kind_of(objects.classes[index] if objects.classes else "", is_slender)
         track = continue_track(earlier, number, kind, height_px, facts)
 
         # The outline measures the depth.
@@ -72,7 +72,9 @@ def follow_objects(
                 track = add_texture(track, shift, facts)
                 matched = body._replace(shift=shift.mean)
 
-        lanes = [one.lane for key, one in earlier.items() if key != number and one.lane is not None]
+        lanes = [
+            neighbor.lane for key, neighbor in earlier.items() if key != number and neighbor.lane is not None
+        ]
         reading = read_track(track, kind, box, body, facts, lanes)
         readings.append(reading._replace(matched=matched))
         tracks[number] = replace(

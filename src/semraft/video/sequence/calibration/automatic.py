@@ -9,7 +9,7 @@ from semraft.inference.optics.frames import FrameShape
 from semraft.notices import inform
 from semraft.video.drive.camera.follower import WARM_UP_PAIRS
 from semraft.video.drive.camera_parameters.height import with_measured_height
-from semraft.video.sequence.calibration.bending_search import measure_bending
+from semraft.video.sequence.calibration.bending_search import measure_distortion
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars
@@ -59,7 +59,7 @@ def find_camera(
 
     fixed = options.mask_for(shape.size)
     if not is_calibrated(camera, sequence, options, is_drive):
-        return measure_bending(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
+        return measure_distortion(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
     effort = Effort(
         scanned=min(SCANNED_PER_PAIR * len(sequence), MAX_EFFORT.scanned),
         turns=min(1 + len(sequence) // PAIRS_PER_TURN, MAX_EFFORT.turns),
@@ -68,7 +68,7 @@ def find_camera(
     if lens.camera is not None:
         camera = lens.camera
         inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
-    camera = measure_bending(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
+    camera = measure_distortion(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
 
     frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
     if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:

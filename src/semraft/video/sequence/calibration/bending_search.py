@@ -1,4 +1,4 @@
-"""The bending of a lens, from pairs that are spread over recorded footage."""
+"""The distortion of a lens, from pairs that are spread over recorded footage."""
 
 from collections.abc import Sequence
 
@@ -21,8 +21,8 @@ SAMPLE_RANGE = 4, 24
 """One pair in `PAIRS_PER_SAMPLE` is examined, within these limits."""
 
 
-def measure_bending(camera: Camera, footages: Sequence[Footage], fixed: Mask | None, name: str) -> Camera:
-    """Give a camera of unknown distortion the bending that the footage clearly shows, and report it."""
+def measure_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask | None, name: str) -> Camera:
+    """Give a camera with an unknown lens the distortion that the footage clearly shows, and report it."""
     if not is_bending_unknown(camera):
         return camera
     offsets = np.cumsum([0, *(len(footage.chosen) for footage in footages)])

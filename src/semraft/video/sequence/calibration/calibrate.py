@@ -19,7 +19,7 @@ from semraft.notices import inform, option, warn
 from semraft.outputs.checks import require_writable
 from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.video.drive.camera_parameters.height import with_known_scale, with_measured_height
-from semraft.video.sequence.calibration.bending_search import measure_bending
+from semraft.video.sequence.calibration.bending_search import measure_distortion
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
@@ -118,32 +118,36 @@ def calibrate(
     device = runtime.choose_device(str(device)) if options.objects == "detect" else "cpu"
     if out is not None:
         _check_output(user_path(out))
-    opened = _open_inputs(paths, options, needs_first=known_speed is not None)
-    found = state_camera(options, opened[0].shape, opened[0].file)
-    for one in opened:
-        _scale_to(found, one)
+    sequences = _open_inputs(paths, options, needs_first=known_speed is not None)
+    calibration = state_camera(options, sequences[0].shape, sequences[0].file)
+    for sequence in sequences:
+        _scale_to(calibration, sequence)
     if known_speed is not None:
-        _check_known_speed(known_speed, opened[0])
-    if options.objects not in ("", "detect") and len({one.clip for one in opened}) > 1:
+        _check_known_speed(known_speed, sequences[0])
+    if options.objects not in ("", "detect") and len({sequence.clip for sequence in sequences}) > 1:
         raise ValueError(f"{option('objects')} {options.objects} labels one input: pass one, or use `detect`")
 
-    earlier = found
-    if found.focal_certainty.source == "assumed":
-        found = _measure_lens(found, opened, options)
-        fixed = options.mask_for(opened[0].shape.size)
-        found = measure_bending(found, [one.footage for one in opened], fixed, opened[0].clip.name)
-    if found.height_certainty.source == "assumed" and options.objects:
-        found = _measure_height(found, opened, options, device)
+    stated_camera = calibration
+    if calibration.focal_certainty.source == "assumed":
+        calibration = _measure_lens(calibration, sequences, options)
+        fixed = options.mask_for(sequences[0].shape.size)
+        calibration = measure_distortion(
+            calibration, [sequence.footage for sequence in sequences], fixed, sequences[0].clip.name
+        )
+    if calibration.height_certainty.source == "assumed" and options.objects:
+        calibration = _measure_height(calibration, sequences, options, device)
     elif options.objects:
-        warn(f"{option('objects')} is not used, because the height is {found.height_certainty.source}")
+        warn(f"{option('objects')} is not used, because the height is {calibration.height_certainty.source}")
     if known_speed is not None:
-        found = _apply_known_speed(found, opened[0], known_speed, options)
-    elif earlier.measured_scale_std is not None and earlier.scale_std < found.scale_std:
-        found = with_known_scale(found, _scale_of(earlier) / _scale_of(found), earlier.scale_std)
+        calibration = _apply_known_speed(calibration, sequences[0], known_speed, options)
+    elif stated_camera.measured_scale_std is not None and stated_camera.scale_std < calibration.scale_std:
+        calibration = with_known_scale(
+            calibration, _scale_of(stated_camera) / _scale_of(calibration), stated_camera.scale_std
+        )
         inform("kept the scale that an earlier known speed has given")
     if (
-        found.height_certainty.source == "assumed"
-        and found.measured_scale_std is None
+        calibration.height_certainty.source == "assumed"
+        and calibration.measured_scale_std is None
         and not options.objects
     ):
         warn(
@@ -151,8 +155,8 @@ def calibrate(
             f"cars ({option('objects', 'detect')})"
         )
     if out is not None:
-        write_camera(user_path(out), found)
-    return found
+        write_camera(user_path(out), calibration)
+    return calibration
 
 
 def _scale_of(camera: Camera) -> float:
@@ -171,47 +175,51 @@ def _check_output(out: Path) -> None:
 def _open_inputs(paths: Sequence[Path], options: JobOptions, needs_first: bool) -> list[_Input]:
     """Open each sequence of the inputs. A video among several that cannot be read is left out."""
     recordings = find_recordings(paths, chapters=False) or {tuple(paths): ""}
-    opened: list[_Input] = []
+    sequences: list[_Input] = []
     for files, name in recordings.items():
         try:
-            opened += _open_sequences(Clip(files, options, name))
+            sequences += _open_sequences(Clip(files, options, name))
         except ValueError as error:
-            if len(recordings) == 1 or (needs_first and not opened):
+            if len(recordings) == 1 or (needs_first and not sequences):
                 raise
             warn(f"leaving out a video: {error}")
-    if not opened:
+    if not sequences:
         raise ValueError(
             f"{paths[0]} has no two consecutive frames that can be read: pass a video of a drive"
         )
-    return opened
+    return sequences
 
 
 def _open_sequences(clip: Clip) -> list[_Input]:
-    opened = []
+    sequences = []
     for sequence in clip.sequences:
         footage = Footage.of(clip, sequence, beyond_cut=False)
         if (first := next(footage.read_pairs(sequence.start, len(sequence)), None)) is not None:
             shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
             file = first.source if isinstance(first.source, Path) else None
-            opened.append(_Input(clip, footage, shape, file))
-    return opened
+            sequences.append(_Input(clip, footage, shape, file))
+    return sequences
 
 
-def _scale_to(camera: Camera, one: _Input) -> Camera:
-    scaled = scale_camera(camera, one.shape)
+def _scale_to(camera: Camera, sequence: _Input) -> Camera:
+    scaled = scale_camera(camera, sequence.shape)
     if scaled is None:
-        height, width = one.shape.size
+        height, width = sequence.shape.size
         raise ValueError(
-            f"{one.file or one.clip.inputs[0]} has frames of {width}x{height} pixels (width x height), with "
-            "a different aspect ratio than the first input: pass the videos of one camera in one mode"
+            f"{sequence.file or sequence.clip.inputs[0]} has frames of {width}x{height} pixels "
+            "(width x height), with a different aspect ratio than the first input: pass the videos of one "
+            "camera in one mode"
         )
     return scaled
 
 
-def _measure_lens(camera: Camera, opened: Sequence[_Input], options: JobOptions) -> Camera:
+def _measure_lens(camera: Camera, sequences: Sequence[_Input], options: JobOptions) -> Camera:
     inform("searching for turns")
     lens = measure_lens(
-        camera, [one.footage for one in opened], EFFORT, options.mask_for(opened[0].shape.size)
+        camera,
+        [sequence.footage for sequence in sequences],
+        EFFORT,
+        options.mask_for(sequences[0].shape.size),
     )
     if lens.camera is not None:
         angles = ", ".join(f"{angle:.0f}" for angle in lens.angles_deg)
@@ -227,15 +235,19 @@ def _measure_lens(camera: Camera, opened: Sequence[_Input], options: JobOptions)
 
 
 def _measure_height(
-    camera: Camera, opened: Sequence[_Input], options: JobOptions, device: torch.device | str
+    camera: Camera, sequences: Sequence[_Input], options: JobOptions, device: torch.device | str
 ) -> Camera:
     frames = DETECTED_FRAMES if options.objects == "detect" else LABELED_FRAMES
     heights = []
-    for one in opened[:: math.ceil(len(opened) / 5)]:
-        size = one.shape.size
-        source = open_objects(options.objects, one.clip.frames(size), options.object_options, device, True)
-        share = math.ceil(frames / min(len(opened), 5))
-        heights += measure_cars(_scale_to(camera, one), one.footage, source, share, options.mask_for(size))
+    for sequence in sequences[:: math.ceil(len(sequences) / 5)]:
+        size = sequence.shape.size
+        source = open_objects(
+            options.objects, sequence.clip.frames(size), options.object_options, device, True
+        )
+        frames_per_sequence = math.ceil(frames / min(len(sequences), 5))
+        heights += measure_cars(
+            _scale_to(camera, sequence), sequence.footage, source, frames_per_sequence, options.mask_for(size)
+        )
     if (measured := with_measured_height(camera, heights)) is not None:
         inform(f"measured the height on {len(heights)} sightings of cars")
         return measured
@@ -274,9 +286,10 @@ def _apply_known_speed(
     fixed = options.mask_for(first.shape.size)
     if camera.focal_certainty.source == camera.height_certainty.source == "stated":
         measured = measure_speed(camera, first.footage, time_s, fixed)
-        found = "no speed" if measured is None else f"{3.6 * measured[0]:.0f} km/h"
+        speed_text = "no speed" if measured is None else f"{3.6 * measured[0]:.0f} km/h"
         warn(
-            f"{name} is not used, because the lens and the height are stated: they give {found} at that time"
+            f"{name} is not used, because the lens and the height are stated: "
+            f"they give {speed_text} at that time"
         )
         return camera
     scaled = fit_known_speed(camera, first.footage, time_s, speed_km_h / 3.6, fixed)

@@ -18,7 +18,7 @@ from semraft.video.sequence.jobs.clips import Clip
 class Footage(NamedTuple):
     """A video, or one sequence of a folder."""
 
-    found: FramePairs
+    frame_pairs: FramePairs
     cut: Cut
     available: range
     """The indices of the pairs that can be read."""
@@ -31,26 +31,28 @@ class Footage(NamedTuple):
     def of(cls, clip: Clip, sequence: range, beyond_cut: bool) -> "Footage":
         """Open a sequence of a clip. With `beyond_cut`, the frames around it are available too."""
         step_s = 1 / clip.frames_per_s if clip.frames_per_s else ASSUMED_STEP_S
-        selected = cls(clip.found, clip.cut, sequence, sequence, step_s)
+        selected = cls(clip.frame_pairs, clip.cut, sequence, sequence, step_s)
         if not beyond_cut or not sequence:
             return selected
-        if clip.found.video is None:
+        if clip.frame_pairs.video is None:
             return selected._within(clip.whole_folder)
         before, first = divmod(clip.cut.first, clip.cut.every)
-        frames = len(range(first, clip.found.video.frames, clip.cut.every))
+        frames = len(range(first, clip.frame_pairs.video.frames, clip.cut.every))
         chosen = range(before + sequence.start, before + sequence.stop)
         whole = Cut(first, None, clip.cut.every)
-        return cls(replace(clip.found, frames=frames), whole, range(frames - 1), chosen, step_s)
+        return cls(replace(clip.frame_pairs, frames=frames), whole, range(frames - 1), chosen, step_s)
 
     def _within(self, folder: FramePairs) -> "Footage":
         """Find the selected pairs among all pairs of their folder."""
-        first = self.found.files[self.chosen.start]
-        if folder is self.found or first not in folder.files:
+        first = self.frame_pairs.files[self.chosen.start]
+        if folder is self.frame_pairs or first not in folder.files:
             return self
         start = folder.files.index(first)
         sequences = (range(*ends) for ends in pairwise(accumulate(folder.lengths, initial=0)))
         available = next(sequence for sequence in sequences if start in sequence)
-        return self._replace(found=folder, available=available, chosen=range(start, start + len(self.chosen)))
+        return self._replace(
+            frame_pairs=folder, available=available, chosen=range(start, start + len(self.chosen))
+        )
 
     def widened(self, count: int) -> "Footage":
         """Choose at least this many pairs, by adding the following pairs and then the preceding ones."""
@@ -75,30 +77,30 @@ class Footage(NamedTuple):
     def list_times(self) -> np.ndarray | None:
         """Return the start of each available pair and the end of the last, or None if they are not known."""
         start, stop = self.available.start, self.available.stop
-        if self.found.video is not None:
-            times_s = frame_times(self.found.video)
+        if self.frame_pairs.video is not None:
+            times_s = frame_times(self.frame_pairs.video)
             return None if times_s is None else times_s[self.cut.first :: self.cut.every][start : stop + 1]
-        pairs = self.found.files[start:stop]
+        pairs = self.frame_pairs.files[start:stop]
         files = [*(first for first, _ in pairs), pairs[-1][1]]
-        known = self.found.times_s
+        known = self.frame_pairs.times_s
         return np.array([known[file] for file in files]) if files[0] in known else None
 
     def read_pairs(self, start: int, count: int) -> Iterator[FramePair]:
         """Read at most `count` pairs from an index on, up to a change of the frame size."""
         count = min(count, self.available.stop - start)
-        return _while_same_size(pairs_at(self.found, self.cut, start, count))
+        return _while_same_size(pairs_at(self.frame_pairs, self.cut, start, count))
 
     def read_frames(self, start: int, count: int, stride: int) -> Iterator[Image]:
         """Read every Nth frame from the pair `start` on, for at most `count` steps."""
         count = min(count, (self.available.stop - start) // stride)
         if count < 1:
             return
-        if self.found.video is None:
+        if self.frame_pairs.video is None:
             frames = _frames_of(self.read_pairs(start, count * stride))
             yield from islice(frames, 0, None, stride)
         else:
             cut = Cut(self.cut.first + start * self.cut.every, None, stride * self.cut.every)
-            yield from _frames_of(_while_same_size(pairs_at(self.found, cut, 0, count)))
+            yield from _frames_of(_while_same_size(pairs_at(self.frame_pairs, cut, 0, count)))
 
 
 def _while_same_size(pairs: Iterator[FramePair]) -> Iterator[FramePair]:

@@ -40,13 +40,15 @@ def measure_cars(
     # The vehicle may be stationary at first.
     starts = chosen[:: max(len(chosen) // 3, WARM_UP_PAIRS)]
     states = (_warm_up(pinhole, footage, start).state for start in starts)
-    state = next((one for one in states if one is not None and one.heading.std < MAX_HEADING_STD), None)
+    state = next(
+        (state for state in states if state is not None and state.heading.std < MAX_HEADING_STD), None
+    )
     if state is None or state.mounting.fault is not None:
         return []
     down = ground_axes(CameraMotion(np.eye(3), np.eye(3), -state.heading.direction), state.tilt)[:, 2]
-    places = np.unique(np.linspace(chosen.start, chosen.stop - 1, frames).round().astype(int)).tolist()
+    indices = np.unique(np.linspace(chosen.start, chosen.stop - 1, frames).round().astype(int)).tolist()
     heights = []
-    for pair in chain.from_iterable(footage.read_pairs(at, 1) for at in places):
+    for pair in chain.from_iterable(footage.read_pairs(index, 1) for index in indices):
         if pair.source in source.skipped or pair.image1.shape[:2] != camera.size:
             continue
         objects = pinhole.rectify_objects(source.instances(pair.source, pair.image1))

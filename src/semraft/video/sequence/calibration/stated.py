@@ -30,9 +30,9 @@ def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = 
 
 
 def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
-    if file is None or (found := find_kitti_camera(file)) is None:
+    if file is None or (calibration := find_kitti_camera(file)) is None:
         return None
-    stated, path = found
+    stated, path = calibration
     camera = scale_camera(stated, shape)
     # The odometry benchmark states no size, but its principal point is near the center.
     if camera is None or abs(camera.intrinsics[0, 2] / shape.size[1] - 0.5) > 0.025:

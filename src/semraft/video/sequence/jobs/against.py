@@ -44,7 +44,7 @@ def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOption
 
     Each network keeps its stored settings, so each flow is the one that its weights give without `--against`.
     """
-    first, second = (_stored_settings(options.resolve_flow(one)) for one in (network, other))
+    first, second = (_stored_settings(options.resolve_flow(model)) for model in (network, other))
     differing = [name for name in first if first[name] != second[name]]
     if differing:
         values = ", ".join(f"{option(name)} {first[name]} against {second[name]}" for name in differing)
@@ -65,16 +65,22 @@ def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOption
 def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> tuple[HeadOutput, ...]:
     """Compare the classes if both networks have a decoder, and report what cannot be compared."""
     if "against-labels" in options.formats:
-        for one in (network, other):
-            require_decoder(one, option("formats", "against-labels"))
+        for model in (network, other):
+            require_decoder(model, option("formats", "against-labels"))
     if has_decoder(network) != has_decoder(other):
         inform("the classes are not compared, because only one of the networks has a decoder")
     if not (has_decoder(network) and has_decoder(other)):
         return ()
     first, second = get_class_list(network) or COMMON_LIST, get_class_list(other) or COMMON_LIST
-    for place, own in (("first", missing_from(second, first)), ("second", missing_from(first, second))):
-        if own:
-            warn(f"only the {place} decoder has {quote_names(own)}: pixels of these classes are not compared")
+    for ordinal, extra_names in (
+        ("first", missing_from(second, first)),
+        ("second", missing_from(first, second)),
+    ):
+        if extra_names:
+            warn(
+                f"only the {ordinal} decoder has {quote_names(extra_names)}: "
+                "pixels of these classes are not compared"
+            )
     return ("labels",)
 
 

@@ -55,19 +55,19 @@ class Clip:
         self.inputs = inputs
         self.cut = options.cut
         self._stated_rate = options.frames_per_s
-        self.found = found = open_pairs(
+        self.frame_pairs = frame_pairs = open_pairs(
             inputs, options.cut, options.track, options.frames_per_s, options.chapters
         )
         path = absolute_path(inputs[0])
-        video = found.video
+        video = frame_pairs.video
         self.name = name or (path.name if path.is_dir() else path.stem)
-        self.files = list(found.names) if video is None else list(inputs)
-        rate = found.timing.frames_per_s
+        self.files = list(frame_pairs.names) if video is None else list(inputs)
+        rate = frame_pairs.timing.frames_per_s
         self.frames_per_s = rate / self.cut.every if rate else None
         """The usual rate of the selected frames, if it is known."""
-        self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
-        self._names = {found.names[file] for file in self._pairs}
-        ends = pairwise(accumulate(found.lengths or [found.count], initial=0))
+        self._pairs = {file: index for index, (file, _) in enumerate(frame_pairs.files)}
+        self._names = {frame_pairs.names[file] for file in self._pairs}
+        ends = pairwise(accumulate(frame_pairs.lengths or [frame_pairs.count], initial=0))
         self.sequences = [range(start, stop) for start, stop in ends]
         if video is None and options.track is not None:
             raise ValueError(f"{option('track')} applies only to a video")
@@ -91,28 +91,28 @@ class Clip:
     def whole_folder(self) -> FramePairs:
         """The pairs of a folder without the limits of the selected range."""
         if self.cut.first == 0 and self.cut.last is None:
-            return self.found
+            return self.frame_pairs
         whole = folder_pairs(self.inputs[0], self._stated_rate)
         if self.cut.every == 1:
             return whole
         # Every Nth frame is counted from the range's start, so the whole must start in step with it.
         preceding = {second: first for first, second in whole.files}
-        frames = [self.found.files[0][0]]
+        frames = [self.frame_pairs.files[0][0]]
         while frames[-1] in preceding:
             frames.append(preceding[frames[-1]])
         start = whole.frame_numbers[frames[:: self.cut.every][-1]]
         return folder_pairs(self.inputs[0], self._stated_rate, Cut(start, None, self.cut.every))
 
     def _report_timing(self, writes_seconds: bool) -> None:
-        rate, source = self.found.timing
+        rate, source = self.frame_pairs.timing
         path = self.inputs[0]
-        has_untimed_files = any(file not in self.found.times_s for file in self._pairs)
+        has_untimed_files = any(file not in self.frame_pairs.times_s for file in self._pairs)
         if rate and (notice := describe_unusual_rate(rate)):
-            self.found.notices.append(f"{path}: {notice}")
-        elif rate and self.found.count > 1:
+            self.frame_pairs.notices.append(f"{path}: {notice}")
+        elif rate and self.frame_pairs.count > 1:
             inform(f"times of {self.name}: from {source}, usually {rate:.5g} frames/s")
-        if (has_untimed_files and writes_seconds) or (self.found.video and not rate):
-            self.found.notices.append(
+        if (has_untimed_files and writes_seconds) or (self.frame_pairs.video and not rate):
+            self.frame_pairs.notices.append(
                 f"{path}: the frame rate is unknown, so seconds and speeds are left empty: "
                 f"state it with {option('frames_per_s')}"
             )
@@ -125,17 +125,17 @@ class Clip:
 
     def sequence_of(self, pair: FramePair) -> range:
         """Return the indices of the pairs that come from the same camera as this pair."""
-        after = bisect_right(self.sequences, self.index_of(pair), key=lambda one: one.start)
+        after = bisect_right(self.sequences, self.index_of(pair), key=lambda sequence: sequence.start)
         return self.sequences[max(after - 1, 0)]
 
     def position(self, pair: FramePair) -> tuple[int, float | None]:
         """Return the number of a pair's first frame in the input, and its time in seconds if it is known."""
-        number = self.found.frame_numbers[pair.source] if isinstance(pair.source, Path) else pair.source
+        number = self.frame_pairs.frame_numbers[pair.source] if isinstance(pair.source, Path) else pair.source
         return number, pair.time_s
 
     def has_pair(self, name: str) -> bool:
         """Return whether a pair of this input has this name, also outside the selected frames."""
-        if self.found.video is None:
+        if self.frame_pairs.video is None:
             return name in self._names
         return re.fullmatch(rf"{re.escape(self.name)}_\d{{6,}}", name) is not None
 
@@ -151,28 +151,28 @@ class Clip:
     def name_results(self, formats: Sequence[str]) -> Iterator[str]:
         """Yield the names of the files that the selected pairs get in these formats."""
         pairs = sorted(self._names)
-        if self.found.video is not None:
-            pairs = list(name_selected(self.name, self.cut, self.found.count))
+        if self.frame_pairs.video is not None:
+            pairs = list(name_selected(self.name, self.cut, self.frame_pairs.count))
         for kind in (FORMATS[name] for name in formats if name != "colmap"):  # Its endings vary.
             yield from (f"{name}{kind.ending}" for name in ([self.name] if kind.is_table else pairs))
 
     def frames(self, size: tuple[int, ...]) -> InputFrames:
         """Describe the frames, which have this height and width, to a source of objects."""
-        if (video := self.found.video) is None:
+        if (video := self.frame_pairs.video) is None:
             return InputFrames.of_images(self.files, size, self._pairs)
-        used = range(self.cut.first, video.frames, self.cut.every)[: self.found.count]
+        used = range(self.cut.first, video.frames, self.cut.every)[: self.frame_pairs.count]
         return InputFrames.of_video(video.path, video.frames, size, used)
 
     def pixel_aspect(self, size: tuple[int, ...]) -> Fraction:
         """Return the width of a pixel divided by its height, in frames of this height and width."""
-        if (video := self.found.video) is None:
+        if (video := self.frame_pairs.video) is None:
             return Fraction(1)
         return video.pixel_aspect if size == video.size else 1 / video.pixel_aspect  # They may be rotated.
 
     def estimate_scale(self) -> float:
         """Choose the overlay's scale from the classical flow of some pairs."""
-        places = np.unique(np.linspace(0, self.found.count - 1, SCALE_PAIRS).astype(int)).tolist()
-        pairs = (pair for at in places for pair in pairs_at(self.found, self.cut, at))
+        places = np.unique(np.linspace(0, self.frame_pairs.count - 1, SCALE_PAIRS).astype(int)).tolist()
+        pairs = (pair for at in places for pair in pairs_at(self.frame_pairs, self.cut, at))
         flows = []
         for pair in pairs:
             if not is_scene_change(pair.image1, pair.image2):
@@ -253,15 +253,17 @@ def _order_named(videos: list[Path], track: int | None, frames_per_s: float | No
 def _has_frames(folder: Path, videos: int) -> bool:
     """Return whether a folder with videos has consecutive frames, as opposed to thumbnails and photos."""
     try:
-        found = open_pairs([folder])
+        frame_pairs = open_pairs([folder])
     except ValueError:
         return False
     numbered = {
-        at: files
-        for at, files in enumerate(found.files)
-        if all(re.search(r"\d", file.stem) and not STILL_WORDS.search(found.names[file]) for file in files)
+        index: files
+        for index, files in enumerate(frame_pairs.files)
+        if all(
+            re.search(r"\d", file.stem) and not STILL_WORDS.search(frame_pairs.names[file]) for file in files
+        )
     }
     if len(set(chain(*numbered.values()))) <= videos:  # Each video may have a thumbnail with any name.
         return False
-    pairs = (pair for at in numbered for pair in pairs_at(found, WHOLE, at))
-    return any(not is_scene_change(one.image1, one.image2) for one in islice(pairs, 5))
+    pairs = (pair for index in numbered for pair in pairs_at(frame_pairs, WHOLE, index))
+    return any(not is_scene_change(pair.image1, pair.image2) for pair in islice(pairs, 5))

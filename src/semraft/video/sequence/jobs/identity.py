@@ -59,19 +59,19 @@ def describe_job(
     what the user has given and is therefore the same in every version. `against` describes a
     second network. It counts as an output, because it does not change the first network's flow.
     """
-    given = _plain_options(options, source is not None)
+    option_values = _plain_options(options, source is not None)
     stated = stated_options(options, source is not None)
     labels = source.digest_labels() if isinstance(source, FileSource) else None
     frames = {
-        "input_content": digest(clip.content, list(map(Path, clip.found.names.values()))),
+        "input_content": digest(clip.content, list(map(Path, clip.frame_pairs.names.values()))),
         "every": options.cut.every,
-        "track": None if clip.found.video is None else clip.found.video.track,
+        "track": None if clip.frame_pairs.video is None else clip.frame_pairs.video.track,
     }
     calibration = "" if options.lens.focal_options else digest_calibration(clip)
-    others = {USER_PARTS: identity.user_parts, "calibration": calibration, EDITS: dict(identity.edits)}
+    extras = {USER_PARTS: identity.user_parts, "calibration": calibration, EDITS: dict(identity.edits)}
     request = {
         **frames,
-        **others,
+        **extras,
         "weights": digest(identity.weights, identity.own_code),
         "objects": None if source is None else labels or options.objects,
         "options": stated,
@@ -80,12 +80,12 @@ def describe_job(
         "semraft": semraft.__version__,
         "method_revision": METHOD_REVISION,
         **frames,
-        "input_times": digest(list(clip.found.times_s.values())),
+        "input_times": digest(list(clip.frame_pairs.times_s.values())),
         "weights": digest(identity.weights, identity.attributes, identity.code),
         "device": reference_tensor(network).device.type,
         "objects": None if source is None else digest(_identify_objects(source, clip, options)),
-        **{name: value for name, value in given.items() if name in ALWAYS_LISTED or name in stated},
-        **{name: value for name, value in others.items() if value},
+        **{name: value for name, value in option_values.items() if name in ALWAYS_LISTED or name in stated},
+        **{name: value for name, value in extras.items() if value},
         **asdict(settings),
         "start": "previous" if options.start == "previous" else settings.start,
     }
@@ -100,22 +100,24 @@ def describe_job(
         stated["against"] = against["against"]
         outputs |= against
     inputs = [path.resolve() for path in clip.inputs]
-    whole = {
+    description = {
         "input": inputs,
         "settings": values,
         "outputs": outputs,
         "request": request,
         "torch": torch.__version__,
     }
-    plain = as_stored(whole)
+    plain = as_stored(description)
     return JobKey(digest(inputs), *(digest(json.dumps(plain[part])) for part in JobKey._fields[1:])), plain
 
 
 def digest_calibration(clip: Clip) -> str:
     """Hash the cameras that files beside the frames describe. Return "" if there are none."""
-    frames = {file.parent: file for file in clip.found.names}.values()
+    frames = {file.parent: file for file in clip.frame_pairs.names}.values()
     cameras = [camera for camera, _ in filter(None, map(find_kitti_camera, frames))]
-    return digest([(one.size, one.intrinsics, one.distortion) for one in cameras]) if cameras else ""
+    return (
+        digest([(camera.size, camera.intrinsics, camera.distortion) for camera in cameras]) if cameras else ""
+    )
 
 
 def stated_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
@@ -141,9 +143,9 @@ def _identify_objects(source: ObjectSource, clip: Clip, options: JobOptions) -> 
     """Identify the objects of the whole input without their options, which a later version may add to."""
     if isinstance(source, FileSource):
         # Only the backward flow of images reads the labels of the last frame.
-        if clip.found.video is not None:
-            return source.digest_all_labels(without=clip.found.video.frames - 1)
-        numbers = clip.found.frame_numbers
+        if clip.frame_pairs.video is not None:
+            return source.digest_all_labels(without=clip.frame_pairs.video.frames - 1)
+        numbers = clip.frame_pairs.frame_numbers
         last = max(numbers, key=lambda file: numbers[file])
         return source.digest_all_labels(without=None if options.needs_backward else last)
     return source.fingerprint.replace(repr(options.object_options), "")
@@ -157,7 +159,9 @@ def versions_of(description: Description) -> tuple[str, int, str]:
 
 def report_change(name: str, earlier: Description, now: Description) -> None:
     """Report why a job does not continue an earlier job on its input, whose description may be empty."""
-    old, new = (one.get("settings", {}) | one.get("outputs", {}) for one in (earlier, now))
+    old, new = (
+        description.get("settings", {}) | description.get("outputs", {}) for description in (earlier, now)
+    )
     changed = [key for key in new | old if old.get(key) != new.get(key)]
     if not old or {"semraft", "method_revision"} & set(changed):
         warn(f"{name}: starting again, because another version of semraft made the earlier results")

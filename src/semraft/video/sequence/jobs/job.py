@@ -34,7 +34,7 @@ from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
-from semraft.video.sequence.pairs.steps import Steps, discover
+from semraft.video.sequence.pairs.steps import Steps, find_moving_regions
 from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.scheduling.meter import Meter
 from semraft.video.sequence.scheduling.workers import choose_workers, map_in_order
@@ -70,7 +70,7 @@ class Job:
         self.identity = identity
         self.meter = meter
         self.against = against
-        has_neighbors = clip.found.count > 1 or not self._is_alone(clip.sequences[0])
+        has_neighbors = clip.frame_pairs.count > 1 or not self._is_single_pair(clip.sequences[0])
         self._is_drive = settings.finish == "rigid" and not options.independent and has_neighbors
         self.source: ObjectSource | None = None
 
@@ -78,21 +78,21 @@ class Job:
         """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
         clip = self.clip
         options = self.options
-        if (first := next(clip.found.pairs, None)) is None:
-            return JobResult(clip.name, clip.found)
-        self._size = first.image1.shape[:2]
+        if (first_pair := next(clip.frame_pairs.pairs, None)) is None:
+            return JobResult(clip.name, clip.frame_pairs)
+        self._size = first_pair.image1.shape[:2]
         if options.objects:
             frames = clip.frames(self._size)
             self.source = open_network_objects(
                 self.network, self.settings, options.objects, frames, options.object_options, self._is_drive
             )
-            if clip.found.count > 1:
+            if clip.frame_pairs.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
             if options.independent:
                 warn_of_untracked(self.source.skipped, frames.used)
-        against = None if self.against is None else self.against.entries
+        against_entries = None if self.against is None else self.against.entries
         key, self._description = describe_job(
-            self.network, self.identity, clip, options, self.settings, self.source, against
+            self.network, self.identity, clip, options, self.settings, self.source, against_entries
         )
         with Workspace(options.home, key) as workspace:
             progress = self._resume(workspace)
@@ -102,13 +102,13 @@ class Job:
                 )
                 try:
                     self._check()
-                    self._predict(chain([first], clip.found.pairs), publisher)
+                    self._predict(chain([first_pair], clip.frame_pairs.pairs), publisher)
                 finally:
                     publisher.leave()
                 progress = publisher.progress
             elif self._key != key:  # Another version has finished it.
                 workspace.remove()
-        return self._result(progress)
+        return self._build_result(progress)
 
     def _check(self) -> None:
         """Raise the errors that would otherwise stop the job after it has replaced earlier results."""
@@ -124,17 +124,17 @@ class Job:
             self._folder.require_inputs_stay(inputs, clip.is_result)
             self._folder.require_free(clip.name_results(options.formats))
 
-    def _result(self, progress: Progress) -> JobResult:
+    def _build_result(self, progress: Progress) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)
         overlay = None
         if progress.overlay is not None:
             overlay = create_overlay(self.clip, self.options, self._size, progress.overlay)
             overlay.frames = progress.done
-        found = replace(self.clip.found, **(progress.report or {}))
-        found.notices = [*found.notices, *(self._folder.finish() if self._folder else [])]
+        frame_pairs = replace(self.clip.frame_pairs, **(progress.report or {}))
+        frame_pairs.notices = [*frame_pairs.notices, *(self._folder.finish() if self._folder else [])]
         return JobResult(
             name=self.clip.name,
-            found=found,
+            found=frame_pairs,
             written=progress.done,
             counts=Counter(progress.counts),
             objects=self.source.description if self.source else "",
@@ -151,9 +151,9 @@ class Job:
         """Return the progress of this job or of a finished older one, if all its files are still there."""
         name = self.clip.name
         progress = Progress() if self.options.restart else workspace.load()
-        older = None
+        older_job = None
         if not (self.options.restart or progress.done):
-            older = find_finished(
+            older_job = find_finished(
                 workspace,
                 self._description,
                 self.identity,
@@ -162,40 +162,40 @@ class Job:
                 self.settings,
                 self.source,
             )
-            if older is not None:
-                progress = older.progress
-            elif (earlier := workspace.find_earlier()) is not None:
-                report_change(name, earlier, self._description)
-        self._act_as(workspace.key if older is None else older.key)
+            if older_job is not None:
+                progress = older_job.progress
+            elif (earlier_description := workspace.find_earlier()) is not None:
+                report_change(name, earlier_description, self._description)
+        self._adopt_key(workspace.key if older_job is None else older_job.key)
         if not progress.done:
             return Progress()
-        if lost := find_lost(progress, workspace, self._folder, self.options):
-            inform(f"{name}: starting again, because {lost} was removed or changed")
-            self._act_as(workspace.key)
+        if lost_file := find_lost(progress, workspace, self._folder, self.options):
+            inform(f"{name}: starting again, because {lost_file} was removed or changed")
+            self._adopt_key(workspace.key)
             return Progress()
         hint = f"{option('restart')} predicts them again"
-        if older is not None:
-            warn(older.describe(name))
+        if older_job is not None:
+            warn(older_job.describe(name))
         elif progress.report is not None:
             inform(f"{name}: all {progress.done} pairs are already done ({hint})")
         else:
-            inform(f"{name}: resuming after {progress.done} of {self.clip.found.count} pairs ({hint})")
+            inform(f"{name}: resuming after {progress.done} of {self.clip.frame_pairs.count} pairs ({hint})")
         return progress
 
-    def _act_as(self, key: JobKey) -> None:
+    def _adopt_key(self, key: JobKey) -> None:
         """Treat the files that the job with this key has written as this job's."""
         self._key = key
-        prefix = "" if self.clip.found.video is None else self.clip.name
+        prefix = "" if self.clip.frame_pairs.video is None else self.clip.name
         self._folder = None if self.options.out is None else JobFolder(self.options.out, key, prefix)
 
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         options = self.options
-        found = self.clip.found
-        earlier = publisher.progress
-        done = earlier.done
-        chains = self._open_steps(earlier)
+        frame_pairs = self.clip.frame_pairs
+        saved_progress = publisher.progress
+        done = saved_progress.done
+        network_steps = self._open_steps(saved_progress)
         # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
-        is_serial = found.count == 1 or options.start == "previous"
+        is_serial = frame_pairs.count == 1 or options.start == "previous"
         jobs = options.jobs if isinstance(options.jobs, int) else 1
         workers = (
             0 if is_serial else choose_workers(self.network, math.prod(self._size), options.workers, jobs)
@@ -204,63 +204,72 @@ class Job:
         if options.overlay is not None:
             publisher.open_overlay(self._size)
 
-        def solve(numbered: tuple[int, list[Task]]) -> Solved:
-            index, tasks = numbered
+        def solve(indexed_tasks: tuple[int, list[Task]]) -> Solved:
+            index, tasks = indexed_tasks
             try:
-                return self._solve(index, tasks, chains, publisher)
+                return self._solve(index, tasks, network_steps, publisher)
             finally:
                 for task in tasks:
                     task.release()
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        prepared = enumerate(self._prepare(islice(pairs, done, None), chains, earlier.sequence), done)
-        self.meter.record(self.clip.name, done, found.count)
+        prepared_tasks = enumerate(
+            self._prepare(islice(pairs, done, None), network_steps, saved_progress.sequence), done
+        )
+        self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
-            evaluation_mode(chains[-1].network),
-            closing(map_in_order(solve, prepared, workers, self.network)) as results,
+            evaluation_mode(network_steps[-1].network),
+            closing(map_in_order(solve, prepared_tasks, workers, self.network)) as results,
         ):
             for solved in results:
-                publisher.publish(solved, *chains)
-                self.meter.record(self.clip.name, publisher.progress.done, found.count)
+                publisher.publish(solved, *network_steps)
+                self.meter.record(self.clip.name, publisher.progress.done, frame_pairs.count)
         publisher.finish(self.source)
 
-    def _open_steps(self, earlier: Progress) -> list[Steps]:
+    def _open_steps(self, progress: Progress) -> list[Steps]:
         """Return the steps of the network, followed by the steps of a second network if there is one."""
         options = self.options
-        steps = Steps(self.network, options, self.settings, self.source, earlier.steps, options.head_outputs)
+        steps = Steps(self.network, options, self.settings, self.source, progress.steps, options.head_outputs)
         if self.against is None:
             return [steps]
-        other = self.against.network
-        settings = options.resolve_flow(other)
+        network2 = self.against.network
+        settings = options.resolve_flow(network2)
         return [
             steps,
-            Steps(other, options, settings, self.source, earlier.against_steps, self.against.outputs),
+            Steps(network2, options, settings, self.source, progress.against_steps, self.against.outputs),
         ]
 
-    def _solve(self, index: int, tasks: list[Task], chains: list[Steps], publisher: Publisher) -> Solved:
+    def _solve(
+        self, index: int, tasks: list[Task], network_steps: list[Steps], publisher: Publisher
+    ) -> Solved:
         """Predict one pair in a worker, write its files to the workspace, and draw it for the overlay."""
         options = self.options
         task = tasks[0]
         is_checked = index == 0 or "sheet" in options.formats
-        estimate = chains[0].solve(task, keeps_all=is_checked, backward=options.needs_backward)
+        estimate = network_steps[0].solve(task, keeps_all=is_checked, backward=options.needs_backward)
         # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
         is_checked &= estimate.moving1 is None
         undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
         shows_objects = options.overlay is not None or not {"objects", "report"}.isdisjoint(options.formats)
         files: dict[str, Path] = {}
         solved = Solved(
-            task, estimate, files, None, discover(task, estimate) if shows_objects else None, undone
+            task,
+            estimate,
+            files,
+            None,
+            find_moving_regions(task, estimate) if shows_objects else None,
+            undone,
         )
 
         comparison = None
         if self.against is not None:
-            other = chains[1].solve(tasks[1])
-            comparison = self.against.compare(estimate, other)
-            solved = solved._replace(against=(tasks[1], other), comparison=comparison)
+            estimate2 = network_steps[1].solve(tasks[1])
+            comparison = self.against.compare(estimate, estimate2)
+            solved = solved._replace(against=(tasks[1], estimate2), comparison=comparison)
 
         def stage(file: str) -> Path:
-            staged = publisher.workspace.path / f"{index}_{len(files)}{Path(file).suffix}"
-            return files.setdefault(file, staged)
+            staged_path = publisher.workspace.path / f"{index}_{len(files)}{Path(file).suffix}"
+            return files.setdefault(file, staged_path)
 
         if options.out is not None:
             ids = None if task.objects is None else task.objects.ids
@@ -283,41 +292,45 @@ class Job:
             panels.append("occlusion")
         return Layout.of(panels, self._size)
 
-    def _prepare(self, pairs: Iterator[FramePair], chains: list[Steps], current: int) -> Iterator[list[Task]]:
+    def _prepare(
+        self, pairs: Iterator[FramePair], network_steps: list[Steps], sequence_start: int
+    ) -> Iterator[list[Task]]:
         """Yield each pair's task for each network. A new sequence first learns the camera's mounting.
 
-        `current` is the first pair of the sequence that the steps already follow.
+        `sequence_start` is the first pair of the sequence that the steps already follow.
         """
         clip = self.clip
         for pair in pairs:
             sequence = clip.sequence_of(pair)
-            if sequence.start != current:
-                current = sequence.start
+            if sequence.start != sequence_start:
+                sequence_start = sequence.start
                 camera = self._find_camera(pair)
-                for steps in chains:
+                for steps in network_steps:
                     steps.use_camera(camera)
                     if steps.uses_sequence:
                         self._warm_up(steps, pair, sequence)
-            yield [steps.prepare(pair, is_alone=self._is_alone(sequence)) for steps in chains]
+            yield [
+                steps.prepare(pair, is_single_pair=self._is_single_pair(sequence)) for steps in network_steps
+            ]
 
-    def _is_alone(self, sequence: range) -> bool:
+    def _is_single_pair(self, sequence: range) -> bool:
         """Return whether a sequence has no second pair, also outside the selected frames."""
         return len(sequence) <= 1 and len(Footage.of(self.clip, sequence, beyond_cut=True).available) <= 1
 
-    def _warm_up(self, steps: Steps, first: FramePair, sequence: range) -> None:
+    def _warm_up(self, steps: Steps, first_pair: FramePair, sequence: range) -> None:
         footage = Footage.of(self.clip, sequence, beyond_cut=True)
-        start = footage.chosen.start + self.clip.index_of(first) - sequence.start
-        ahead = () if self._is_alone(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
-        steps.warm_up(ahead, first.image1, footage.read_earlier(start, ENOUGH_PAIRS))
+        start = footage.chosen.start + self.clip.index_of(first_pair) - sequence.start
+        later_pairs = () if self._is_single_pair(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
+        steps.warm_up(later_pairs, first_pair.image1, footage.read_earlier(start, ENOUGH_PAIRS))
 
-    def _find_camera(self, first: FramePair) -> Camera:
+    def _find_camera(self, first_pair: FramePair) -> Camera:
         """Return the camera of a new sequence, and report what is assumed about the first."""
         options = self.options
-        camera = find_camera(self.clip, first, options, self._is_drive, self.source)
+        camera = find_camera(self.clip, first_pair, options, self._is_drive, self.source)
         if "assumed" not in self._description:
-            self._description["assumed"] = assumed = describe_assumed(camera)
+            self._description["assumed"] = assumptions = describe_assumed(camera)
             metric_formats = {"pairs", "objects", *formats_that_need("drive")}
             is_metric = options.overlay is not None or not metric_formats.isdisjoint(options.formats)
-            if is_metric and self._is_drive and assumed:
-                inform(f"assumed for angles, speeds and distances: {assumed}")
+            if is_metric and self._is_drive and assumptions:
+                inform(f"assumed for angles, speeds and distances: {assumptions}")
         return camera

@@ -62,27 +62,27 @@ def find_photographs(inputs: Sequence[Path], network: FlowNetwork, options: JobO
 
 
 def segment_photographs(
-    found: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
+    photographs: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
 ) -> JobResult:
     """Write the classes of all images that `find_photographs` has returned."""
-    count = _segment(found.names, found, network, options, settings)
-    return JobResult("", found, written=count, segmented=count)
+    count = _segment(photographs.names, photographs, network, options, settings)
+    return JobResult("", photographs, written=count, segmented=count)
 
 
 def segment_unpaired(
-    result: JobResult, found: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
+    result: JobResult, frame_pairs: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
 ) -> JobResult:
     """Write the classes of a folder's images that a job has left out, and add them to its result."""
-    if found.names and not found.files and (obstacle := _find_obstacle(network, options)):
+    if frame_pairs.names and not frame_pairs.files and (obstacle := _find_obstacle(network, options)):
         result.found.notices.append(f"no two images form a pair, and {obstacle}")
     is_asked = not options.formats or not set(options.formats).isdisjoint(IMAGE_FORMATS)
     if not (is_asked and has_decoder(network) and options.out and options.cut == WHOLE):
         return result
-    pairs = found.files
+    pairs = frame_pairs.files
     if result.written < len(pairs):
         pairs = [pair for pair in pairs if _have_same_size(*pair)]
     paired = set[Path]().union(*pairs)
-    names = {path: name for path, name in found.names.items() if path not in paired}
+    names = {path: name for path, name in frame_pairs.names.items() if path not in paired}
     # The job has reported the corrupt files among its pairs.
     problems = FramePairs(frames=0, count=0)
     count = _segment(names, problems, network, options, settings)
@@ -112,9 +112,9 @@ def _find_obstacle(network: FlowNetwork, options: JobOptions) -> str:
     return ""
 
 
-def _is_pair(one: Path, other: Path, formats: Collection[str]) -> bool:
+def _is_pair(path1: Path, path2: Path, formats: Collection[str]) -> bool:
     """Return whether two named images are a pair. By default they are, unless their sizes prevent it."""
-    return _are_related([(one, other)], formats) if formats else _have_same_size(one, other, default=True)
+    return _are_related([(path1, path2)], formats) if formats else _have_same_size(path1, path2, default=True)
 
 
 def _are_related(pairs: Sequence[tuple[Path, Path]], formats: Collection[str]) -> bool:
@@ -136,27 +136,27 @@ def _are_related(pairs: Sequence[tuple[Path, Path]], formats: Collection[str]) -
     return bool(pairs) and 2 * sum(votes) >= len(votes)
 
 
-def _have_same_size(one: Path, other: Path, default: bool = False) -> bool:
+def _have_same_size(path1: Path, path2: Path, default: bool = False) -> bool:
     """Compare the upright sizes of two images, or return `default` if one of them cannot be read."""
     with suppress(DamagedFile, OSError):
-        return upright_size(*read_grid(one)) == upright_size(*read_grid(other))
+        return upright_size(*read_grid(path1)) == upright_size(*read_grid(path2))
     return default
 
 
 def _segment(
     names: Mapping[Path, str],
-    found: FramePairs,
+    report: FramePairs,
     network: FlowNetwork,
     options: JobOptions,
     settings: Settings,
 ) -> int:
-    """Write the files of each image, record in `found` those that cannot be used, and count the others."""
+    """Write the files of each image, record in `report` those that cannot be used, and count the others."""
     if not names:
         return 0
     # A file that is claimed for no job no longer counts as a result of the job that first wrote it.
     folder = JobFolder(required(options.out), JobKey("", "", ""))
     place = partial(folder.claim_for, pair=None)
-    frames = Frames(count=len(names), left_out=found.left_out)
+    frames = Frames(count=len(names), left_out=report.left_out)
     reader = ImageReader(frames)
     formats = options.formats or IMAGE_FORMATS
     folder.require_free(
@@ -170,12 +170,14 @@ def _segment(
     for path, name in tqdm(names.items(), unit="image", disable=is_silent):
         for image in reader.read(path) or ():
             if min(image.shape[:2]) < MIN_SIZE_PX:
-                found.left_out.append(f"{path}: each side needs at least {MIN_SIZE_PX} px: enlarge the image")
+                report.left_out.append(
+                    f"{path}: each side needs at least {MIN_SIZE_PX} px: enlarge the image"
+                )
                 continue
             labels = segment_frame(network, image, settings)
             folder.path.mkdir(parents=True, exist_ok=True)
             write_classes(name, image, labels, get_class_list(network), formats, place)
             count += 1
-    found.damaged += frames.damaged
-    found.notices += frames.notices
+    report.damaged += frames.damaged
+    report.notices += frames.notices
     return count

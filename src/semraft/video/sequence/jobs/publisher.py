@@ -47,7 +47,7 @@ class Solved(NamedTuple):
     """What a worker returns for a pair."""
 
     task: Task
-    found: Estimate
+    estimate: Estimate
     files: dict[str, Path]
     """The name of each file in the output folder, and its place in the workspace."""
     picture: Drawing | None
@@ -96,27 +96,27 @@ class Publisher:
 
     def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        task, found, files, picture, regions, undone, against, comparison = solved
+        task, estimate, files, picture, regions, undone, against, comparison = solved
         progress = self.progress
         if undone:
             warn(
                 f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
-                f"{len(found.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
+                f"{len(estimate.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
                 f"gray levels): try {option('num_updates')} {undone.best}"
             )
-        motions = steps.conclude(task, found, regions)
+        motions = steps.conclude(task, estimate, regions)
         if against_steps is not None and against is not None:
             against_steps.conclude(*against, None)
         outcomes = ["cut"] if task.step.is_cut else []
-        if found.scene is None and not np.isfinite(found.flows[-1]).all():
+        if estimate.scene is None and not np.isfinite(estimate.flows[-1]).all():
             outcomes.append("not finite")
         rows: dict[str, bytes] = {}
         path = progress.path
         logbook = progress.logbook
         captions: Captions = ()
-        if found.scene is not None:  # A network whose flow is not finite has no scene.
+        if estimate.scene is not None:  # A network whose flow is not finite has no scene.
             facts = PairFacts(
-                task.pair, *self.clip.position(task.pair), task.step, found.scene, motions, task.camera
+                task.pair, *self.clip.position(task.pair), task.step, estimate.scene, motions, task.camera
             )
             path, rows, guesses = self._format_rows(facts)
             if self._page is not None:
@@ -153,12 +153,12 @@ class Publisher:
             difference_px=difference_px,
             class_counts=class_counts,
         )
-        if self.clip.found.count > 1:
+        if self.clip.frame_pairs.count > 1:
             self.workspace.save(self.progress, only_if_due=True)
 
     def finish(self, source: ObjectSource | None) -> None:
         """Complete the overlay and the page after the last pair, and mark the progress as finished."""
-        found = self.clip.found
+        frame_pairs = self.clip.frame_pairs
         progress = self.progress
         overlay = self.options.overlay
         if self.parts is not None:
@@ -170,9 +170,11 @@ class Publisher:
             self._keep_other_ranges(self._folder)  # Another job may have written a page in the meantime.
             page = self._folder.claim_for(self._page, 0, is_table=True)
             objects = source.description if source else ""
-            write_page(page, self.clip.name, self.workspace.path / LOG, progress.logbook, found, objects)
+            write_page(
+                page, self.clip.name, self.workspace.path / LOG, progress.logbook, frame_pairs, objects
+            )
             sizes[self._page] = page.stat().st_size
-        found.notices += describe_incomplete_pairs(progress, self.options.formats)
+        frame_pairs.notices += describe_incomplete_pairs(progress, self.options.formats)
         self.progress = replace(
             progress,
             steps=None,
@@ -181,12 +183,12 @@ class Publisher:
             table_bytes=sizes,
             overlay=None if progress.overlay is None else OverlayState(progress.overlay.fastest_px),
             overlay_digest=digest_files([overlay] if overlay else []),
-            report={name: getattr(found, name) for name in _REPORTED},
+            report={name: getattr(frame_pairs, name) for name in _REPORTED},
         )
 
     def leave(self) -> None:
         """Keep what is needed to resume the job, or to know that it is finished."""
-        if not self.progress.done or self.clip.found.count == 1:
+        if not self.progress.done or self.clip.frame_pairs.count == 1:
             self.workspace.remove()
             return
         self.workspace.save(self.progress)
@@ -223,7 +225,7 @@ class Publisher:
             sizes[file] = _write_at(place, sizes.get(file, 0), header + rows.get(name, b""))
         for file, staged in files.items():
             move_file(staged, folder.claim_for(file, done))
-        if not done and self.clip.found.count > 1:
+        if not done and self.clip.frame_pairs.count > 1:
             write_description(folder.claim_for(f"{self.clip.name}_settings.json", None), self._description)
         return sizes
 
@@ -266,7 +268,7 @@ def name_tables(name: str, formats: Sequence[str]) -> tuple[dict[str, str], str 
 def create_overlay(clip: Clip, options: JobOptions, size: tuple[int, ...], state: OverlayState) -> Overlay:
     """Describe the overlay of an input whose frames have this height and width."""
     assert options.overlay is not None
-    rate = clip.frames_per_s or clip.found.frames_per_s or FOLDER_FRAMES_PER_S
+    rate = clip.frames_per_s or clip.frame_pairs.frames_per_s or FOLDER_FRAMES_PER_S
     return Overlay(options.overlay, rate, state.fastest_px, clip.pixel_aspect(size))
 
 

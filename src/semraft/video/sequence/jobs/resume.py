@@ -119,7 +119,7 @@ class Workspace(ExitStack):
     def list_others(self) -> list[Path]:
         """Return the folders of this input's other jobs that are known not to be running."""
         folders = self.path.parent.glob(f"{self.key.input}-*")
-        return [one for one in folders if one != self.path and is_held(one / LOCK) is False]
+        return [folder for folder in folders if folder != self.path and is_held(folder / LOCK) is False]
 
     def clear(self) -> None:
         """Remove everything but the progress."""

@@ -84,7 +84,7 @@ class ClassFollower:
         self._latest = task.second
         return task
 
-    def solve(self, task: ClassTask, found: Estimate) -> Estimate:
+    def solve(self, task: ClassTask, estimate: Estimate) -> Estimate:
         """Add the classes to a pair's estimate. This waits for the preceding task."""
         pair = task.pair
         scores = self._segment(pair.image2, task.probabilities2)
@@ -92,12 +92,12 @@ class ClassFollower:
         if first is None:
             first = self._decide(self._segment(pair.image1, task.probabilities1), pair.image1)
         if first.sums is not None and not task.is_cut:
-            scores = _reduce(scores) + carry_scores(first.sums, pair.image1, pair.image2, found.flows[-1])
+            scores = _reduce(scores) + carry_scores(first.sums, pair.image1, pair.image2, estimate.flows[-1])
         second = self._decide(scores, pair.image2)
         task.second.set_result(second)
         # The caller may change the arrays of the result.
         return replace(
-            found,
+            estimate,
             labels1=first.labels.copy(),
             labels2=second.labels.copy(),
             classes=get_class_list(self._network),

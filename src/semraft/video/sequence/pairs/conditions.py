@@ -30,21 +30,21 @@ class Conditions:
     levels: Levels | None
     has_reported_lens: bool = False
 
-    def may_measure_bending(self, camera: Camera) -> bool:
+    def may_measure_distortion(self, camera: Camera) -> bool:
         """Return whether a camera's distortion is needed, and has been neither stated nor measured."""
         return self.is_lens_open and is_bending_unknown(camera)
 
     def find_pinhole(self, pair: FramePair, assumed: Pinhole) -> Pinhole:
         """Return the pinhole of a pair without a sequence, which may show its own lens."""
-        if not self.may_measure_bending(assumed.camera):
+        if not self.may_measure_distortion(assumed.camera):
             return assumed
-        found = measure_pinhole(
+        pinhole = measure_pinhole(
             assumed.camera, pair.image1, pair.image2, assumed.fixed, required(self.levels)
         )
-        if found is not None and not self.has_reported_lens:
+        if pinhole is not None and not self.has_reported_lens:
             self.has_reported_lens = True
-            inform(f"camera of pair {pair.name}, {describe_bending(found.camera)}")
-        return found or assumed
+            inform(f"camera of pair {pair.name}, {describe_bending(pinhole.camera)}")
+        return pinhole or assumed
 
     def find_levels(self, pair: FramePair, follows: bool) -> Levels:
         """Return the levels of the next pair, which change slowly if it follows the latest pair."""
@@ -52,7 +52,7 @@ class Conditions:
         if not follows or self.levels is None:
             return measure_picture(pair.image1, pair.image2)
         is_compared = self.levels.pairs < FIRST_PAIRS or self.levels.pairs % COMPARED_EVERY == 0
-        own = measure_apart(pair.image1, pair.image2)
-        if is_compared or (own.compression and self.levels.copying is None):
-            own = measure_picture(pair.image1, pair.image2)
-        return self.levels.followed_by(own)
+        pair_levels = measure_apart(pair.image1, pair.image2)
+        if is_compared or (pair_levels.compression and self.levels.copying is None):
+            pair_levels = measure_picture(pair.image1, pair.image2)
+        return self.levels.followed_by(pair_levels)

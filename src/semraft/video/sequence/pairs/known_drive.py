@@ -40,36 +40,36 @@ class KnownDrive(NamedTuple):
         )
         return pair._replace(objects=ids, hints=hints, objects2=self.objects2)
 
-    def reconcile(self, pair: PairInputs, found: Estimate) -> Estimate:
+    def reconcile(self, pair: PairInputs, estimate: Estimate) -> Estimate:
         """Take an estimate through the stages of a sequence, in the order that docs/design.md shows."""
         task = self.task
         _, _, step, objects = task.rectified
         memory = task.memory
-        before = memory.incoming.handover.result()
+        handover = memory.incoming.handover.result()
         if step.is_repeated:
-            memory.outgoing.close(memory.incoming.objects.result(), before)
-        if found.scene is None:
-            return found
+            memory.outgoing.close(memory.incoming.objects.result(), handover)
+        if estimate.scene is None:
+            return estimate
         hints = pair.hints
         size = pair.image1.shape
         working = working_size(size, task.settings)
-        scene = mark_moving(found.scene, objects, task.readings, working, hints.fixed)
+        scene = mark_moving(estimate.scene, objects, task.readings, working, hints.fixed)
         if hints.memory is None:
-            return with_scene(found, scene)
+            return with_scene(estimate, scene)
 
         first, second = (shrink(image, working) for image in (pair.image1, pair.image2))
         fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
         fixed = resize_mask(fixed, scene.moving.shape)
         levels = required(hints.levels).without_amplified_artifacts()
         first, second = (standardize(image, levels) for image in (first, second))
-        scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
+        scene, depth = use_known_depth(handover.depth, scene, first, second, fixed, on_object)
         # The caller may change the arrays of the result.
         copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
         memory.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
-        scene = confirm_moving(before.scene, scene, pair.objects)
+        scene = confirm_moving(handover.scene, scene, pair.objects)
         scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
         sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
-        return with_scene(found, keep_measured_depth(scene, sources))
+        return with_scene(estimate, keep_measured_depth(scene, sources))
 
 
 def _find_foreground(

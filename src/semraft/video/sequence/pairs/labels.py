@@ -31,18 +31,18 @@ class LabelFollower:
         self.key_frames = state.key_frames
 
     def find(
-        self, pair: FramePair, given: Instances | None, outlook: Outlook, classes: ClassTask | None
+        self, pair: FramePair, detections: Instances | None, outlook: Outlook, classes: ClassTask | None
     ) -> Instances | None:
-        """Return the objects of a pair's first frame. Those that the caller has `given` come first."""
-        if given is not None or (self.source is None and self.tracker.tracks):
-            return self.tracker.update(pair.image1, given)
+        """Return the objects of a pair's first frame. The caller's `detections` take precedence."""
+        if detections is not None or (self.source is None and self.tracker.tracks):
+            return self.tracker.update(pair.image1, detections)
         if self.source is None:
             return None
         if isinstance(self.source, DecoderSource):
             # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
             probabilities = None if classes is None else classes.probabilities1
-            found = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
-            return self.tracker.update(pair.image1, found)
+            instances = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
+            return self.tracker.update(pair.image1, instances)
         if self.independent:
             return self.tracker.update(pair.image1, self.source.instances(pair.source, pair.image1))
         if isinstance(self.source, ModelSource) and self.source.follows_traffic:
@@ -60,7 +60,11 @@ class LabelFollower:
         readings, self.tracks = follow_objects(self.tracks, objects, (pair.image1, pair.image2), facts)
         if not facts.is_repeated:
             numbered = zip(objects.numbers, readings, strict=True)
-            bodies = {number: one.matched or one.body for number, one in numbered if one.body is not None}
+            bodies = {
+                number: reading.matched or reading.body
+                for number, reading in numbered
+                if reading.body is not None
+            }
             self.tracker.expect(bodies, camera)
         return readings
 
@@ -74,5 +78,5 @@ class LabelFollower:
         pair = task.pair
         if not isinstance(self.source, FileSource) or pair.file2 is None:
             return None
-        found = self.source.read_second(pair.file2, pair.image2.shape)
-        return None if found is None else task.rectified.pinhole.rectify_objects(found)
+        instances = self.source.read_second(pair.file2, pair.image2.shape)
+        return None if instances is None else task.rectified.pinhole.rectify_objects(instances)

@@ -1,4 +1,4 @@
-"""The bending of a stream's lens, which is measured while the frames arrive."""
+"""The distortion of a stream's lens, which is measured while the frames arrive."""
 
 from dataclasses import dataclass
 
@@ -29,12 +29,12 @@ class LiveLens:
         self.pairs += 1
         if self.pairs > FIRST_PAIRS and self.pairs % LATER_STEP:
             return None
-        found = examine_pair(self.assumed, image1, image2, self.fixed, levels)
-        if found.frames:  # A long stop must not erase the evidence.
-            self.evidence = self.evidence.plus(found, KEPT_FRAC)
-        before = self.candidate
-        self.candidate = self.evidence.choose(before)
-        return None if self.candidate == before else with_bending(self.assumed, self.candidate)
+        pair_evidence = examine_pair(self.assumed, image1, image2, self.fixed, levels)
+        if pair_evidence.frames:  # A long stop must not erase the evidence.
+            self.evidence = self.evidence.plus(pair_evidence, KEPT_FRAC)
+        previous_candidate = self.candidate
+        self.candidate = self.evidence.choose(previous_candidate)
+        return None if self.candidate == previous_candidate else with_bending(self.assumed, self.candidate)
 
     def restart(self) -> None:
         """Forget the evidence, because another camera may follow a cut. The lens stays until refuted."""

@@ -83,7 +83,7 @@ class Steps:
         self._was_cut = state.was_cut
         self._labels = LabelFollower(source, options.independent, state)
         self._discovered = Tracker.from_state(state.discovered)
-        self._last = Link().close(state.objects, state.handover)
+        self._last_link = Link().close(state.objects, state.handover)
         self.conditions = Conditions(settings.finish == "rigid" and options.camera is None, state.levels)
         self._is_warm = False
         self._speed_notice = SpeedNotice()
@@ -91,10 +91,10 @@ class Steps:
         self._pair_outputs = [name for name in outputs if name != "labels"]
         self._classes = None
         if "labels" in outputs and has_decoder(network):
-            averages = options.average_classes and not options.independent
+            averages_classes = options.average_classes and not options.independent
             # The second network of a comparison gets the objects of the first one's decoder.
             gives_objects = isinstance(source, DecoderSource) and source.network is network
-            self._classes = ClassFollower(network, settings, averages, gives_objects, state.classes)
+            self._classes = ClassFollower(network, settings, averages_classes, gives_objects, state.classes)
         if state.camera is not None:
             self.use_camera(state.camera)
 
@@ -111,12 +111,14 @@ class Steps:
             )
 
     def change_lens(self, camera: Camera) -> None:
-        """Continue with another bending. The drive is converted, but the depth and the tracks start again."""
-        old = required(self._pinhole)
+        """Continue with another lens distortion. The drive is converted, but depth and tracks start again."""
+        old_pinhole = required(self._pinhole)
         self.use_camera(camera)
-        new = required(self._pinhole)
+        new_pinhole = required(self._pinhole)
         if (state := self._follower.state) is not None:
-            self._follower.state = convert_state(state, old, new, self._follower.working_size(new.size))
+            self._follower.state = convert_state(
+                state, old_pinhole, new_pinhole, self._follower.working_size(new_pinhole.size)
+            )
         self._was_cut = True
 
     def find_levels(self, pair: FramePair) -> Levels:
@@ -128,21 +130,25 @@ class Steps:
         """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
         if self._pinhole is None or self._pinhole.camera.size != image.shape[:2]:
             shape = FrameShape.of(image)
-            scaled = None if self._pinhole is None else scale_camera(self._pinhole.camera, shape)
-            self.use_camera(scaled or state_camera(self.options, shape))
+            scaled_camera = None if self._pinhole is None else scale_camera(self._pinhole.camera, shape)
+            self.use_camera(scaled_camera or state_camera(self.options, shape))
         return required(self._pinhole)
 
-    def warm_up(self, pairs: Iterable[FramePair], first: Image, earlier: Iterable[FramePair] = ()) -> None:
+    def warm_up(
+        self, pairs: Iterable[FramePair], first_image: Image, earlier: Iterable[FramePair] = ()
+    ) -> None:
         """Start a sequence with what its first pairs show, and if they are few, the pairs before them."""
-        pinhole = self.pinhole_for(first)
-        alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
-        if (pair := next(alike, None)) is None:
+        pinhole = self.pinhole_for(first_image)
+        same_size_pairs = takewhile(lambda pair: pair.image1.shape == first_image.shape, pairs)
+        if (pair := next(same_size_pairs, None)) is None:
             self._follower.state = None
             return
         self._follower.levels = measure_picture(pair.image1, pair.image2)
-        before = (pair for pair in earlier if pair.image1.shape == first.shape)
-        ahead = chain([pair], alike)
-        self._follower.warm_up(map(pinhole.rectify_pair, ahead), map(pinhole.rectify_pair, before))
+        earlier_pairs = (pair for pair in earlier if pair.image1.shape == first_image.shape)
+        later_pairs = chain([pair], same_size_pairs)
+        self._follower.warm_up(
+            map(pinhole.rectify_pair, later_pairs), map(pinhole.rectify_pair, earlier_pairs)
+        )
         self._is_warm = True
 
     def forget_camera(self) -> None:
@@ -160,20 +166,20 @@ class Steps:
             yield
             return
         levels = self.find_levels(pair)
-        flat = self.pinhole_for(pair.image1).rectify_pair(pair, levels)
-        working = working_size(flat.image1.shape, self.settings)
-        first, second = (shrink(image, working) for image in (flat.image1, flat.image2))
+        pinhole_pair = self.pinhole_for(pair.image1).rectify_pair(pair, levels)
+        size = working_size(pinhole_pair.image1.shape, self.settings)
+        first, second = (shrink(image, size) for image in (pinhole_pair.image1, pinhole_pair.image2))
         needs_rough_flow = self.settings.short_pass or (self.settings.fast and expects_road)
         with joining_side_tasks():
-            work = SideTask(precompute, first, second, levels, needs_rough_flow)
+            precomputation = SideTask(precompute, first, second, levels, needs_rough_flow)
             yield
-            work.result()
+            precomputation.result()
 
     def prepare(
         self,
         pair: FramePair,
         objects: Instances | None = None,
-        is_alone: bool = False,
+        is_single_pair: bool = False,
         is_stamped: bool = True,
     ) -> Task:
         """Learn from a pair's images, and find the objects of its first frame.
@@ -181,7 +187,7 @@ class Steps:
         Args:
             pair: The next pair. It continues the preceding pair if its `name` is that pair's `name2`.
             objects: The caller's detections in the first frame, which take the place of the source's.
-            is_alone: The pair's sequence has no other pair.
+            is_single_pair: The pair's sequence has no other pair.
             is_stamped: The pair's duration comes from the times of its frames. Otherwise a repeated frame is
                 taken to be read twice, so that it takes none of the camera's time.
         """
@@ -190,20 +196,20 @@ class Steps:
             self.conditions.levels = self.find_levels(pair)
         pinhole = self.pinhole_for(pair.image1)
         camera = pinhole.camera
-        if is_alone or not self.uses_sequence:
+        if is_single_pair or not self.uses_sequence:
             pinhole = self.conditions.find_pinhole(pair, pinhole)
-        flat = pinhole.rectify_pair(pair, self.conditions.levels or Levels())
-        step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
-        restored = restore_step(pinhole, step)
-        facts = _camera_facts(pinhole, flat, step)
-        in_frames = facts._replace(
-            travel=restored.travel, intrinsics=pinhole.camera.intrinsics, fixed=restored.hints.fixed
+        pinhole_pair = pinhole.rectify_pair(pair, self.conditions.levels or Levels())
+        step = self._observe(pinhole_pair, pinhole, is_consecutive, is_single_pair, is_stamped)
+        frame_step = restore_step(pinhole, step)
+        facts = _camera_facts(pinhole, pinhole_pair, step)
+        frame_facts = facts._replace(
+            travel=frame_step.travel, intrinsics=pinhole.camera.intrinsics, fixed=frame_step.hints.fixed
         )
         classes = None if self._classes is None else self._classes.prepare(pair, is_consecutive, step.is_cut)
         if not is_consecutive:
             self._labels.tracker.reset()
-        objects = self._labels.find(pair, objects, in_frames.outlook, classes)
-        flat_objects = None if objects is None else pinhole.rectify_objects(objects)
+        objects = self._labels.find(pair, objects, frame_facts.outlook, classes)
+        pinhole_objects = None if objects is None else pinhole.rectify_objects(objects)
         if step.is_cut:
             self._labels.tracker.reset()
         settings = self.settings
@@ -213,17 +219,21 @@ class Steps:
         follows = is_consecutive and not (step.is_cut or self._was_cut)
         if not follows:
             self._labels.tracks = {}
-        memory = TaskMemory(self._last if follows and self.uses_sequence else Link().close(), flat_objects)
-        _, hints = split_objects(flat_objects, step.hints)
+        memory = TaskMemory(
+            self._last_link if follows and self.uses_sequence else Link().close(), pinhole_objects
+        )
+        _, hints = split_objects(pinhole_objects, step.hints)
         readings: list[Reading] = []
-        if self.uses_sequence and not (is_alone or step.is_cut):
+        if self.uses_sequence and not (is_single_pair or step.is_cut):
             hints = replace(hints, memory=None if step.is_repeated else memory)
-            if flat_objects is not None:
-                readings = self._labels.follow(flat, flat_objects, facts, camera)
-                bodies = tuple(one.body for one in readings)
-                hints = replace(hints, bodies=bodies, incomplete=self._labels.find_incomplete(flat_objects))
+            if pinhole_objects is not None:
+                readings = self._labels.follow(pinhole_pair, pinhole_objects, facts, camera)
+                bodies = tuple(reading.body for reading in readings)
+                hints = replace(
+                    hints, bodies=bodies, incomplete=self._labels.find_incomplete(pinhole_objects)
+                )
 
-        self._last = memory.outgoing
+        self._last_link = memory.outgoing
         self._next_name = pair.name2
         self._was_cut = step.is_cut
         state = StepsState(
@@ -236,21 +246,21 @@ class Steps:
             levels=self.conditions.levels,
             key_frames=self._labels.key_frames,
         )
-        rectified = Rectified(pinhole, flat, step._replace(hints=hints), flat_objects)
-        return Task(pair, restored, follows, settings, objects, readings, memory, state, rectified, classes)
+        rectified = Rectified(pinhole, pinhole_pair, step._replace(hints=hints), pinhole_objects)
+        return Task(pair, frame_step, follows, settings, objects, readings, memory, state, rectified, classes)
 
     def _observe(
-        self, pair: FramePair, pinhole: Pinhole, follows: bool, is_alone: bool, is_stamped: bool
+        self, pair: FramePair, pinhole: Pinhole, follows: bool, is_single_pair: bool, is_stamped: bool
     ) -> Step:
         follows |= self._is_warm
         self._is_warm = False
-        if is_alone or not self.uses_sequence:
+        if is_single_pair or not self.uses_sequence:
             return Step(pinhole.hints, is_scene_change(pair.image1, pair.image2, pinhole.hints.fixed))
-        before = self._follower.state
+        previous_state = self._follower.state
         self._follower.levels = required(self.conditions.levels)
         step = self._follower.observe(pair.image1, pair.image2, follows, pair.duration_s)
         if step.is_repeated and not is_stamped:
-            self._follower.state = before
+            self._follower.state = previous_state
         self._speed_notice.observe(pair.name, step, self._follower.levels)
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
@@ -259,25 +269,25 @@ class Steps:
         try:
             pinhole = task.rectified.pinhole
             hints = Hints(fixed=pinhole.fixed, levels=task.state.levels)
-            frames = PairInputs(task.pair.image1, task.pair.image2, hints=hints)
+            inputs = PairInputs(task.pair.image1, task.pair.image2, hints=hints)
             request = Request("all" if keeps_all else "last", backward, outputs=self._pair_outputs)
             drive = KnownDrive(task, self._labels.read_second(task) if backward else None)
-            found = estimate_pair(self.network, frames, task.settings, request, pinhole, drive)
-            return found if task.classes is None else required(self._classes).solve(task.classes, found)
+            estimate = estimate_pair(self.network, inputs, task.settings, request, pinhole, drive)
+            return estimate if task.classes is None else required(self._classes).solve(task.classes, estimate)
         finally:
             task.release()
 
-    def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
-        """Advance `state`. Given the result of `discover`, return the motions of all objects."""
+    def conclude(self, task: Task, estimate: Estimate, regions: Instances | None) -> list[ObjectMotion]:
+        """Advance `state`. Given the result of `find_moving_regions`, return the motions of all objects."""
         motions: list[ObjectMotion] = []
         tracks = self.state.discovered_tracks if task.follows and self.uses_sequence else {}
         if not task.follows:
             self._discovered.reset()
-        if regions is not None and found.scene is not None and not task.step.is_cut:
-            motions, tracks = self._describe(task, found.scene, regions, tracks)
+        if regions is not None and estimate.scene is not None and not task.step.is_cut:
+            motions, tracks = self._describe_motions(task, estimate.scene, regions, tracks)
         start = None
         if self.options.start == "previous" and not task.step.is_cut:
-            start = carried_forward(found.flows[-1])
+            start = carried_forward(estimate.flows[-1])
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
@@ -290,7 +300,7 @@ class Steps:
         return motions
 
     @joining_side_tasks()
-    def _describe(
+    def _describe_motions(
         self, task: Task, scene: Scene, regions: Instances, tracks: ObjectTracks
     ) -> tuple[list[ObjectMotion], ObjectTracks]:
         """Return the motions of the labeled objects and of the regions, and the regions' next tracks."""
@@ -302,23 +312,27 @@ class Steps:
         readings = task.readings
         if objects is not None and objects.count and not readings:
             readings, _ = follow_objects({}, objects, images, facts, pinhole.rectify_flow(scene.flow))
-        labeled = [] if task.objects is None else describe_objects(task.objects, readings, scene, facts)
+        labeled_motions = (
+            [] if task.objects is None else describe_objects(task.objects, readings, scene, facts)
+        )
         if step.is_repeated:
-            return labeled, tracks
+            return labeled_motions, tracks
 
-        resizing = SideTask(getattr, scene, "static_flow") if regions.count else None  # It is deferred.
-        earlier = self.state.handover.scene if self._discovered.tracks else None
-        earlier_flow = None if earlier is None else pinhole.restore_flow(earlier.flow, scene.flow.shape)
+        resize_task = SideTask(getattr, scene, "static_flow") if regions.count else None  # It is deferred.
+        previous_scene = self.state.handover.scene if self._discovered.tracks else None
+        previous_flow = (
+            None if previous_scene is None else pinhole.restore_flow(previous_scene.flow, scene.flow.shape)
+        )
         if task.objects is not None:  # Labels from an earlier job's table have the ids of discovered objects.
             self._discovered.next_id = max(self._discovered.next_id, max(task.objects.numbers, default=0) + 1)
-        regions = self._discovered.update(task.pair.image1, regions, earlier_flow)
+        regions = self._discovered.update(task.pair.image1, regions, previous_flow)
         flow = pinhole.rectify_flow(scene.flow) if regions.count else None
         readings, tracks = follow_objects(
             tracks, pinhole.rectify_objects(regions), images, facts, flow, is_labeled=False
         )
-        if resizing is not None:
-            resizing.result()
-        return labeled + describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
+        if resize_task is not None:
+            resize_task.result()
+        return labeled_motions + describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
 
 
 def _camera_facts(pinhole: Pinhole, pair: FramePair, step: Step) -> CameraFacts:
@@ -335,6 +349,6 @@ def _camera_facts(pinhole: Pinhole, pair: FramePair, step: Step) -> CameraFacts:
     )
 
 
-def discover(task: Task, found: Estimate) -> Instances | None:
+def find_moving_regions(task: Task, estimate: Estimate) -> Instances | None:
     """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
-    return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
+    return None if estimate.scene is None else moving_regions(estimate.scene.moving, task.objects)

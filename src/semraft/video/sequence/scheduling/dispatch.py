@@ -43,8 +43,8 @@ def count_jobs(method: Method, recordings: Sequence[Recording]) -> int:
     if options.jobs != "auto":
         return min(options.jobs or 1, len(recordings))
     return choose_jobs(
-        [one.pairs for one in recordings],
-        max(one.pixels for one in recordings),
+        [recording.pairs for recording in recordings],
+        max(recording.pixels for recording in recordings),
         count_gpus(method.network, options),
         options.objects == "detect",
     )

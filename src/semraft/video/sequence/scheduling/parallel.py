@@ -97,7 +97,7 @@ def pack_method(method: Method) -> PackedMethod:
     network = method.network
     plugins = [plugin.name for plugin in active_plugins()]
     networks = [network] if method.against is None else [network, method.against.network]
-    plugins += [record["name"] for one in networks if (record := getattr(one, "plugin", None))]
+    plugins += [record["name"] for model in networks if (record := getattr(model, "plugin", None))]
     content = io.BytesIO()
     try:
         require_distinct_neighbors(plugins)
@@ -135,7 +135,7 @@ def predict_at_once(
         try:
             with engine as submit:
                 # The longest videos come first, so that no core waits long for the last one.
-                ordered = sorted(recordings, key=lambda one: one.pairs * one.pixels, reverse=True)
+                ordered = sorted(recordings, key=lambda video: video.pairs * video.pixels, reverse=True)
                 tasks = [
                     VideoTask(recording, folder.path.absolute() / f"{number}.jsonl", device, jobs)
                     for number, recording in enumerate(ordered)
@@ -164,7 +164,7 @@ def _choose_engine(
         name = (options.device or device.type).partition(":")[0]
         cores = options.workers or CORES_PER_JOB
         tasks = 0 if options.workers else len(recordings)
-        pixels = max(one.pixels for one in recordings)
+        pixels = max(recording.pixels for recording in recordings)
         memory_bytes = estimate_job_bytes(pixels, options.objects == "detect", options.workers or 1)
         return ray_engine(options.ray, cores, name != "cpu", packed, tasks, memory_bytes), name
     gpus = spread_gpus(method.network, options)

@@ -86,11 +86,11 @@ def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recordi
 
 def require_space_for_videos(recordings: Sequence[Recording], options: JobOptions) -> None:
     """Call `require_space` for several videos. If they seem not to fit, their frames are counted first."""
-    videos = [one for one in recordings if one.name and not one.refusal]
-    if not has_space([extent_of(one, options.cut) for one in videos], options):
+    videos = [recording for recording in recordings if recording.name and not recording.refusal]
+    if not has_space([extent_of(video, options.cut) for video in videos], options):
         inform("counting the frames of the videos, because the disk may be too small")
-        videos = [one._replace(pairs=_read_extent(one.paths, options, exact=True)[0]) for one in videos]
-    require_space([extent_of(one, options.cut) for one in videos], options)
+        videos = [video._replace(pairs=_read_extent(video.paths, options, exact=True)[0]) for video in videos]
+    require_space([extent_of(video, options.cut) for video in videos], options)
 
 
 def _read_extent(paths: Sequence[Path], options: JobOptions, exact: bool = False) -> tuple[int, int]:
@@ -114,15 +114,16 @@ def extent_of(recording: Recording, cut: Cut) -> Extent:
 
 def _extent_of_clip(clip: Clip, overlay: Path | None, samples: int = 1) -> Extent:
     """Return how much of an input is to be predicted. A folder counts with its smallest sampled frame."""
-    found = clip.found
-    if found.video is not None:
+    frames = clip.frame_pairs
+    if frames.video is not None:
         return extent_of(
-            Recording((), clip.name, overlay, pairs=found.count, pixels=math.prod(found.video.size)), clip.cut
+            Recording((), clip.name, overlay, pairs=frames.count, pixels=math.prod(frames.video.size)),
+            clip.cut,
         )
-    places = np.unique(np.linspace(0, found.count - 1, samples).astype(int)).tolist()
-    pairs = (pair for at in places for pair in pairs_at(found, clip.cut, at))
+    indices = np.unique(np.linspace(0, frames.count - 1, samples).astype(int)).tolist()
+    pairs = (pair for index in indices for pair in pairs_at(frames, clip.cut, index))
     pixels = min((math.prod(pair.image1.shape[:2]) for pair in pairs), default=0)
-    return Extent(clip.name, found.count, pixels, (found.names[file] for file, _ in found.files), overlay)
+    return Extent(clip.name, frames.count, pixels, (frames.names[file] for file, _ in frames.files), overlay)
 
 
 def predict_recording(method: Method, recording: Recording, meter: Meter, in_slot: bool = False) -> JobResult:
@@ -159,16 +160,16 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
     if not recording.name and (photographs := find_photographs(recording.paths, method.network, options)):
         return segment_photographs(photographs, method.network, options, method.settings)
     clip = Clip(recording.paths, options, recording.name)
-    if recording.name and not clip.found.count and not clip.found.left_out:
-        clip.found.left_out.append(f"{recording.paths[0]} has fewer than two frames")
-    if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
+    if recording.name and not clip.frame_pairs.count and not clip.frame_pairs.left_out:
+        clip.frame_pairs.left_out.append(f"{recording.paths[0]} has fewer than two frames")
+    if clip.frame_pairs.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
         raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
-    options = replace(options, formats=options.choose_formats(clip.found.count))
-    if not recording.name and clip.found.count > 1:
+    options = replace(options, formats=options.choose_formats(clip.frame_pairs.count))
+    if not recording.name and clip.frame_pairs.count > 1:
         samples = 1 if has_space([_extent_of_clip(clip, recording.overlay)], options) else SAMPLED_PAIRS
         require_space([_extent_of_clip(clip, recording.overlay, samples)], options)
     result = Job(method.network, clip, options, method.settings, method.identity, meter, method.against).run()
-    return segment_unpaired(result, clip.found, method.network, method.options, method.settings)
+    return segment_unpaired(result, clip.frame_pairs, method.network, method.options, method.settings)
 
 
 def failed_result(recording: Recording, error: BaseException) -> JobResult:

@@ -43,36 +43,39 @@ Captions = tuple[Caption, ...]
 def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
     """Return the speed, and then a caption for each object, from the nearest to the farthest."""
     captions = []
-    about = "~" if facts.lens is not None and facts.lens.has_assumed_lens else ""
+    tilde = "~" if facts.lens is not None and facts.lens.has_assumed_lens else ""
     if is_drive and facts.pair.duration_s:
         speed_m_s = facts.travel.speed_m_s
         speed = "? km/h" if speed_m_s is None else f"{round(3.6 * speed_m_s)} km/h"
-        captions.append(Caption(f"{about}{speed} (lens assumed)" if about and speed_m_s else speed, 0, 0))
-    labels = 0
-    for one in sorted(facts.objects, key=lambda one: (_rough_distance_m(one, facts.objects), -one.box[3])):
-        caption = Caption("", *one.box[:2], box=one.box)
-        if one.is_moving and labels < MAX_LABELS:
-            caption = _label(one, about)
-            labels += bool(caption.text)
+        captions.append(Caption(f"{tilde}{speed} (lens assumed)" if tilde and speed_m_s else speed, 0, 0))
+    label_count = 0
+    for motion in sorted(
+        facts.objects, key=lambda motion: (_rough_distance_m(motion, facts.objects), -motion.box[3])
+    ):
+        caption = Caption("", *motion.box[:2], box=motion.box)
+        if motion.is_moving and label_count < MAX_LABELS:
+            caption = _label(motion, tilde)
+            label_count += bool(caption.text)
         captions.append(caption)
     return tuple(captions)
 
 
-def _rough_distance_m(one: ObjectMotion, objects: list[ObjectMotion]) -> float:
+def _rough_distance_m(motion: ObjectMotion, objects: list[ObjectMotion]) -> float:
     """Return an object's distance, or else the distance of the nearest object whose foot is not lower."""
-    if one.distance_m is not None:
-        return one.distance_m
-    behind = [other.distance_m for other in objects if other.distance_m and other.box[3] <= one.box[3]]
+    if motion.distance_m is not None:
+        return motion.distance_m
+    behind = [other.distance_m for other in objects if other.distance_m and other.box[3] <= motion.box[3]]
     return min(behind, default=math.inf)
 
 
-def _label(one: ObjectMotion, about: str) -> Caption:
-    time_s = one.time_to_collision_s
-    is_urgent = one.is_on_collision_course and time_s is not None and time_s < SHORT_TIME_S
-    name = one.class_name[:16].encode("ascii", "replace").decode()  # OpenCV's font may have no other letters.
-    distance = "" if one.distance_m is None else f"{about}{one.distance_m:.0f} m"
+def _label(motion: ObjectMotion, tilde: str) -> Caption:
+    time_s = motion.time_to_collision_s
+    is_urgent = motion.is_on_collision_course and time_s is not None and time_s < SHORT_TIME_S
+    # OpenCV's font may have no other letters.
+    name = motion.class_name[:16].encode("ascii", "replace").decode()
+    distance = "" if motion.distance_m is None else f"{tilde}{motion.distance_m:.0f} m"
     text = " ".join(filter(None, [name, distance, f"{time_s:.1f} s" if is_urgent else ""]))
-    return Caption(text, *one.box[:2], is_urgent, one.box)
+    return Caption(text, *motion.box[:2], is_urgent, motion.box)
 
 
 def draw_captions(image: Image, captions: Captions) -> None:
@@ -81,21 +84,21 @@ def draw_captions(image: Image, captions: Captions) -> None:
     font = cv2.FONT_HERSHEY_SIMPLEX, scale
     line_px = round(scale + 0.5)
     pad = round(8 * scale)
-    taken = [one.box for one in captions if one.box is not None]
-    if taken:
+    occupied = [caption.box for caption in captions if caption.box is not None]
+    if occupied:
         height, width = image.shape[:2]
         side = min(height, width) // LEGEND_PARTS
-        taken.append((width - side, height - side, width, height))
+        occupied.append((width - side, height - side, width, height))
     placed = []
-    for caption in (one for one in captions if one.text):
+    for caption in (caption for caption in captions if caption.text):
         text_width, text_height = cv2.getTextSize(caption.text, *font, line_px)[0]
-        free = (
-            one
-            for one in _places(caption, text_width + 2 * pad, text_height + 2 * pad, image.shape)
-            if not any(_overlap(one, other) for other in taken)
+        free_plates = (
+            plate
+            for plate in _places(caption, text_width + 2 * pad, text_height + 2 * pad, image.shape)
+            if not any(_overlap(plate, other) for other in occupied)
         )
-        if (plate := next(free, None)) is not None:
-            taken.append(plate)
+        if (plate := next(free_plates, None)) is not None:
+            occupied.append(plate)
             placed.append((caption, plate))
     for caption, plate in placed:  # The lines pass behind the plates.
         if caption.box is not None:
@@ -126,8 +129,8 @@ def _places(caption: Caption, width: int, height: int, size: tuple[int, ...]) ->
         yield x, y, x + width, y + height
 
 
-def _overlap(one: Rectangle, other: Rectangle) -> bool:
-    return one[0] < other[2] and other[0] < one[2] and one[1] < other[3] and other[1] < one[3]
+def _overlap(box1: Rectangle, box2: Rectangle) -> bool:
+    return box1[0] < box2[2] and box2[0] < box1[2] and box1[1] < box2[3] and box2[1] < box1[3]
 
 
 def _leader(plate: Rectangle, box: Rectangle) -> tuple[tuple[int, int], tuple[int, int]]:

@@ -31,7 +31,7 @@ class ClassCounts(NamedTuple):
 
     def plus(self, other: "ClassCounts") -> "ClassCounts":
         """Add the counts of another frame."""
-        return ClassCounts(*(own + added for own, added in zip(self, other, strict=True)))
+        return ClassCounts(*(total + increment for total, increment in zip(self, other, strict=True)))
 
     def describe(self) -> str:
         """Return the result as a sentence."""

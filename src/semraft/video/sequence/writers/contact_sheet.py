@@ -36,8 +36,8 @@ _CYAN = (0, 255, 255)
 
 def untrusted(flow: Flow, backward: Flow) -> Mask:
     """Return True where a flow leaves the frame, or fails the forward-backward consistency check."""
-    flows = (np.ascontiguousarray(one) for one in (flow, backward))
-    forward, back = (torch.from_numpy(one).permute(2, 0, 1)[None] for one in flows)
+    flows = (np.ascontiguousarray(field) for field in (flow, backward))
+    forward, back = (torch.from_numpy(field).permute(2, 0, 1)[None] for field in flows)
     return np.asarray((forward_backward(forward, back) | out_of_frame(forward))[0])
 
 
@@ -77,18 +77,18 @@ def contact_sheet(
     return arrange(tiles, 2)
 
 
-def draw_head_rows(pair: FramePair, found: Estimate) -> list[np.ndarray]:
+def draw_head_rows(pair: FramePair, estimate: Estimate) -> list[np.ndarray]:
     """Draw the rows that the outputs of heads add below a contact sheet."""
     rows = []
-    if found.labels1 is not None and found.labels2 is not None:
-        first = _tile("classes of frame 1", draw_classes(pair.image1, found.labels1, found.classes))
-        second = _tile("classes of frame 2", draw_classes(pair.image2, found.labels2, found.classes))
-        present = np.union1d(found.labels1, found.labels2).tolist()
+    if estimate.labels1 is not None and estimate.labels2 is not None:
+        first = _tile("classes of frame 1", draw_classes(pair.image1, estimate.labels1, estimate.classes))
+        second = _tile("classes of frame 2", draw_classes(pair.image2, estimate.labels2, estimate.classes))
+        present = np.union1d(estimate.labels1, estimate.labels2).tolist()
         rows += [
             np.hstack([first, second]),
-            draw_class_legend(present, 2 * first.shape[1], classes=found.classes),
+            draw_class_legend(present, 2 * first.shape[1], classes=estimate.classes),
         ]
-    if (occluded := found.occluded1) is not None:
+    if (occluded := estimate.occluded1) is not None:
         caption = f"occlusion head; magenta: hidden in frame 2 ({occluded.mean():.1%})"
         first = _tile(caption, tint(pair.image1, occluded, OCCLUDED_COLOR))
         second = _tile("the same mask", cv2.cvtColor(occluded * np.uint8(255), cv2.COLOR_GRAY2RGB))
@@ -96,25 +96,25 @@ def draw_head_rows(pair: FramePair, found: Estimate) -> list[np.ndarray]:
     return rows
 
 
-def draw_comparison(pair: FramePair, found: Estimate, other: Comparison) -> np.ndarray:
+def draw_comparison(pair: FramePair, estimate: Estimate, comparison: Comparison) -> np.ndarray:
     """Draw the flows of two networks with one color scale, their difference, and their classes."""
-    flow = found.flows[-1]
-    full_color_px = max(_full_color_px(flow), _full_color_px(other.flow))
-    largest_px = max(_finite_percentile(other.difference_px, 99), MIN_DIFFERENCE_PX)
+    flow = estimate.flows[-1]
+    full_color_px = max(_full_color_px(flow), _full_color_px(comparison.flow))
+    largest_px = max(_finite_percentile(comparison.difference_px, 99), MIN_DIFFERENCE_PX)
     tiles = [
-        _flow_tile(other.captions[0], flow, full_color_px),
-        _flow_tile(other.captions[1], other.flow, full_color_px),
-        _tile(other.describe(largest_px), draw_difference(other.difference_px, largest_px)),
+        _flow_tile(comparison.captions[0], flow, full_color_px),
+        _flow_tile(comparison.captions[1], comparison.flow, full_color_px),
+        _tile(comparison.describe(largest_px), draw_difference(comparison.difference_px, largest_px)),
     ]
-    if other.decoded is None:
+    if comparison.decoded is None:
         return arrange([*tiles, _tile("frame 1", pair.image1)], 2)
     tiles += [
-        _tile(*other.decoded.draw_difference(pair.image1)),
-        _tile("classes of A", draw_classes(pair.image1, required(found.labels1), found.classes)),
-        _tile(*other.decoded.draw_second(pair.image1)),
+        _tile(*comparison.decoded.draw_difference(pair.image1)),
+        _tile("classes of A", draw_classes(pair.image1, required(estimate.labels1), estimate.classes)),
+        _tile(*comparison.decoded.draw_second(pair.image1)),
     ]
     grid = arrange(tiles, 2)
-    classes = (found.classes or COMMON_LIST) + other.further_classes(found)
+    classes = (estimate.classes or COMMON_LIST) + comparison.further_classes(estimate)
     return np.vstack([grid, draw_class_legend(range(len(classes)), grid.shape[1], classes=classes)])
 
 

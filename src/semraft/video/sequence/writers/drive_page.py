@@ -59,7 +59,7 @@ def write_drive_page(
     times = _continuous_times(rows)
     stretches = _find_stretches(rows, times)
     summary = _summarize(name, rows, times, stretches, encounters)
-    longest = sorted(stretches, key=lambda one: one.start - one.stop)[:MAX_STRETCHES]
+    longest = sorted(stretches, key=lambda stretch: stretch.start - stretch.stop)[:MAX_STRETCHES]
     values = {
         "title": summary.name,
         "summary": summary,
@@ -68,9 +68,10 @@ def write_drive_page(
         "moment": format_clock if is_timed else "frame {:.0f}".format,
         "is_timed": is_timed,
         "chart": _speed_chart(rows, times, longest, encounters),
-        "map": draw_map(rows, [one.row for one in encounters]),
+        "map": draw_map(rows, [encounter.row for encounter in encounters]),
         "encounters": [
-            (one, float(times[one.row]), base64.b64encode(one.picture).decode()) for one in encounters
+            (encounter, float(times[encounter.row]), base64.b64encode(encounter.picture).decode())
+            for encounter in encounters
         ],
         "stretches": sorted(longest),
         "unlisted": len(stretches) - len(longest),
@@ -129,8 +130,8 @@ def _speed_chart(
     if np.isfinite(rows["speed_m_s"]).sum() < 2:
         return None
     marks = [
-        Mark(round(float(times[one.row]), 2), f"encounter {number}: {one.distance_m:.1f} m", 1)
-        for number, one in enumerate(encounters, 1)
+        Mark(round(float(times[encounter.row]), 2), f"encounter {number}: {encounter.distance_m:.1f} m", 1)
+        for number, encounter in enumerate(encounters, 1)
     ]
     is_shown = rows["cause"] != _CAUSE["repeated"]
     shown = rows[is_shown]
@@ -139,7 +140,7 @@ def _speed_chart(
     # The errors of neighboring pairs are correlated, so their mean is no more certain than each of them.
     spread = np.nan_to_num(_window_means(shown, "speed_std_m_s", pairs))
     curve = Curve("km/h", 0, times[is_shown][::pairs], speeds.round(1), spread=spread.round(1))
-    shaded = [(round(one.start, 2), round(one.stop, 2)) for one in stretches]
+    shaded = [(round(stretch.start, 2), round(stretch.stop, 2)) for stretch in stretches]
     return Chart("km/h", "", "time", False, pairs, [curve], marks, shaded)
 
 
@@ -170,7 +171,9 @@ def _summarize(
         distance_m=round(float(steps_m.sum(dtype=np.float64)), 1) if steps_m.size else None,
         mean_km_h=mean_km_h,
         top_km_h=top_km_h,
-        no_speed_frac=round(min(sum(one.stop - one.start for one in stretches) / duration, 1.0), 4),
+        no_speed_frac=round(
+            min(sum(stretch.stop - stretch.start for stretch in stretches) / duration, 1.0), 4
+        ),
         closest_m=round(encounters[0].distance_m, 1) if encounters else None,
         speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
     )

@@ -83,7 +83,9 @@ def log_camera(book: Logbook, name: str, camera: Camera) -> Logbook:
     )
 
 
-def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePairs, objects: str) -> None:
+def write_page(
+    path: Path, name: str, log: Path, book: Logbook, frame_pairs: FramePairs, objects: str
+) -> None:
     """Write the page of a finished drive from its logbook and the file of its rows."""
     camera = [
         line if len(book.cameras) == 1 else f"from {first} on, {line}"
@@ -91,8 +93,8 @@ def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePair
         for line in lines
     ]
     notes = [f"Some pairs have no speed, because {REMEDIES[fault]}." for fault in book.faults]
-    if found.left_out:
-        notes.append(f"Parts of the input were left out, such as {found.left_out[0]}")
+    if frame_pairs.left_out:
+        notes.append(f"Parts of the input were left out, such as {frame_pairs.left_out[0]}")
     rows = np.fromfile(log, ROW, book.rows)
     write_drive_page(path, name, rows, book.encounters, camera, notes, objects, book.scale_warning)
 
@@ -103,12 +105,12 @@ def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
         book = replace(book, faults=(*book.faults, facts.step.fault))
     if facts.step.is_repeated:
         return replace(book, rows=book.rows + 1)
-    placed = [one for one in facts.objects if one.distance_m is not None]
-    sightings = {int(one.id): book.sightings.get(one.id, 0) + 1 for one in placed}
-    met = [one for one in placed if sightings[one.id] >= MIN_SIGHTINGS and _is_met(one, facts)]
+    placed = [motion for motion in facts.objects if motion.distance_m is not None]
+    sightings = {int(motion.id): book.sightings.get(motion.id, 0) + 1 for motion in placed}
+    met = [motion for motion in placed if sightings[motion.id] >= MIN_SIGHTINGS and _is_met(motion, facts)]
     encounters = book.encounters
     if met:
-        encounters = _add_encounter(book, min(met, key=lambda one: one.distance_m or 0), facts)
+        encounters = _add_encounter(book, min(met, key=lambda motion: motion.distance_m or 0), facts)
     return replace(book, rows=book.rows + 1, sightings=sightings, encounters=encounters)
 
 
@@ -141,35 +143,35 @@ def _step_over_ground(facts: PairFacts, before: Waypoint, after: Waypoint) -> tu
     return float(right @ step[:3, 3]), float(np.cross(right, down) @ step[:3, 3]), float(down @ turn)
 
 
-def _is_met(one: ObjectMotion, facts: PairFacts) -> bool:
+def _is_met(motion: ObjectMotion, facts: PairFacts) -> bool:
     """Return whether an object moves or is straight ahead. Parked cars would hide all other encounters."""
     focus = None if facts.camera is None else facts.camera.focus_of_expansion
     ahead_px = facts.pair.image1.shape[1] / 2 if focus is None else focus[0]
-    return bool(one.is_moving or one.box[0] <= ahead_px < one.box[2])
+    return bool(motion.is_moving or motion.box[0] <= ahead_px < motion.box[2])
 
 
-def _add_encounter(book: Logbook, one: ObjectMotion, facts: PairFacts) -> tuple[Encounter, ...]:
+def _add_encounter(book: Logbook, motion: ObjectMotion, facts: PairFacts) -> tuple[Encounter, ...]:
     """Return the closest encounters, with this object if it is among them."""
-    assert one.distance_m is not None
+    assert motion.distance_m is not None
     near_rows = SAME_ENCOUNTER_S / (facts.pair.duration_s or UNTIMED_PAIR_S)
-    same = [old for old in book.encounters if old.object_id == one.id or book.rows - old.row < near_rows]
+    same = [old for old in book.encounters if old.object_id == motion.id or book.rows - old.row < near_rows]
     others = [old for old in book.encounters if old not in same]
     to_beat = [*same, *others[MAX_ENCOUNTERS - 1 :]]
-    if any(old.distance_m <= one.distance_m for old in to_beat):
+    if any(old.distance_m <= motion.distance_m for old in to_beat):
         return book.encounters
     # An object in another lane also reaches the camera's plane, but it does not collide.
-    time_s = one.time_to_collision_s if one.is_on_collision_course else None
+    time_s = motion.time_to_collision_s if motion.is_on_collision_course else None
     new = Encounter(
         row=book.rows,
         name=printable(facts.pair.name),
-        object_id=int(one.id),
-        class_name=printable(one.class_name),
-        distance_m=float(one.distance_m),
+        object_id=int(motion.id),
+        class_name=printable(motion.class_name),
+        distance_m=float(motion.distance_m),
         time_to_collision_s=None if time_s is None else float(time_s),
-        is_moving=bool(one.is_moving),
-        picture=_draw(facts.pair.image1, one.box),
+        is_moving=bool(motion.is_moving),
+        picture=_draw(facts.pair.image1, motion.box),
     )
-    return tuple(sorted([*others, new], key=lambda kept: kept.distance_m)[:MAX_ENCOUNTERS])
+    return tuple(sorted([*others, new], key=lambda encounter: encounter.distance_m)[:MAX_ENCOUNTERS])
 
 
 def _draw(frame: Image, box: tuple[int, int, int, int]) -> bytes:

@@ -56,7 +56,7 @@ class PairOutput:
     """A pair, its prediction and the ids of its objects. A property is None if the prediction lacks it."""
 
     pair: FramePair
-    found: Estimate
+    estimate: Estimate
     objects: np.ndarray | None = None
     travel: Travel = field(default_factory=Travel)
     fixed: Mask | None = None
@@ -65,42 +65,46 @@ class PairOutput:
     @property
     def flow(self) -> Flow:
         """The final flow."""
-        return self.found.flows[-1]
+        return self.estimate.flows[-1]
 
     @cached_property
     def unreliable(self) -> Mask | None:
         """The pixels that leave the frame or contradict the backward flow."""
-        return None if self.found.backward_flow is None else untrusted(self.flow, self.found.backward_flow)
+        return (
+            None if self.estimate.backward_flow is None else untrusted(self.flow, self.estimate.backward_flow)
+        )
 
     @property
     def sheet(self) -> np.ndarray | None:
         """The contact sheet."""
         if self.unreliable is None:
             return None
-        sheet = contact_sheet(self.pair, self.flow, self.unreliable, self.objects, self.found.moving1)
-        return np.vstack([sheet, *draw_head_rows(self.pair, self.found)])
+        sheet = contact_sheet(self.pair, self.flow, self.unreliable, self.objects, self.estimate.moving1)
+        return np.vstack([sheet, *draw_head_rows(self.pair, self.estimate)])
 
     @property
     def comparison(self) -> np.ndarray | None:
         """The sheet with the flows of both networks."""
-        return None if self.against is None else draw_comparison(self.pair, self.found, self.against)
+        return None if self.against is None else draw_comparison(self.pair, self.estimate, self.against)
 
     @property
     def confidence(self) -> np.ndarray | None:
         """The confidence as gray levels from 0 to 255."""
-        scene = self.found.scene
+        scene = self.estimate.scene
         return None if scene is None else cv2.convertScaleAbs(scene.confidence, alpha=255)
 
     @property
     def depth(self) -> np.ndarray | None:
         """The depth in meters."""
-        return None if self.found.scene is None else metric_depth(self.found.scene, self.travel.distance_m)
+        return (
+            None if self.estimate.scene is None else metric_depth(self.estimate.scene, self.travel.distance_m)
+        )
 
 
 def _write_colmap(output: PairOutput, place: Callable[[str], Path]) -> None:
     """Write the masks of both frames, because COLMAP leaves out an image that has none."""
     pair = output.pair
-    first = output.found.moving1
+    first = output.estimate.moving1
     if first is None:
         first = np.zeros(output.flow.shape[:2], bool)
     points = np.argwhere(first) + output.flow[first][:, ::-1]
@@ -141,15 +145,15 @@ def write_classes(
 
 
 def _write_labels(output: PairOutput, formats: Collection[str], place: Callable[[str], Path]) -> None:
-    found = output.found
+    estimate = output.estimate
     pair = output.pair
-    frames = [(pair.name, pair.image1, found.labels1)]
+    frames = [(pair.name, pair.image1, estimate.labels1)]
     # The next pair writes the same files, but the last frame is in no other pair.
     if not set(formats).isdisjoint(IMAGE_FORMATS):
-        frames.append((pair.name2, pair.image2, found.labels2))
+        frames.append((pair.name2, pair.image2, estimate.labels2))
     for name, image, labels in frames:
         if labels is not None:
-            write_classes(name, image, labels, found.classes, formats, place)
+            write_classes(name, image, labels, estimate.classes, formats, place)
     if output.against is not None and (decoded := output.against.decoded) is not None:
         path = place(f"{output.pair.name}{FORMATS['against-labels'].ending}")
         write_labels(path, decoded.labels, decoded.classes)
@@ -161,14 +165,14 @@ _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], obj
     "npy": (lambda output: output.flow, _write_array),
     "color": (lambda output: flow_to_color(output.flow), write_image),
     "warped": (lambda output: user_arrays.warp(output.pair.image2, output.flow)[0], write_image),
-    "moving": (lambda output: output.found.moving1, write_mask),
+    "moving": (lambda output: output.estimate.moving1, write_mask),
     "confidence": (lambda output: output.confidence, write_ids),
     "depth": (lambda output: output.depth, _write_array),
     "sheet": (lambda output: output.sheet, write_image),
-    "backward": (lambda output: output.found.backward_flow, write_flow),
+    "backward": (lambda output: output.estimate.backward_flow, write_flow),
     "untrusted": (lambda output: output.unreliable, write_mask),
-    "occlusion": (lambda output: output.found.occluded1, write_mask),
-    "uncertainty": (lambda output: output.found.uncertainty, _write_array),
+    "occlusion": (lambda output: output.estimate.occluded1, write_mask),
+    "uncertainty": (lambda output: output.estimate.uncertainty, _write_array),
     "comparison": (lambda output: output.comparison, write_image),
     "against": (lambda output: output.against and output.against.flow, write_flow),
 }

@@ -54,29 +54,36 @@ class Layout(NamedTuple):
         return cls(tuple(panels), 1 if size[1] > WIDE_ASPECT * size[0] else len(panels))
 
     def draw(
-        self, overlay: Overlay, frame: Image, found: Estimate, moving: Mask | None, other: Comparison | None
+        self,
+        overlay: Overlay,
+        frame: Image,
+        estimate: Estimate,
+        moving: Mask | None,
+        comparison: Comparison | None,
     ) -> Drawing:
         """Draw a pair's image for `OverlayParts.append`. Any thread may call this."""
         # Outlines in only one of two flows would look like a difference.
-        image = overlay.picture(frame, found.flows[-1], moving if other is None else None)
+        image = overlay.picture(frame, estimate.flows[-1], moving if comparison is None else None)
         if len(self.panels) > 1:
-            titled = [("flow" if other is None else other.captions[0], image)]
-            titled += [_draw_panel(panel, overlay, frame, found, other) for panel in self.panels[1:]]
-            image = self._join(titled, found, other)
+            titled = [("flow" if comparison is None else comparison.captions[0], image)]
+            titled += [_draw_panel(panel, overlay, frame, estimate, comparison) for panel in self.panels[1:]]
+            image = self._join(titled, estimate, comparison)
         top = _line_px(frame.shape) if len(self.panels) > 1 else 0
         content = encode(".jpg", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
         return Drawing(content, (0, top, frame.shape[1], top + frame.shape[0]))
 
-    def _join(self, titled: list[tuple[str, Image]], found: Estimate, other: Comparison | None) -> np.ndarray:
+    def _join(
+        self, titled: list[tuple[str, Image]], estimate: Estimate, comparison: Comparison | None
+    ) -> np.ndarray:
         size = titled[0][1].shape
         line_px = _line_px(size)
         tiles = [np.vstack([draw_title(title, size[1], line_px), image]) for title, image in titled]
         grid = arrange(tiles, self.columns)
         if "labels" not in self.panels:
             return grid
-        rows = [grid, _draw_legend(required(found.labels1), found.classes, grid.shape[1], line_px)]
-        if other is not None and other.further_classes(found):
-            second = required(other.decoded)
+        rows = [grid, _draw_legend(required(estimate.labels1), estimate.classes, grid.shape[1], line_px)]
+        if comparison is not None and comparison.further_classes(estimate):
+            second = required(comparison.decoded)
             rows.append(_draw_legend(second.labels, second.classes, grid.shape[1], line_px))
         return np.vstack(rows)
 
@@ -103,21 +110,21 @@ def _line_px(size: tuple[int, ...]) -> int:
 
 
 def _draw_panel(
-    panel: Panel, overlay: Overlay, frame: Image, found: Estimate, other: Comparison | None
+    panel: Panel, overlay: Overlay, frame: Image, estimate: Estimate, against: Comparison | None
 ) -> tuple[str, Image]:
     if panel == "against":
-        return required(other).captions[1], overlay.picture(frame, required(other).flow)
+        return required(against).captions[1], overlay.picture(frame, required(against).flow)
     if panel == "difference":
-        comparison = required(other)
+        comparison = required(against)
         largest_px = DIFFERENCE_FRAC * overlay.fastest_px
         return comparison.describe(largest_px), draw_difference(comparison.difference_px, largest_px)
     if panel == "against labels":
-        return required(required(other).decoded).draw_second(frame)
+        return required(required(against).decoded).draw_second(frame)
     if panel == "class difference":
-        return required(required(other).decoded).draw_difference(frame)
-    owner = "" if other is None else " of A"
+        return required(required(against).decoded).draw_difference(frame)
+    owner = "" if against is None else " of A"
     if panel == "labels":
-        return f"classes{owner}", draw_classes(frame, required(found.labels1), found.classes)
+        return f"classes{owner}", draw_classes(frame, required(estimate.labels1), estimate.classes)
     if panel == "occlusion":
-        return f"occlusion head{owner}, in magenta", tint(frame, required(found.occluded1), OCCLUDED_COLOR)
+        return f"occlusion head{owner}, in magenta", tint(frame, required(estimate.occluded1), OCCLUDED_COLOR)
     return "frame", frame

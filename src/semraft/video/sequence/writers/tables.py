@@ -80,13 +80,19 @@ def _cell(value: str | float | None) -> str | float:
 def _object_rows(facts: PairFacts) -> list[Row]:
     return [
         [
-            *(one.id, "labeled" if one.is_labeled else "discovered", one.class_name, *one.box, *one.flow),
-            *(one.relative_flow or (None, None)),
-            one.is_moving if one.is_motion_known else None,
-            *(one.time_to_collision_frames, one.time_to_collision_s),
-            *(one.distance_m, one.speed_m_s),
+            *(
+                motion.id,
+                "labeled" if motion.is_labeled else "discovered",
+                motion.class_name,
+                *motion.box,
+                *motion.flow,
+            ),
+            *(motion.relative_flow or (None, None)),
+            motion.is_moving if motion.is_motion_known else None,
+            *(motion.time_to_collision_frames, motion.time_to_collision_s),
+            *(motion.distance_m, motion.speed_m_s),
         ]
-        for one in facts.objects
+        for motion in facts.objects
     ]
 
 
