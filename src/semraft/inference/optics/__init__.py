@@ -1,1 +1,1 @@
-"""The camera that is assumed for frames, the bending that they reveal, and the way back from its pinhole."""
+"""The assumed camera of frames, the lens distortion that they reveal, and the way back from the pinhole."""

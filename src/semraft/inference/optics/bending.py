@@ -1,7 +1,7 @@
-"""Measurement of a lens's bending by the plumb-line method (Devernay and Faugeras, 2001).
+"""Measurement of lens distortion by the plumb-line method (Devernay and Faugeras, 2001).
 
-The right lens makes upright edges straight, and lets them meet in one vanishing point. Each candidate bends
-like an equidistant lens. That says nothing about the focal length, so the camera keeps its assumed one.
+The right lens makes upright edges straight, and lets them meet in one vanishing point. Each candidate
+distorts like an equidistant lens. That does not determine the focal length, which therefore stays assumed.
 """
 
 from dataclasses import replace
@@ -22,7 +22,7 @@ CORNER_ANGLES = np.radians(78) * np.sqrt(np.linspace(1e-9, 1, 33))
 MAX_CORNER_RADIUS = 1.05
 """The radius of a 4:3 picture's corners in assumed focal lengths. Farther corners lie in black bars."""
 MIN_CANDIDATE = 6
-"""A weaker bending does less harm than the resampling that removes it."""
+"""A weaker distortion does less harm than the resampling that removes it."""
 PRIOR = -np.maximum(np.degrees(CORNER_ANGLES) - 62, 0) / 2
 """The log-prior of each candidate. A few curved edges suit the most extreme lenses best."""
 MIN_CHANGE = 3
@@ -62,7 +62,7 @@ class Evidence(NamedTuple):
         return best if best >= MIN_CANDIDATE else 0
 
 
-def is_bending_unknown(camera: Camera) -> bool:
+def is_distortion_unknown(camera: Camera) -> bool:
     """Return whether a camera is only assumed to have no distortion."""
     return (
         camera.is_pinhole and camera.distortion_certainty.source == camera.focal_certainty.source == "assumed"
@@ -93,7 +93,7 @@ def with_bending(camera: Camera, candidate: int) -> Camera:
     return replace(camera, model="rational_polynomial", distortion=distortion, distortion_certainty=MEASURED)
 
 
-def describe_bending(camera: Camera) -> str:
+def describe_distortion(camera: Camera) -> str:
     """Describe the result of `with_bending` for a user."""
     angles, radii = camera.radial_curve()
     radius = _corner_radius(camera)
@@ -116,9 +116,11 @@ def _rate_lenses(camera: Camera, edges: Edges) -> Evidence:
     length_px = np.hypot(*(edges.points[:, 2] - edges.points[:, 0]).T)
     # A fourth point, one pixel beside the middle, shows how much a candidate magnifies the errors.
     pixels = np.concatenate([edges.points, edges.points[:, 1:2] + (1, 0)], axis=1)
-    bent = (pixels - camera.intrinsics[:2, 2]) / camera.intrinsics.diagonal()[:2]
-    angles = np.multiply.outer(CORNER_ANGLES, np.linalg.norm(bent, axis=2) / _corner_radius(camera) + 1e-9)
-    start, middle, end, beside = np.moveaxis(bent * (np.tan(angles) / angles)[..., None], 2, 0)
+    distorted = (pixels - camera.intrinsics[:2, 2]) / camera.intrinsics.diagonal()[:2]
+    angles = np.multiply.outer(
+        CORNER_ANGLES, np.linalg.norm(distorted, axis=2) / _corner_radius(camera) + 1e-9
+    )
+    start, middle, end, beside = np.moveaxis(distorted * (np.tan(angles) / angles)[..., None], 2, 0)
     chord = end - start
     per_px = np.abs(_cross(beside - middle, chord)) + 1e-12
 

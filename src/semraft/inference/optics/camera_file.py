@@ -89,8 +89,8 @@ def _parse_camera(text: str, path: Path) -> Camera:
     entries, unread = find_entries(parse_document(text))
     if "camera_matrix" not in entries:
         reject_unsupported_format(text)
-        found = f", and these keys are not read: {', '.join(unread)}" if unread else ""
-        raise ValueError(f"camera_matrix is missing{found}")
+        unread_note = f", and these keys are not read: {', '.join(unread)}" if unread else ""
+        raise ValueError(f"camera_matrix is missing{unread_note}")
     camera = _with_certainties(_to_camera(entries, path), entries.get("semraft"), path)
 
     if "camera_height_m" not in entries and (line := _HEIGHT_LINE.search(text)):

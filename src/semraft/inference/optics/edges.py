@@ -1,6 +1,6 @@
 """The upright edges of a frame, such as poles and the corners of houses.
 
-Level edges are not used, because bridges, hoods and bending roads are curved by themselves.
+Level edges are not used, because bridges, hoods and winding roads are curved by themselves.
 """
 
 from typing import NamedTuple
@@ -41,7 +41,7 @@ class Edges(NamedTuple):
 def find_edges(image: Image, other: Image, levels: Levels, fixed: Mask | None = None) -> Edges:
     """Find the long upright edges of an image that lie elsewhere in another frame, and are not `fixed`."""
     size = reduced_size(image.shape, MAX_PIXELS)
-    gray, later = (standardize(shrink(to_gray(one), size), levels) for one in (image, other))
+    gray, later = (standardize(shrink(to_gray(frame), size), levels) for frame in (image, other))
     smooth = cv2.GaussianBlur(cv2.LUT(gray, _BRIGHTENED), (7, 7), 1.1)
     slope_x, slope_y = (cv2.Sobel(smooth, cv2.CV_16S, x, 1 - x) for x in (1, 0))
     # Without the vertical slope, Canny's detector finds the crests along each row.
@@ -55,9 +55,9 @@ def find_edges(image: Image, other: Image, levels: Levels, fixed: Mask | None = 
     points = arcs[:, :6].reshape(-1, 3, 2)
     chords = points[:, 2] - points[:, 0]
     is_kept = np.abs(chords[:, 1]) > MIN_UPRIGHT_COSINE * np.hypot(*chords.T)
-    at = _pixels_along(points, size)
-    change = np.abs(_BRIGHTENED[gray[at]] - _BRIGHTENED[later[at]])
-    is_kept &= np.mean(change > MIN_MOTION_PX * np.abs(slope_x[at]) / 8, axis=1) > 0.5
+    edge_pixels = _pixels_along(points, size)
+    change = np.abs(_BRIGHTENED[gray[edge_pixels]] - _BRIGHTENED[later[edge_pixels]])
+    is_kept &= np.mean(change > MIN_MOTION_PX * np.abs(slope_x[edge_pixels]) / 8, axis=1) > 0.5
     to_frame = scaling(size, image.shape)
     points = points * to_frame.diagonal()[:2] + to_frame[:2, 2]
     if fixed is not None:

@@ -19,37 +19,38 @@ MIN_BORDER_FRAC = 0.002
 
 def restore_estimate(
     rectifier: Rectifier,
-    found: Estimate,
+    estimate: Estimate,
     image1: Image,
     image2: Image,
     fixed: Mask | None,
-    given: Field | None,
+    input_flow: Field | None,
 ) -> Estimate:
     """Convert the estimate of the pinhole's images to two frames, whose `fixed` pixels get zero flow.
 
-    The pixels beyond the pinhole keep the flow that the caller has `given`, if there is one.
+    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one.
     """
-    flows = [rectifier.flow_to_frame(flow) for flow in found.flows]
-    if given is None:
+    flows = [rectifier.flow_to_frame(flow) for flow in estimate.flows]
+    if input_flow is None:
         _fill_border(flows[-1], image1, image2, rectifier.beyond)
     else:
-        is_known = np.abs(given).max(axis=2) < max(given.shape)  # Files mark unknown flow with huge values.
-        np.copyto(flows[-1], given, where=(rectifier.beyond & is_known)[..., None])
-    others: dict[str, Any] = {
+        # Files mark unknown flow with huge values.
+        is_known = np.abs(input_flow).max(axis=2) < max(input_flow.shape)
+        np.copyto(flows[-1], input_flow, where=(rectifier.beyond & is_known)[..., None])
+    fields: dict[str, Any] = {
         name: rectifier.labels_to_frame(values)
         for name in ("occluded1", "labels1", "labels2", "uncertainty")
-        if (values := getattr(found, name)) is not None
+        if (values := getattr(estimate, name)) is not None
     }
-    if found.backward_flow is not None:
-        others["backward_flow"] = rectifier.flow_to_frame(found.backward_flow)
-        _fill_border(others["backward_flow"], image2, image1, rectifier.beyond)
-    for flow in (flows[-1], others.get("backward_flow")):
+    if estimate.backward_flow is not None:
+        fields["backward_flow"] = rectifier.flow_to_frame(estimate.backward_flow)
+        _fill_border(fields["backward_flow"], image2, image1, rectifier.beyond)
+    for flow in (flows[-1], fields.get("backward_flow")):
         if flow is not None and fixed is not None:
             flow[fixed] = 0
-    if found.scene is not None:
-        others["scene"] = rectifier.scene_to_frame(found.scene, flows[-1])
-        others["moving1"] = None if found.moving1 is None else others["scene"].moving
-    return replace(found, flows=flows, **others)
+    if estimate.scene is not None:
+        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1])
+        fields["moving1"] = None if estimate.moving1 is None else fields["scene"].moving
+    return replace(estimate, flows=flows, **fields)
 
 
 def _fill_border(flow: Field, image1: Image, image2: Image, beyond: Mask) -> None:

@@ -18,7 +18,7 @@ from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
-from semraft.inference.optics.bending import describe_bending
+from semraft.inference.optics.bending import describe_distortion
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.notices import inform, warn
@@ -301,7 +301,7 @@ class Stream:
             camera := self._lens.observe(pair.image1, pair.image2, steps.find_levels(pair))
         ):
             steps.change_lens(camera)
-            lens_description = "without distortion" if camera.is_pinhole else describe_bending(camera)
+            lens_description = "without distortion" if camera.is_pinhole else describe_distortion(camera)
             inform(f"camera since frame {pair.name}, {lens_description}")
 
     def _build_result(

@@ -7,9 +7,9 @@ import numpy as np
 from semraft.geometry.camera import Camera
 from semraft.inference.optics.bending import (
     Evidence,
-    describe_bending,
+    describe_distortion,
     examine_pair,
-    is_bending_unknown,
+    is_distortion_unknown,
     with_bending,
 )
 from semraft.notices import inform
@@ -23,7 +23,7 @@ SAMPLE_RANGE = 4, 24
 
 def measure_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask | None, name: str) -> Camera:
     """Give a camera with an unknown lens the distortion that the footage clearly shows, and report it."""
-    if not is_bending_unknown(camera):
+    if not is_distortion_unknown(camera):
         return camera
     offsets = np.cumsum([0, *(len(footage.chosen) for footage in footages)])
     count = int(np.clip(offsets[-1] // PAIRS_PER_SAMPLE, *SAMPLE_RANGE))
@@ -36,5 +36,5 @@ def measure_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask 
                 evidence = evidence.plus(examine_pair(camera, pair.image1, pair.image2, fixed))
     if candidate := evidence.choose():
         camera = with_bending(camera, candidate)
-        inform(f"camera of {name}, {describe_bending(camera)}")
+        inform(f"camera of {name}, {describe_distortion(camera)}")
     return camera

@@ -6,7 +6,7 @@ from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import share
 from semraft.geometry.levels import Levels
-from semraft.inference.optics.bending import describe_bending, is_bending_unknown
+from semraft.inference.optics.bending import describe_distortion, is_distortion_unknown
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
 from semraft.inference.scene.picture.quality import measure_apart, measure_picture
 from semraft.notices import inform
@@ -32,7 +32,7 @@ class Conditions:
 
     def may_measure_distortion(self, camera: Camera) -> bool:
         """Return whether a camera's distortion is needed, and has been neither stated nor measured."""
-        return self.is_lens_open and is_bending_unknown(camera)
+        return self.is_lens_open and is_distortion_unknown(camera)
 
     def find_pinhole(self, pair: FramePair, assumed: Pinhole) -> Pinhole:
         """Return the pinhole of a pair without a sequence, which may show its own lens."""
@@ -43,7 +43,7 @@ class Conditions:
         )
         if pinhole is not None and not self.has_reported_lens:
             self.has_reported_lens = True
-            inform(f"camera of pair {pair.name}, {describe_bending(pinhole.camera)}")
+            inform(f"camera of pair {pair.name}, {describe_distortion(pinhole.camera)}")
         return pinhole or assumed
 
     def find_levels(self, pair: FramePair, follows: bool) -> Levels:
