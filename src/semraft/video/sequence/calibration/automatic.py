@@ -9,7 +9,7 @@ from semraft.inference.optics.frames import FrameShape
 from semraft.notices import inform
 from semraft.video.drive.camera.follower import WARM_UP_PAIRS
 from semraft.video.drive.camera_parameters.height import with_measured_height
-from semraft.video.sequence.calibration.bending_search import measure_distortion
+from semraft.video.sequence.calibration.distortion_search import measure_distortion
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars

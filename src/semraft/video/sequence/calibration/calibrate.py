@@ -19,7 +19,7 @@ from semraft.notices import inform, option, warn
 from semraft.outputs.checks import require_writable
 from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.video.drive.camera_parameters.height import with_known_scale, with_measured_height
-from semraft.video.sequence.calibration.bending_search import measure_distortion
+from semraft.video.sequence.calibration.distortion_search import measure_distortion
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
