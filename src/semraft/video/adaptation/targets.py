@@ -41,7 +41,7 @@ MIN_MOTION_PX = 1.0
 _COLUMNS = ("image1", "image2", "flow", "valid", "labels1", "labels2", "encoding", "scene", "split")
 _OUTCOMES = {
     "unreliable": "have no reliable flow",
-    "standing": "show a standing camera",
+    "standing": "show a stationary camera",
     "slow": "hardly move",
     "repeated": "repeat a frame",
 }

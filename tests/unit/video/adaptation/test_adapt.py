@@ -84,7 +84,7 @@ def test_a_standing_camera_is_rejected(tmp_path, capsys, rng):
     noisy = drive_frames()[0] + rng.normal(0, 3, (7, *SIZE, 3))
     drive = write_folder(tmp_path / "drive", noisy.clip(0, 255).astype(np.uint8))
     assert run(["adapt", str(drive), "--out", str(tmp_path / "run")]) == 2
-    assert "6 show a standing camera" in capsys.readouterr().err
+    assert "6 show a stationary camera" in capsys.readouterr().err
     assert not (tmp_path / "run/config.json").exists()
 
 
@@ -189,7 +189,7 @@ def write_refined(folder, statuses, flow_px=3.0):
 
 
 def test_the_status_decides_and_a_standing_camera_gets_at_most_a_fifth_of_the_pairs(tmp_path, caplog):
-    """All pairs have large and confident flow, as when traffic passes a standing camera."""
+    """All pairs have large and confident flow, as when traffic passes a stationary camera."""
     caplog.set_level("INFO", "semraft")
     statuses = 19 * ["driving"] + ["unknown", "cut", "repeated", "not rigid"] + 40 * ["standing"]
     folder = tmp_path / "targets/000/0"
@@ -198,7 +198,7 @@ def test_the_status_decides_and_a_standing_camera_gets_at_most_a_fifth_of_the_pa
     targets.write_tables(tmp_path / "targets", [folder])
     kept = [int(row["image1"][-10:-4]) for row in rows_of(tmp_path)]
     assert kept == [*range(20), 23, 31, 39, 47, 55]
-    assert "2 have no reliable flow, 40 show a standing camera, 1 repeat" in caplog.text
+    assert "2 have no reliable flow, 40 show a stationary camera, 1 repeat" in caplog.text
     write_refined(folder, dict.fromkeys(names[:9], "driving"), flow_px=0.5)
     with pytest.raises(ValueError, match="9 hardly move"):
         targets.write_tables(tmp_path / "targets", [folder])
