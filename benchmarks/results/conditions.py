@@ -4,7 +4,6 @@
 
 `benchmarks/tools/conditions.py` simulates the cameras, and `--conditions` varies their strengths. The
 settings were chosen on every second pair of KITTI 2012, which `--tuning` scores. The tables have the others.
-With `--store`, the part `plot` draws the stored table of pairs, which needs matplotlib.
 
 The dashcams have no ground truth, but the car always drives. The road counts as flowing in a pair if a patch
 of the lane moves down by at least half as much as is usual in the stream.
@@ -15,7 +14,6 @@ import warnings
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
-from textwrap import fill
 from unittest.mock import patch
 
 import cv2
@@ -26,15 +24,7 @@ from benchmarks.results.accuracy import PUBLIC
 from benchmarks.results.camera import read_folder
 from benchmarks.results.history import FRAMES_PER_S, read_kitti_clips
 from benchmarks.results.real_pairs import read_video
-from benchmarks.results.tables import (
-    STORED,
-    Cell,
-    Table,
-    add_store_option,
-    load_tables,
-    print_row,
-    report_table,
-)
+from benchmarks.results.tables import Cell, Table, add_store_option, print_row, report_table
 from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
@@ -43,18 +33,18 @@ from semraft.geometry.levels import Levels
 from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import Flow
 
-CONDITIONS = {
-    "clean": "KITTI's camera",
-    "dark": "dark",
-    "haze": "haze",
-    "backlight": "dark road, bright sky",
-    "dusk": "dark and noisy",
-    "night": "night",
-    "lens120": "wide lens",
-    "shutter1": "rolling shutter",
-    "codec": "H.264",
-    "lens120+shutter1+codec": "lens, shutter and H.264",
-}
+CONDITIONS = [
+    "clean",
+    "dark",
+    "haze",
+    "backlight",
+    "dusk",
+    "night",
+    "lens120",
+    "shutter1",
+    "codec",
+    "lens120+shutter1+codec",
+]
 OF_STREAMS = ["clean", "dusk", "night", "lens120", "shutter1", "codec"]
 METHODS = ["DIS", "`raft-small.pth`", "without the corrections", "`--fast`", "the default"]
 CLIP_FRAMES = 5
@@ -71,7 +61,6 @@ LANES = {
 }
 """The rows of each dashcam's empty lane, as fractions of the height. The patch spans the middle tenth."""
 LEARNING_FRAMES, SCORED_FRAMES = 20, 40
-PLOT = STORED.parents[1] / "pictures" / "conditions.png"
 
 
 def read_pairs(root: Path, chosen: slice = slice(None)) -> Iterator[MatchedClip]:
@@ -184,31 +173,6 @@ def check_dashcams(options: argparse.Namespace) -> Table:
     return Table(columns, rows)
 
 
-def draw_plot(table: Table, file: Path) -> None:
-    """Draw a group of bars for each simulated condition."""
-    from matplotlib.figure import Figure  # The scores do not need this package.
-
-    series = {
-        "`raft-small.pth`": ("RAFT small, the authors' weights", "#e69f00"),
-        "without the corrections": ("semraft without the corrections", "#9ecae1"),
-        "the default": ("semraft", "#0072b2"),
-    }
-    by_condition = {str(row[0]).strip("`"): dict(zip(table.columns, row, strict=True)) for row in table.rows}
-    figure = Figure(figsize=(10, 3.4), layout="constrained")
-    axes = figure.subplots()
-    places = np.arange(len(CONDITIONS))
-    for offset, (method, (label, color)) in enumerate(series.items(), -1):
-        scores = [by_condition[condition][method] for condition in CONDITIONS]
-        bars = axes.bar(places + 0.29 * offset, scores, 0.29, label=label, color=color)
-        axes.bar_label(bars, fmt="%.1f", fontsize=8)
-    axes.set_xticks(places, [fill(title, 13) for title in CONDITIONS.values()])
-    axes.set_ylabel("outliers, % (lower is better)")
-    axes.margins(x=0.01)
-    axes.spines[["top", "right"]].set_visible(False)
-    figure.legend(loc="outside upper center", ncols=len(series), frameon=False)
-    figure.savefig(file, dpi=110)
-
-
 def score_night(options: argparse.Namespace) -> Table:
     model = semraft.load()
     frames = read_folder(options.data / "night_highway/frames")
@@ -234,7 +198,7 @@ PARTS = {"pairs": score_pairs, "night": score_night, "streams": score_streams, "
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True)
-    parser.add_argument("--parts", nargs="+", choices=[*PARTS, "plot"], default=[*PARTS, "plot"])
+    parser.add_argument("--parts", nargs="+", choices=list(PARTS), default=list(PARTS))
     parser.add_argument("--conditions", nargs="+", help="such as lens90 or dark3+codec23")
     parser.add_argument(
         "--only-default", dest="methods", action="store_const", const=METHODS[-1:], default=METHODS
@@ -249,10 +213,7 @@ def main() -> None:
     cv2.setNumThreads(1)
     runtime.keep_freed_memory()
     for name in options.parts:
-        if name != "plot":
-            report_table(f"conditions-{name}", PARTS[name](options), options.store)
-        elif options.store:
-            draw_plot(load_tables()["conditions-pairs"], PLOT)
+        report_table(f"conditions-{name}", PARTS[name](options), options.store)
 
 
 if __name__ == "__main__":
