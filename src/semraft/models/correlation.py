@@ -73,10 +73,10 @@ def pyramid(
 @has_fast_path
 def pool_pyramid(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tensor, "B C _ _"]]:
     """Average-pool maps by factors of 1, 2, 4, ..."""
-    found = [maps]
-    while len(found) < levels:
-        found.append(F.avg_pool2d(found[-1], 2))
-    return found
+    pooled_maps = [maps]
+    while len(pooled_maps) < levels:
+        pooled_maps.append(F.avg_pool2d(pooled_maps[-1], 2))
+    return pooled_maps
 
 
 @has_fast_path

@@ -150,8 +150,8 @@ class CustomNetwork(NetworkWithHeads):
         uncertainty = expected_error(in_full_precision(mixtures[-1])) if mixtures else output.uncertainty
         return replace(output, flows=flows, mixtures=mixtures, uncertainty=uncertainty)
 
-    def _wrong_output(self, found: str, expected: str) -> PluginError:
-        return PluginError(f"{self.location}: network {self.arch!r} returned {found}; expected {expected}")
+    def _wrong_output(self, actual: str, expected: str) -> PluginError:
+        return PluginError(f"{self.location}: network {self.arch!r} returned {actual}; expected {expected}")
 
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
         state = unwrap_module(self.module).state_dict(*arguments, **options)
@@ -204,11 +204,11 @@ def _cropped(prediction: Prediction, height: int, width: int) -> Prediction:
 
 def with_names_of(module: nn.Module, state_dict: Mapping[str, Any]) -> Mapping[str, Any]:
     """Find a module's weights in a checkpoint, and give them the module's own names."""
-    own = {plain_name(name): name for name in module.state_dict()}
-    if state_dict.keys() == set(own.values()):
+    module_names = {plain_name(name): name for name in module.state_dict()}
+    if state_dict.keys() == set(module_names.values()):
         return state_dict
-    found = unwrap_state_dict(state_dict, [max(own, key=len)] if own else [])
-    return {own.get(name, name): value for name, value in found.items()}
+    tensors = unwrap_state_dict(state_dict, [max(module_names, key=len)] if module_names else [])
+    return {module_names.get(name, name): value for name, value in tensors.items()}
 
 
 def unwrap_module(module: nn.Module) -> nn.Module:

@@ -91,9 +91,9 @@ def make_head(
     head: Head, hidden_channels: int, feature_channels: int, seed: int, backbone: Backbone | None = None
 ) -> nn.Module:
     """Create a head whose initial weights depend only on its name and on `seed`."""
-    own = np.random.SeedSequence((seed, HEADS.index(head))).generate_state(1)
+    head_seed = np.random.SeedSequence((seed, HEADS.index(head))).generate_state(1)
     with torch.random.fork_rng(devices=[]):
-        torch.default_generator.manual_seed(int(own[0]))  # torch.manual_seed would reset every GPU too.
+        torch.default_generator.manual_seed(int(head_seed[0]))  # torch.manual_seed would reset every GPU too.
         if head == "occlusion":
             return OcclusionHead(hidden_channels)
         if head == "warp-occlusion":

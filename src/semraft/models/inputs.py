@@ -50,8 +50,8 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
     """Raise a ValueError for arguments that no iterative network accepts."""
     for name, image in (("image1", image1), ("image2", image2)):
         if not isinstance(image, Tensor) or image.ndim != 4 or fixed_shape(image)[1] != 3:
-            found = f"{type(image).__name__} of shape {tuple(getattr(image, 'shape', ()))}"
-            raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {found}")
+            actual_type = f"{type(image).__name__} of shape {tuple(getattr(image, 'shape', ()))}"
+            raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {actual_type}")
     check_call(image1, image2, num_updates)
     batch, _, height, width = fixed_shape(image1)
     if batch == 0:

@@ -342,14 +342,14 @@ class IterativeNetwork(NetworkWithHeads):
         is_on_cpu = image1.device.type == "cpu"
         if image1.is_meta or (self._has_checked_range and not is_on_cpu):
             return
-        found1 = normalized_range(image1)
-        if found1 == "-1..1" and not isinstance(image1, nn.Parameter):
-            raise ValueError(describe_range("image1", found1))
+        value_range1 = normalized_range(image1)
+        if value_range1 == "-1..1" and not isinstance(image1, nn.Parameter):
+            raise ValueError(describe_range("image1", value_range1))
         if not self._has_checked_range:
-            found = found1 or normalized_range(image2)
-            if found:
-                warn(describe_range("image1" if found1 else "image2", found))
-            self._has_checked_range = bool(found) or not is_on_cpu
+            value_range = value_range1 or normalized_range(image2)
+            if value_range:
+                warn(describe_range("image1" if value_range1 else "image2", value_range))
+            self._has_checked_range = bool(value_range) or not is_on_cpu
 
     @property
     def _architecture(self) -> Architecture:

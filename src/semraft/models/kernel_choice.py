@@ -124,10 +124,10 @@ def _first_mismatch(
 ) -> str:
     """Run the kernels on random data, and describe the first result that differs from the reference."""
     with torch.inference_mode(False), torch.enable_grad(), torch.autocast("cpu", enabled=False):
-        for name, found, expected in _results(kernels, reference, device, levels, radius, channels):
-            for values, wanted in zip(found, expected, strict=True):
-                difference = values.cpu().double().view_as(wanted) - wanted
-                error = float(difference.abs().max() / wanted.abs().max())
+        for name, outputs, targets in _results(kernels, reference, device, levels, radius, channels):
+            for actual, expected in zip(outputs, targets, strict=True):
+                difference = actual.cpu().double().view_as(expected) - expected
+                error = float(difference.abs().max() / expected.abs().max())
                 if not error <= TOLERANCE:
                     return f"{name} returns wrong values, with a relative error of {error:.2g}"
     return ""

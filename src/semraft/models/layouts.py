@@ -107,14 +107,14 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
             state = {name: value, alias: value} | state
     extras = extras_of(state) if layout == "semraft" else PLAIN
     expected = expected_shapes(layout, arch, extras)
-    own = [name for name in state if not is_of_head(name)]
-    foreign = [name for name in own if expected.get(name) != state[name].shape]
+    flow_names = [name for name in state if not is_of_head(name)]
+    unknown_names = [name for name in flow_names if expected.get(name) != state[name].shape]
     # An average of weights often has only the floating-point tensors.
     complete = {name: torch.tensor(0) for name in expected if name.endswith(COUNTER)} | state
     if further := _find_further(complete, expected):
         raise FurtherTensors(ARCHITECTURES[arch].title, sorted(further))
-    if foreign == own or len(foreign) > MAX_LISTED:
-        example = shorten(foreign or state, 1)
+    if unknown_names == flow_names or len(unknown_names) > MAX_LISTED:
+        example = shorten(unknown_names or state, 1)
         raise UnknownNetwork(
             f"the weights match no known RAFT or SEA-RAFT architecture (they have {example or 'no tensors'})"
         )
@@ -156,13 +156,13 @@ def _without_indices(tensors: Collection[str]) -> set[str]:
 
 def _nearest_candidate(state: Mapping[str, Tensor]) -> tuple[Layout, str]:
     """Find the layout and the architecture whose names and shapes overlap most with a state dict's."""
-    found = {(name, value.shape) for name, value in state.items() if not is_of_head(name)}
+    named_shapes = {(name, value.shape) for name, value in state.items() if not is_of_head(name)}
     overlaps = {}
     for candidate in CANDIDATES:
         expected = expected_shapes(*candidate, PLAIN).items()
-        if found == expected:  # This saves building the other architectures.
+        if named_shapes == expected:  # This saves building the other architectures.
             return candidate
-        overlaps[candidate] = len(found & expected) / len(found | expected)
+        overlaps[candidate] = len(named_shapes & expected) / len(named_shapes | expected)
     return max(overlaps, key=overlaps.__getitem__)
 
 
@@ -233,8 +233,8 @@ def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
         )
 
 
-def _are_equal(one: Tensor, other: Tensor) -> bool:
-    return bool(((one == other) | (one.isnan() & other.isnan())).all())
+def _are_equal(tensor1: Tensor, tensor2: Tensor) -> bool:
+    return bool(((tensor1 == tensor2) | (tensor1.isnan() & tensor2.isnan())).all())
 
 
 def _is_plain(name: str, tensor: Tensor) -> bool:

@@ -218,8 +218,8 @@ def copy_network(model: Module) -> Module:
 def reference_tensor(model: nn.Module) -> Tensor:
     """Return a tensor with the device and floating-point type of a network, which may have no parameters."""
     tensors = chain(model.parameters(), model.buffers())
-    found = next((tensor for tensor in tensors if tensor.is_floating_point()), None)
-    return torch.zeros((), dtype=torch.float32) if found is None else found
+    first_float = next((tensor for tensor in tensors if tensor.is_floating_point()), None)
+    return torch.zeros((), dtype=torch.float32) if first_float is None else first_float
 
 
 def full_precision_of(model: nn.Module) -> torch.dtype:
@@ -229,9 +229,9 @@ def full_precision_of(model: nn.Module) -> torch.dtype:
 
 def move_to_network(part: Module, model: nn.Module) -> Module:
     """Give a new part a network's device and full precision. `to` fails on fake tensors."""
-    own = reference_tensor(part)
+    part_tensor = reference_tensor(part)
     wanted = reference_tensor(model).device, full_precision_of(model)
-    return part if (own.device, own.dtype) == wanted else part.to(*wanted)
+    return part if (part_tensor.device, part_tensor.dtype) == wanted else part.to(*wanted)
 
 
 def list_modules(model: nn.Module) -> list[nn.Module]:

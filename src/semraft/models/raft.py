@@ -78,7 +78,7 @@ class RAFT(IterativeNetwork):
     @replaceable
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""
-        for pixels in self.refinements(
+        for output in self.refinements(
             pair.image1,
             pair.features1,
             pair.features2,
@@ -88,7 +88,7 @@ class RAFT(IterativeNetwork):
             pair.keep,
             pair.recompute,
         ):
-            yield Refinement(pixels[:, :2], occlusion=pixels[:, 2] if fixed_shape(pixels)[1] > 2 else None)
+            yield Refinement(output[:, :2], occlusion=output[:, 2] if fixed_shape(output)[1] > 2 else None)
 
     def refinements(
         self,
@@ -106,9 +106,9 @@ class RAFT(IterativeNetwork):
         With the head `occlusion`, the last result has the occlusion logits as a third channel.
         """
         lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
-        checkpoint_ends = partial(maybe_checkpoint, self, again != "nothing")
+        checkpoint_outside_gru = partial(maybe_checkpoint, self, again != "nothing")
         checkpoint_update = partial(maybe_checkpoint, self, again == "everything")
-        context = checkpoint_ends(self.context_encoder, image1)
+        context = checkpoint_outside_gru(self.context_encoder, image1)
         if self.label_conditioning is not None:
             context = context + self.label_conditioning(*classes)
         hidden, context = context.split(self.update_block.channels, dim=1)
@@ -116,21 +116,21 @@ class RAFT(IterativeNetwork):
         constants = self.update_block.prepare(F.relu(context))
         mask_kernels = {} if self.mask_head is None else prepare_all(self.mask_head, hidden)
         occlusion_head = self._find_head("occlusion", OcclusionHead)
-        cells = cell_positions(features1)
-        flow = in_fast_format(torch.zeros_like(cells) if flow_init is None else flow_init.to(cells.dtype))
+        coords = cell_positions(features1)
+        flow = in_fast_format(torch.zeros_like(coords) if flow_init is None else flow_init.to(coords.dtype))
 
         def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
-            hidden, change = self.update_block(hidden, constants, lookup(cells + flow), flow)
-            return hidden, flow + change
+            hidden, delta_flow = self.update_block(hidden, constants, lookup(coords + flow), flow)
+            return hidden, flow + delta_flow
 
         for updates_left in reversed(range(num_updates)):
             # Detach the flow: no gradient through the lookup coordinates (as in RAFT).
             hidden, flow = checkpoint_update(update, hidden, flow.detach())
             if keep in ("all", num_updates - updates_left) or updates_left == 0:
-                values = STRIDE * flow
+                coarse_output = STRIDE * flow
                 if updates_left == 0 and occlusion_head is not None:
-                    values = torch.cat([values, occlusion_head(hidden).to(flow.dtype)], dim=1)
-                yield checkpoint_ends(self.upsample, values, hidden, mask_kernels)
+                    coarse_output = torch.cat([coarse_output, occlusion_head(hidden).to(flow.dtype)], dim=1)
+                yield checkpoint_outside_gru(self.upsample, coarse_output, hidden, mask_kernels)
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the matching features of an image, in full precision."""
@@ -148,8 +148,8 @@ class RAFT(IterativeNetwork):
     def _call_own_refine(self, pair: EncodedPair) -> Iterator[Refinement] | None:
         if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
             return None
-        results = call_own_refine(self, pair)
-        return _refine_as_raft(self, pair) if results is None else iter(results)
+        iterations = call_own_refine(self, pair)
+        return _refine_as_raft(self, pair) if iterations is None else iter(iterations)
 
     def _batches_small_frames(self, images: Tensor) -> bool:
         if not has_cpu_kernel(images) or images[:, 0].numel() > SMALL_BATCH_PX:

@@ -140,11 +140,11 @@ def require_shape(name: str, value: object, shape: tuple[object, ...]) -> None:
     """Raise a ValueError unless a value is a tensor of this shape, in which a letter stands for any size."""
     if torch.compiler.is_compiling() or is_tracing():  # Comparing symbolic sizes would constrain the graph.
         return
-    found = tuple(value.shape) if isinstance(value, Tensor) else ()
-    fits = (isinstance(size, str) or size == own for size, own in zip(shape, found, strict=True))
-    if len(found) != len(shape) or not all(fits):
+    actual = tuple(value.shape) if isinstance(value, Tensor) else ()
+    fits = (isinstance(size, str) or size == length for size, length in zip(shape, actual, strict=True))
+    if len(actual) != len(shape) or not all(fits):
         raise ValueError(
-            f"{name}: expected a tensor ({', '.join(map(str, shape))}), got {found or type(value).__name__}"
+            f"{name}: expected a tensor ({', '.join(map(str, shape))}), got {actual or type(value).__name__}"
         )
 
 

@@ -212,7 +212,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         model = load_custom(arch, tensors)
     else:
         try:
-            found, state = load_state(tensors)
+            file_arch, state = load_state(tensors)
         except ValueError as error:
             if checkpoint is not None or not CUSTOM_ARCHITECTURES:
                 raise
@@ -221,7 +221,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
                 f"{error}; for a plugin's network, also name the architecture ({names})"
             ) from error
         require_finite(state)
-        model = build_empty_model(found, extras_of(state)).float()  # The default type may be any other.
+        model = build_empty_model(file_arch, extras_of(state)).float()  # The default type may be any other.
         model.load_state_dict(state)
     if "semraft" in tensors:  # In third-party checkpoints, these keys may mean something else.
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)

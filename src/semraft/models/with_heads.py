@@ -34,9 +34,9 @@ class NetworkWithHeads(FlowNetwork):
     @property
     def heads(self) -> tuple[Head, ...]:
         """The names of the network's heads."""
-        found = heads_of(name for name, _ in self.named_parameters())
+        head_names = heads_of(name for name, _ in self.named_parameters())
         replaced = {_attribute_of(head): head for head in self._added_heads if self._is_replaced(head)}
-        return tuple(replaced.get(_attribute_of(head), head) for head in found)
+        return tuple(replaced.get(_attribute_of(head), head) for head in head_names)
 
     def _is_replaced(self, head: Head) -> bool:
         """Return whether a program has put its own module, such as a wrapper, in the place of a head."""

@@ -25,7 +25,7 @@ DIGESTS = {
     "ConvNeXtBlock._equations": "f4b0b34620f4",
     "all_pairs": "545b45690313",
     "pyramid": "d546efd8ce1d",
-    "pool_pyramid": "283465c67bb2",
+    "pool_pyramid": "9eb70072caa0",
     "lookup": "ca4e46736567",
 }
 """The `digest_statements` of what the fast paths compute. Change a digest only with its fast path."""
