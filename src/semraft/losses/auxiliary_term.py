@@ -229,12 +229,12 @@ def option_values(term: Term, config: TermConfig) -> dict[str, Any]:
     Raises:
         ValueError: An option is unknown or has an invalid value.
     """
-    own, hints = own_options(term), typing.get_type_hints(term.values)
-    values = {name: parameter.default for name, parameter in own.items()}
+    parameters, hints = own_options(term), typing.get_type_hints(term.values)
+    values = {name: parameter.default for name, parameter in parameters.items()}
     for name, value in config.options.items():
-        if name not in own:
+        if name not in parameters:
             raise _no_such_option(term, config.name, name)
-        kind = hints.get(name, type(own[name].default))
+        kind = hints.get(name, type(parameters[name].default))
         values[name] = _of_type(kind, value, f"loss term {config.name!r}: {name.replace('_', '-')}")
     return values
 
@@ -265,18 +265,18 @@ def _no_such_option(term: Term, name: str, option: str) -> ValueError:
     return ValueError(f"loss term {name!r} has no option {option.replace('_', '-')}; it has {known}")
 
 
-def _of_type(kind: Any, value: object, what: str) -> Any:
+def _of_type(kind: Any, value: object, subject: str) -> Any:
     """Convert a value to the type of an option, which is a Literal, bool, int, float or str."""
     if typing.get_origin(kind) is Literal:
         if value not in typing.get_args(kind):
             known = ", ".join(map(str, typing.get_args(kind)))
-            raise ValueError(f"{what} is {str(value)!r}: choose from {known}")
+            raise ValueError(f"{subject} is {str(value)!r}: choose from {known}")
     elif kind is bool:
         if str(value).lower() not in ("true", "false", "1", "0"):
-            raise ValueError(f"{what} is {str(value)!r}: expected true or false")
+            raise ValueError(f"{subject} is {str(value)!r}: expected true or false")
         return str(value).lower() in ("true", "1")
     elif kind in (int, float):
         if not isinstance(value, (int, kind)):
-            raise ValueError(f"{what} is {str(value)!r}: expected a {'whole ' * (kind is int)}number")
+            raise ValueError(f"{subject} is {str(value)!r}: expected a {'whole ' * (kind is int)}number")
         return kind(value)
     return value

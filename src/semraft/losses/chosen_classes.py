@@ -19,16 +19,16 @@ def class_weight_tables(text: str, native: ClassList) -> tuple[Weights, Weights]
     A name may be in both lists. One that is in neither is skipped, because another dataset may have it.
     """
     weights = parse_class_weights(text)
-    of_common = [math.nan] * (IGNORE_LABEL + 1)
-    of_native = [math.nan] * (IGNORE_LABEL + 1)
+    common_weights = [math.nan] * (IGNORE_LABEL + 1)
+    native_weights = [math.nan] * (IGNORE_LABEL + 1)
     if ALL_THINGS in weights:
         for class_id in THINGS:
-            of_common[class_id] = weights[ALL_THINGS]
+            common_weights[class_id] = weights[ALL_THINGS]
     for name, weight in weights.items():
-        for classes, table in ((COMMON_LIST, of_common), (native, of_native)):
-            if (found := _find(classes, name)) is not None:
-                table[found] = weight
-    return tuple(of_common), tuple(of_native)
+        for classes, table in ((COMMON_LIST, common_weights), (native, native_weights)):
+            if (index := _find(classes, name)) is not None:
+                table[index] = weight
+    return tuple(common_weights), tuple(native_weights)
 
 
 def unknown_names(text: str, native: ClassList) -> list[str]:
@@ -39,8 +39,8 @@ def unknown_names(text: str, native: ClassList) -> list[str]:
 
 def describe_choices(native: ClassList) -> str:
     """List the names that the option accepts, for a message."""
-    own = f"the data's classes {quote_names(native)}, or from " if native else ""
-    return f"{own}{ALL_THINGS!r}, {quote_names(COMMON_LIST)}"
+    native_choices = f"the data's classes {quote_names(native)}, or from " if native else ""
+    return f"{native_choices}{ALL_THINGS!r}, {quote_names(COMMON_LIST)}"
 
 
 def _find(classes: ClassList, name: str) -> int | None:

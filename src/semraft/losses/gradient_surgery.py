@@ -133,11 +133,11 @@ def term_gradients(
     Args:
         scale: The `scale` method of the gradient scaler. The returned gradients include its factor.
     """
-    found = {}
+    gradients_by_term = {}
     for name in (chosen.name for chosen in config.terms if weights[chosen.name] != 0):
         loss = weights[name] * refinement_sum(losses.values[TERMS[name].scalar], config.gamma)
-        found[name] = batch_gradients(scale(loss), parameters)
-    return found
+        gradients_by_term[name] = batch_gradients(scale(loss), parameters)
+    return gradients_by_term
 
 
 def batch_gradients(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]) -> Gradients:
@@ -145,15 +145,15 @@ def batch_gradients(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter])
 
     Averaging comes before any surgery, so all processes make the decision that a single process would make.
     """
-    found = gradients_of(loss, parameters)
+    local_gradients = gradients_of(loss, parameters)
     if process_count() == 1:
-        return found
+        return local_gradients
     # A term may be unused in one process. Every process therefore sends tensors of the same shapes, and a
     # flag for each parameter that has a gradient.
-    reached = torch.tensor([float(gradient is not None) for gradient in found], device=loss.device)
+    reached = torch.tensor([float(gradient is not None) for gradient in local_gradients], device=loss.device)
     sent = [
         torch.zeros_like(parameter).flatten() if gradient is None else gradient.flatten()
-        for parameter, gradient in zip(parameters, found, strict=True)
+        for parameter, gradient in zip(parameters, local_gradients, strict=True)
     ]
     mean = mean_over_processes(torch.cat([*sent, reached]))
     sizes = [*(parameter.numel() for parameter in parameters), len(parameters)]

@@ -140,8 +140,8 @@ def _loss(
     gamma: float | None,
 ) -> Loss:
     """Sample a per-class map of frame 2 at each target, and for signed distances subtract frame 1's."""
-    classes, own = unique_labels(labels1)
-    before: Tensor | None = None
+    classes, class_index1 = unique_labels(labels1)
+    values1: Tensor | None = None
     if measure == "mismatch":
         maps2 = (labels2[:, None] != classes[:, None, None]).float()
     elif measure == "distance":
@@ -150,16 +150,16 @@ def _loss(
         maps2 = signed_distances_by_class(labels2, classes, radius_px) / radius_px
         # In frame 1 every pixel lies inside its class, so only the distance to other classes is needed.
         depth1 = distances_to_others(labels1, classes, radius_px) / radius_px
-        before = (depth1.gather(1, own[:, None]) if len(classes) else depth1).sum(dim=1)
+        values1 = (depth1.gather(1, class_index1[:, None]) if len(classes) else depth1).sum(dim=1)
     if not len(classes):  # All pixels are ignored, so the loss and its gradient are zero.
         maps2 = maps2.new_zeros(len(maps2), 1, *maps2.shape[2:])
     counted = mask & (labels1 != IGNORE_LABEL)
     ignored2 = (labels2 == IGNORE_LABEL)[:, None]
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
-        found, seen = warp_channel(maps2.to(flows.dtype), own, flows)
+        warped, seen = warp_channel(maps2.to(flows.dtype), class_index1, flows)
         with torch.no_grad():
             touches_ignored = warp(ignored2.to(flows.dtype), flows)[0].squeeze(2) > 0
-        return found if before is None else (found - before).abs(), counted & seen & ~touches_ignored
+        return warped if values1 is None else (warped - values1).abs(), counted & seen & ~touches_ignored
 
     return over_refinements(pixel_loss, flows, gamma)

@@ -106,8 +106,8 @@ def occlusion_from_flow(
 
 
 def _to_bytes(name: str, image: Float[Tensor, "B 3 H W"]) -> UInt8[Tensor, "B H W 3"]:
-    if found := normalized_range(image):
-        raise ValueError(describe_range(name, found))
+    if value_range := normalized_range(image):
+        raise ValueError(describe_range(name, value_range))
     return image.detach().round().clamp(0, 255).byte().cpu().permute(0, 2, 3, 1)
 
 

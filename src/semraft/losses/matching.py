@@ -64,8 +64,8 @@ def matching(
     for row, row_weight in ((top, 1 - weight_bottom), (bottom, weight_bottom)):
         for column, column_weight in ((left, 1 - weight_right), (right, weight_right)):
             cell = (row * columns + column).long().flatten(1)[..., None]
-            found = log_probability.gather(2, cell)[..., 0].view(batch, rows, columns)
-            entropy = entropy - row_weight * column_weight * found
+            log_likelihood = log_probability.gather(2, cell)[..., 0].view(batch, rows, columns)
+            entropy = entropy - row_weight * column_weight * log_likelihood
     return masked_mean(entropy, mask)
 
 

@@ -118,19 +118,19 @@ def objective(
     if with_flow_loss:
         with record_function("flow loss"):
             supervised = supervised_pixels(batch, config)
-            truth = batch.flow, supervised, config.normalize
+            target = batch.flow, supervised, config.normalize
             if uses_mixture(prediction, config):
-                values["flow_loss"] = mixture_values(prediction.flows, required(prediction.mixtures), *truth)
+                values["flow_loss"] = mixture_values(prediction.flows, required(prediction.mixtures), *target)
             else:
-                values["flow_loss"] = sequence_values(flows, *truth)
+                values["flow_loss"] = sequence_values(flows, *target)
             total = refinement_sum(values["flow_loss"], config.gamma)
-    for chosen in config.terms:
-        term = TERMS[chosen.name]
-        weight = chosen.weight if weights is None else weights[chosen.name]
+    for term_config in config.terms:
+        term = TERMS[term_config.name]
+        weight = term_config.weight if weights is None else weights[term_config.name]
         # A term with a `share` needs a gradient while its weight is still 0, to measure that weight.
-        has_gradient = torch.is_grad_enabled() and (weight != 0 or chosen.share is not None)
-        with record_function(chosen.name), torch.set_grad_enabled(has_gradient):
-            values[term.scalar] = term_values(chosen, prediction, batch, trusted, flows, config)
+        has_gradient = torch.is_grad_enabled() and (weight != 0 or term_config.share is not None)
+        with record_function(term_config.name), torch.set_grad_enabled(has_gradient):
+            values[term.scalar] = term_values(term_config, prediction, batch, trusted, flows, config)
             if weight != 0:
                 total = total + weight * refinement_sum(values[term.scalar], config.gamma)
     return Objective(total=total, values=values)
@@ -167,7 +167,7 @@ def term_inputs(
     term = TERMS[config.name]
     if config.labels == "decoder":  # The decoder receives no gradient from this.
         logits = required(prediction.segmentation1), required(prediction.segmentation2)
-        labels1, labels2 = (of_frame.detach().argmax(dim=1) for of_frame in logits)
+        labels1, labels2 = (frame_logits.detach().argmax(dim=1) for frame_logits in logits)
         if has_other_ids(prediction.classes):
             batch = replace(batch, class_ids1=labels1, class_ids2=labels2, classes=prediction.classes)
             lookup = labels1.new_tensor(common_lookup(prediction.classes))

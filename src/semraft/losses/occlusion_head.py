@@ -63,8 +63,8 @@ def balanced_occlusion(
     counted = mask & inside
     covered = (occluded & counted).to(full.dtype)
     extra = masked_mean((COVERED_WEIGHT - 1) * covered * F.softplus(-full), mask)
-    found = torch.where(counted, torch.sigmoid(full), 0)
-    f1 = (2 * (found * covered).sum((1, 2)) + 1) / ((found + covered).sum((1, 2)) + 1)
+    probability = torch.where(counted, torch.sigmoid(full), 0)
+    f1 = (2 * (probability * covered).sum((1, 2)) + 1) / ((probability + covered).sum((1, 2)) + 1)
     return occlusion(full, occluded, mask, prior) + extra + masked_mean(1 - f1, counted.flatten(1).any(1))
 
 

@@ -41,8 +41,8 @@ def census(
         True
     """
     for name, image in (("image1", image1), ("image2", image2)):
-        if found := normalized_range(image):
-            raise ValueError(describe_range(name, found))
+        if value_range := normalized_range(image):
+            raise ValueError(describe_range(name, value_range))
     return over_refinements(_warped_difference(image1, image2, mask), flows, gamma)
 
 

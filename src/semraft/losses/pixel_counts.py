@@ -27,16 +27,16 @@ class MicroBatchCounts:
     """The fraction of this process's pairs that the micro-batch holds."""
     totals: Counts | None = None
     """The counts of all micro-batches together, or None while they are being counted."""
-    own: Counts = field(default_factory=list)
+    local_counts: Counts = field(default_factory=list)
 
     def exchange(self, count: Int64[Tensor, "..."]) -> Int64[Tensor, "..."]:
         """Record the count of the next masked mean, and return the count that this mean divides by."""
-        self.own.append(count)
+        self.local_counts.append(count)
         if self.totals is None:
             return count
-        if len(self.own) > len(self.totals):
+        if len(self.local_counts) > len(self.totals):
             raise _unequal_calls()
-        return self.totals[len(self.own) - 1]
+        return self.totals[len(self.local_counts) - 1]
 
 
 CURRENT: ContextVar[MicroBatchCounts | None] = ContextVar("micro_batch_counts", default=None)
@@ -51,7 +51,7 @@ def using_counts(counts: MicroBatchCounts) -> Iterator[None]:
         yield
     finally:
         CURRENT.reset(token)
-    if counts.totals is not None and len(counts.own) != len(counts.totals):
+    if counts.totals is not None and len(counts.local_counts) != len(counts.totals):
         raise _unequal_calls()
 
 

@@ -173,29 +173,29 @@ def _roughness(
     segments1: Int64[Tensor, "B H W"], mask: Bool[Tensor, "B H W"], order: Order, penalty: Penalty
 ) -> PixelLoss:
     """Return the per-pixel loss of `smoothness`."""
-    counted = _inner(mask & (segments1 != IGNORE_LABEL), order)
-    segment, together = _inner(segments1, order), []
+    counted = _interior(mask & (segments1 != IGNORE_LABEL), order)
+    segment, same_segment = _interior(segments1, order), []
     for axis in (0, 1):
-        one = segment == _inner(segments1, order, axis, -1)
-        together.append(one if order == 1 else one & (segment == _inner(segments1, order, axis, 1)))
+        same = segment == _interior(segments1, order, axis, -1)
+        same_segment.append(same if order == 1 else same & (segment == _interior(segments1, order, axis, 1)))
 
-    def pixel_loss(field: Float[Tensor, "t B 2 H W"]) -> PixelValues:
-        here = _inner(field, order)
-        sizes = []
+    def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
+        center = _interior(flows, order)
+        axis_costs = []
         for axis in (0, 1):
-            before, after = _inner(field, order, axis, -1), _inner(field, order, axis, 1)
-            difference = here - before if order == 1 else before - 2 * here + after
+            before, after = _interior(flows, order, axis, -1), _interior(flows, order, axis, 1)
+            difference = center - before if order == 1 else before - 2 * center + after
             if penalty == "charbonnier":
-                size = (difference.square() + CHARBONNIER_EPSILON**2).sqrt()
+                cost = (difference.square() + CHARBONNIER_EPSILON**2).sqrt()
             else:
-                size = difference.abs()
-            sizes.append(torch.where(together[axis], size.sum(dim=2), 0))
-        return sizes[0] + sizes[1], counted
+                cost = difference.abs()
+            axis_costs.append(torch.where(same_segment[axis], cost.sum(dim=2), 0))
+        return axis_costs[0] + axis_costs[1], counted
 
     return pixel_loss
 
 
-def _inner(
+def _interior(
     field: Shaped[Tensor, "*N H W"], order: Order, axis: int = 0, shift: int = 0
 ) -> Shaped[Tensor, "*N h w"]:
     """Crop to the pixels that have a difference along both axes, moved by `shift` along `axis`."""

@@ -53,8 +53,8 @@ def check_terms(
         provides: The optional sample fields of each dataset.
         heads: The optional fields of a prediction that the network returns.
     """
-    for dataset, given in provides.items():
-        if config.occluded == "leave-out" and {"occluded1", "valid_noc"}.isdisjoint(given):
+    for dataset, fields in provides.items():
+        if config.occluded == "leave-out" and {"occluded1", "valid_noc"}.isdisjoint(fields):
             raise ValueError(
                 f"{option('loss.occluded', 'leave-out')} needs occluded1 or valid_noc, and dataset "
                 f"{dataset!r} has neither: use {option('loss.occluded', 'keep')}, or train on other data"
@@ -74,13 +74,13 @@ def check_terms(
                 "plugin's term another `scalar`"
             )
         check_options(term, chosen)
-        for dataset, given in provides.items():
-            missing = [need for need in term.needed_fields(chosen) if need not in given]
+        for dataset, fields in provides.items():
+            missing = [need for need in term.needed_fields(chosen) if need not in fields]
             if missing:
-                way_out = suggest_option(term, chosen, given)
+                remedy = suggest_option(term, chosen, fields)
                 raise ValueError(
                     f"loss term {chosen.name!r} needs {' and '.join(missing)}, which dataset {dataset!r} "
-                    f"does not have: remove the term, {way_out}or train on other data"
+                    f"does not have: remove the term, {remedy}or train on other data"
                 )
         lacking = [need for need in term.needed_heads(chosen) if need not in heads | PASSES]
         if lacking:
@@ -90,13 +90,13 @@ def check_terms(
             )
 
 
-def suggest_option(term: Term, chosen: TermConfig, given: Collection[str]) -> str:
+def suggest_option(term: Term, chosen: TermConfig, provided_fields: Collection[str]) -> str:
     """Name the option with which a term needs fewer of the missing fields, or return an empty string."""
-    if "occluded1" in term.needed_fields(chosen) and "occluded1" not in given:
+    if "occluded1" in term.needed_fields(chosen) and "occluded1" not in provided_fields:
         return "choose mask=flow or mask=forward-backward, "
     simpler = {"mask=none": replace(chosen, mask="none"), "boundary=class": replace(chosen, boundary="class")}
-    for text, other in simpler.items():
-        is_allowed = text.partition("=")[0] in term.place and other.mask not in term.refused_masks
-        if is_allowed and all(need in given for need in term.needed_fields(other)):
+    for text, alternative in simpler.items():
+        is_allowed = text.partition("=")[0] in term.place and alternative.mask not in term.refused_masks
+        if is_allowed and all(need in provided_fields for need in term.needed_fields(alternative)):
             return f"choose {text}, "
     return ""

@@ -67,7 +67,7 @@ def count_pixels(evaluations: Iterable[Callable[[], Objective]]) -> Counts:
         counts = MicroBatchCounts()
         with using_counts(counts):
             evaluate()
-        counted.append(counts.own)
+        counted.append(counts.local_counts)
     return add_counts(counted)
 
 
