@@ -151,10 +151,10 @@ def _find_target(entry: NamedClass, source: ClassList, target: ClassList) -> int
 
 def advise_common_classes(classes: ClassList) -> str:
     """Explain why some classes do not count as people or vehicles, or return "" if all are mapped."""
-    own = [entry for entry in classes if entry.common is None]
-    if not own:
+    unmapped = [entry for entry in classes if entry.common is None]
+    if not unmapped:
         return ""
     return (
-        f"the column `common` of classes.csv is empty for {quote_names(own)}, and a class counts only if it "
-        f"has one of {', '.join(CLASSES[number].name for number in THINGS)} there"
+        f"the column `common` of classes.csv is empty for {quote_names(unmapped)}, and a class counts only "
+        f"if it has one of {', '.join(CLASSES[number].name for number in THINGS)} there"
     )

@@ -73,14 +73,14 @@ def _losers(
 
     One surface is in front throughout an overlap, so all pixels of the overlap vote.
     """
-    own = np.flatnonzero(rivals >= 0)
-    other = rivals[own]
-    votes = (errors[own] - errors[other]) / (errors[own] + errors[other] + NOISE)
+    contested = np.flatnonzero(rivals >= 0)
+    opponents = rivals[contested]
+    votes = (errors[contested] - errors[opponents]) / (errors[contested] + errors[opponents] + NOISE)
     vectors = flow.reshape(-1, 2)
-    relative = vectors.take(pixels[own], axis=0) - vectors.take(pixels[other], axis=0)
-    overlaps = collisions_numba.group_overlaps(pixels[own], relative, flow.shape[1])
+    relative = vectors.take(pixels[contested], axis=0) - vectors.take(pixels[opponents], axis=0)
+    overlaps = collisions_numba.group_overlaps(pixels[contested], relative, flow.shape[1])
     mean_votes = np.bincount(overlaps, votes)[overlaps] / np.bincount(overlaps)[overlaps]
-    return np.asarray(pixels[own[mean_votes + OWN_VOTE * votes > -TIE]])
+    return np.asarray(pixels[contested[mean_votes + OWN_VOTE * votes > -TIE]])
 
 
 def _mismatched(
@@ -97,11 +97,11 @@ def _mismatched(
     regions = cv2.connectedComponents(wrong.view(np.uint8))[1][wrong]
     wrong[wrong.copy()] = 4 * np.bincount(regions)[regions] >= MIN_REGION_PX
     enlarged = cv2.resize(wrong.view(np.uint8), None, fx=2, fy=2, interpolation=cv2.INTER_NEAREST)
-    found: Mask = inside & (enlarged[:height, :width] > 0)
+    covered: Mask = inside & (enlarged[:height, :width] > 0)
     # The enlarged outline includes pixels that were not tested.
-    pixels = np.flatnonzero(found).astype(np.int32)
-    found.flat[pixels] = _errors(image1, image2, flow, pixels) > tolerance / 2
-    return found
+    pixels = np.flatnonzero(covered).astype(np.int32)
+    covered.flat[pixels] = _errors(image1, image2, flow, pixels) > tolerance / 2
+    return covered
 
 
 def _painted_over(image2: Image, contrast1: np.ndarray, places: Pixels) -> Mask:

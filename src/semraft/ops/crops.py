@@ -28,7 +28,8 @@ def draw_view(frame: tuple[int, int], rng: np.random.Generator) -> View:
     fits = max((height - 1) / (frame[0] - 1), (width - 1) / (frame[1] - 1))
     scale = 2 ** rng.uniform(max(-LARGEST_LOG2_SCALE, math.log2(fits)), LARGEST_LOG2_SCALE)
     top, left = (
-        rng.uniform(0, side - 1 - (own - 1) / scale) for side, own in zip(frame, (height, width), strict=True)
+        rng.uniform(0, side - 1 - (extent - 1) / scale)
+        for side, extent in zip(frame, (height, width), strict=True)
     )
     upside_down, left_to_right = (bool(rng.random() < frac) for frac in MIRRORED_FRAC)
     return View(
@@ -71,8 +72,8 @@ def view_labels(labels: Int64[Tensor, "B H W"], view: View) -> Int64[Tensor, "B 
 def _positions(frame: Tensor, view: View) -> tuple[Float64[Tensor, " h"], Float64[Tensor, " w"]]:
     """Return the frame coordinates of the view's rows and columns, in pixels."""
     rows, columns = (
-        (start + torch.arange(own, dtype=torch.float64, device="cpu") / view.scale).clamp(max=side - 1)
-        for start, own, side in zip((view.top_px, view.left_px), view.size, frame.shape[-2:], strict=True)
+        (start + torch.arange(extent, dtype=torch.float64, device="cpu") / view.scale).clamp(max=side - 1)
+        for start, extent, side in zip((view.top_px, view.left_px), view.size, frame.shape[-2:], strict=True)
     )
     rows = rows.flip(0) if view.upside_down else rows
     columns = columns.flip(0) if view.left_to_right else columns

@@ -27,7 +27,7 @@ def normalized_range(image: Tensor) -> Literal["", "-1..1", "0..1"]:
     return "0..1" if highest <= MAX_OVERSHOOT and bool(image.frac().any()) else ""
 
 
-def describe_range(name: str, found: str) -> str:
-    """Return the message for an argument whose `normalized_range` is `found`."""
-    fix = "(image + 1) * 127.5" if found == "-1..1" else "image * 255"
-    return f"{name} seems to be normalized to {found}: expected RGB values in 0..255, such as {fix}"
+def describe_range(name: str, value_range: str) -> str:
+    """Return the message for an argument whose `normalized_range` is `value_range`."""
+    fix = "(image + 1) * 127.5" if value_range == "-1..1" else "image * 255"
+    return f"{name} seems to be normalized to {value_range}: expected RGB values in 0..255, such as {fix}"

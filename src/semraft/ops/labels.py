@@ -45,10 +45,10 @@ def unique_labels(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], 
 
     Ignored pixels get index 0 and must be masked out by the caller.
     """
-    found = torch.unique(labels)
-    found = found[found != IGNORE_LABEL]
-    places = torch.searchsorted(found, labels.contiguous()).clamp(max=max(len(found) - 1, 0))
-    return found, torch.where(labels == IGNORE_LABEL, 0, places)
+    ids = torch.unique(labels)
+    ids = ids[ids != IGNORE_LABEL]
+    indices = torch.searchsorted(ids, labels.contiguous()).clamp(max=max(len(ids) - 1, 0))
+    return ids, torch.where(labels == IGNORE_LABEL, 0, indices)
 
 
 def largest_segments(

@@ -62,13 +62,13 @@ def model_segments(segments: Int64[Tensor, "B H W"], min_pixels: int, max_segmen
     ids = np.where(modelled[ids % INSTANCE_STEP], ids, IGNORE_LABEL)
     order, sizes, labels = [], [], []
     for number, image in enumerate(ids):
-        numbers, found = largest_segments(image, min_pixels, max_segments)
-        size = np.bincount(numbers.ravel() + 1, minlength=len(found) + 1)
+        numbers, largest_ids = largest_segments(image, min_pixels, max_segments)
+        size = np.bincount(numbers.ravel() + 1, minlength=len(largest_ids) + 1)
         # NumPy sorts 16-bit integers ten times as fast.
         pixels = numbers.ravel().astype(np.int16).argsort(kind="stable")[size[0] :]
         order.append(pixels + number * image.size)
         sizes.append(size[1:])
-        labels.append(found % INSTANCE_STEP)
+        labels.append(largest_ids % INSTANCE_STEP)
     arrays = _in_blocks(np.concatenate(order), np.concatenate(sizes), ids.shape[-2:])
     label = np.concatenate(labels)
     return SegmentPixels(
@@ -163,11 +163,11 @@ def _fit(means: Float[Tensor, "t S 9 9"], ridge: float) -> Float[Tensor, "t S 8"
 def _leaves(parameters: Float[Tensor, "t S 8"]) -> Float[Tensor, "t S 2 9"]:
     """Return the coefficients of the nine terms in the residuals of u and v."""
     of_u, of_v, depth = torch.split(parameters, [3, 3, 2], dim=-1)
-    nothing, one = torch.zeros_like(depth), torch.ones_like(depth[..., :1])
+    zeros, ones = torch.zeros_like(depth), torch.ones_like(depth[..., :1])
     return torch.stack(
         [
-            torch.cat([-of_u, depth, nothing, one, nothing[..., :1]], dim=-1),
-            torch.cat([-of_v, nothing, depth, nothing[..., :1], one], dim=-1),
+            torch.cat([-of_u, depth, zeros, ones, zeros[..., :1]], dim=-1),
+            torch.cat([-of_v, zeros, depth, zeros[..., :1], ones], dim=-1),
         ],
         dim=-2,
     )

@@ -122,12 +122,12 @@ def _exact_precision(backend: str, operation: str) -> Iterator[None]:
         for parent in ("generic",) if operation == "all" else ("generic", backend):
             above.callback(write, parent, "all", read(parent, "all"))
             write(parent, "all", "none")
-        own = read(backend, operation)
+        previous_precision = read(backend, operation)
     write(backend, operation, "ieee")
     try:
         yield
     finally:
-        write(backend, operation, own)
+        write(backend, operation, previous_precision)
 
 
 def _read_older_switch() -> bool | None:

@@ -43,11 +43,14 @@ def first_order(message: str) -> Callable[[Backward], Backward]:
             if not torch.is_grad_enabled():
                 return backward(ctx, *gradients)
             with torch.no_grad():
-                results = backward(ctx, *gradients)
+                input_gradients = backward(ctx, *gradients)
             sources = list(gradients)
             with suppress(CheckpointError):  # A recomputed tensor can be read only once.
                 sources += ctx.saved_tensors
-            return tuple(None if one is None else _add_barrier(message, one, *sources) for one in results)
+            return tuple(
+                None if gradient is None else _add_barrier(message, gradient, *sources)
+                for gradient in input_gradients
+            )
 
         return guarded
 

@@ -42,9 +42,9 @@ class SideTask(Generic[Result]):
 
     def result(self) -> Result:
         """Return the call's result, or raise its error. Call this once."""
-        found = self._call() if self._future.cancel() else self._future.result()
+        return_value = self._call() if self._future.cancel() else self._future.result()
         _unread.get(set()).discard(self._future)
-        return found
+        return return_value
 
 
 @contextmanager

@@ -22,8 +22,8 @@ HAMMING_SOFTNESS = 0.1
 def differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"]) -> Float[Tensor, "t B H W"]:
     """Compute `ops.census.census_difference` between `grey1` and each batch of images in `grey2`."""
     result = torch.empty_like(grey2)
-    for one, difference in zip(grey2, result, strict=True):
-        _by_rows(_sum_differences, grey1, one, difference)
+    for images2, difference in zip(grey2, result, strict=True):
+        _by_rows(_sum_differences, grey1, images2, difference)
     return result
 
 
@@ -32,8 +32,8 @@ def slopes(
 ) -> Float[Tensor, "t B H W"]:
     """Compute the gradient of `differences` with respect to `grey2`."""
     result = torch.empty_like(grey2)
-    for one, wanted, slope in zip(grey2, gradient, result, strict=True):
-        _by_rows(_sum_slopes, grey1, one, wanted, slope)
+    for images2, output_gradient, slope in zip(grey2, gradient, result, strict=True):
+        _by_rows(_sum_slopes, grey1, images2, output_gradient, slope)
     return result
 
 

@@ -80,12 +80,12 @@ def _apply(start, stop, padded, taps, expand, expand_bias, project, bias, epsilo
                 _standardize(mixed[x], epsilon)
             _multiply(mixed, count, expand, both)
             for x in range(count):
-                own = both[x]
-                given = padded[image, y + MARGIN, left + x + MARGIN]
+                activations = both[x]
+                input_pixel = padded[image, y + MARGIN, left + x + MARGIN]
                 for c in range(0, hidden, STEP):
-                    store(own, c, _gelu(load(own, c, STEP) + load(expand_bias, c, STEP)))
+                    store(activations, c, _gelu(load(activations, c, STEP) + load(expand_bias, c, STEP)))
                 for c in range(0, channels, STEP):
-                    store(own, hidden + c, load(given, c, STEP))
+                    store(activations, hidden + c, load(input_pixel, c, STEP))
             _multiply(both, count, project, projected)
             for x in range(count):
                 pixel = result[image, y, left + x]

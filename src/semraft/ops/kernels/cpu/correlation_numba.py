@@ -90,11 +90,11 @@ def correlate(
             )
     kept = kept or KeptWindows(batch * cells, len(features2), radius)
     windows = empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
-    own = _in_whole_vectors(features1)
+    padded1 = _in_whole_vectors(features1)
     norm = features1.shape[2] ** -0.5
     with kept.lock:
         for level, features in enumerate(features2):
-            maps = own, _in_whole_vectors(features), points.numpy(), norm
+            maps = padded1, _in_whole_vectors(features), points.numpy(), norm
             state = kept.products[level], kept.corners[level]
             in_team(_correlate, batch * cells, *maps, level, radius, *state, windows.numpy(), grain=GRAIN)
     return windows
@@ -225,10 +225,10 @@ def _correlate(start, stop, features1, features2, points, norm, level, radius, k
 
 
 @unrolled
-def _write_product(features1, one, features2, other, channels, norm, result, to):
+def _write_product(features1, cell1, features2, cell2, channels, norm, result, to):
     def products(index):
         for c in (4 * LANES * index + LANES * part for part in range(4)):
-            yield read(features1, one * channels + c) * read(features2, other * channels + c)
+            yield read(features1, cell1 * channels + c) * read(features2, cell2 * channels + c)
 
     first, second, third, fourth = sum_over(channels // (4 * LANES), products)
     write_lane(result, to, norm * add_lanes((first + second) + (third + fourth)))
@@ -246,14 +246,14 @@ def _correlate_backward(
         for cell in range(features1.shape[1]):
             left, top, dx, dy = _place(points[image, cell], scale, radius, height, width)
             _unblend(gradient[image, cell], dx, dy, cells)
-            own, own_total = features1[image, cell, start:stop], gradient1[image, cell, start:stop]
+            vector1, total1 = features1[image, cell, start:stop], gradient1[image, cell, start:stop]
             for i in range(max(0, -top), min(size, height - top)):
                 for j in range(max(0, -left), min(size, width - left)):
                     weight = norm * cells[i, j]
-                    other = features2[image, top + i, left + j, start:stop]
-                    total = gradient2[image, top + i, left + j, start:stop]
+                    vector2 = features2[image, top + i, left + j, start:stop]
+                    total2 = gradient2[image, top + i, left + j, start:stop]
                     # With a single loop, Numba assumes that the arrays overlap and does not vectorize.
-                    for c in range(len(own)):
-                        own_total[c] = own_total[c] + weight * other[c]
-                    for c in range(len(own)):
-                        total[c] = total[c] + weight * own[c]
+                    for c in range(len(vector1)):
+                        total1[c] = total1[c] + weight * vector2[c]
+                    for c in range(len(vector1)):
+                        total2[c] = total2[c] + weight * vector1[c]

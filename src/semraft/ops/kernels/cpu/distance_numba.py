@@ -44,7 +44,7 @@ def _search(start, stop, mask, radius_px, squared):
 
 
 @exact_checked_kernel
-def _lower(nearest, there, further):
+def _lower(nearest, row_distances, further):
     for x in range(nearest.size):
-        found = np.int16(there[x] + further)
-        nearest[x] = found if found < nearest[x] else nearest[x]
+        distance = np.int16(row_distances[x] + further)
+        nearest[x] = distance if distance < nearest[x] else nearest[x]

@@ -199,23 +199,25 @@ def _sweep(start, stop, kind, values, other, result, table, floor, sums, room):
     groups, coefficients, channels = table.shape
     length = values.shape[1]
     width = room.shape[2]
-    own = room[start]  # The table is repeated across its rows, and the two partial sums follow.
+    scratch = room[start]  # The table is repeated across its rows, and the two partial sums follow.
     blocks = -(-length // (BLOCK * width))
     for group in range(groups):
         if kind == _MOMENTS:  # Subtracting the first pixel avoids losing precision when the mean is large.
             _copy(values, group * length, table, (group * coefficients + _MEAN) * channels, channels)
         for row in range(coefficients):
             for pixel in range(0, width, channels):
-                _copy(table, (group * coefficients + row) * channels, own, row * width + pixel, channels)
+                _copy(table, (group * coefficients + row) * channels, scratch, row * width + pixel, channels)
         for band in range(start, stop):
             for block in range(blocks * band // len(sums), blocks * (band + 1) // len(sums)):
                 first = block * BLOCK * width
                 count = min(BLOCK * width, length - first)
-                _sweep_block(kind, values, other, result, group * length + first, count, own, width, floor)
+                _sweep_block(
+                    kind, values, other, result, group * length + first, count, scratch, width, floor
+                )
                 for row in range(2 if kind <= _GRADIENT_SUMS else 0):
                     for pixel in range(0, width, channels):
                         for c in range(channels):
-                            sums[band, row, group, c] += own[coefficients + row, pixel + c]
+                            sums[band, row, group, c] += scratch[coefficients + row, pixel + c]
 
 
 @unrolled
@@ -238,14 +240,14 @@ def _sweep_block(chosen, values, other, result, first, length, table, width, flo
             at = first + row + c
             count = length - row - c
             coefficients = [read(table, index * width + c) for index in _COEFFICIENTS]
-            found = _evaluate(kind, read(values, at, count), read(other, at, count), coefficients, floor)
+            output = _evaluate(kind, read(values, at, count), read(other, at, count), coefficients, floor)
             if kind in (_MOMENTS, _GRADIENT_SUMS):
                 # Both sums precede the branches of `write`, which would separate a product from its sum.
-                totals = [read(table, sums + index * width + c) + term for index, term in enumerate(found)]
+                totals = [read(table, sums + index * width + c) + term for index, term in enumerate(output)]
                 for index, total in enumerate(totals):
                     write(table, sums + index * width + c, total, count)
             else:
-                write(result, at, found, count)
+                write(result, at, output, count)
 
 
 def _evaluate(kind, x, other, coefficients, floor):

@@ -86,11 +86,13 @@ def multiply(left, right, result, product):
 def _multiply_block(left, right, result, block, row, first, panel):
     # Rows beyond the end repeat the last one, which needs no code of its own.
     rows = [row + at_most(block.rows - 1, index) for index in range(ROWS)]
-    sources = [left.address + own * left.row_stride + first * left.column_stride for own in rows]
-    targets = [result.address + own * result.row_stride + panel * result.column_stride for own in rows]
+    sources = [left.address + index * left.row_stride + first * left.column_stride for index in rows]
+    targets = [result.address + index * result.row_stride + panel * result.column_stride for index in rows]
     for width in range(1, PANELS + 1):
         with when(block.panels.equals(width)):
-            places = [(target, own * result.column_stride) for target in targets for own in range(width)]
+            places = [
+                (target, column * result.column_stride) for target in targets for column in range(width)
+            ]
             sums = _sum_products(sources, left.column_stride, right, width, block)
             with when(block.adds):
                 _write_all(places, [total + read(*place) for place, total in zip(places, sums, strict=True)])

@@ -54,12 +54,12 @@ def sum_errors(flow, flow_gt, valid, parts, sizes, class_ids, speed_edges_px, ta
     slow_px, fast_px = speed_edges_px
     not_finite = 0
     for y in range(height):
-        found, truth = flow[y], flow_gt[y]
+        flow_row, gt_row = flow[y], flow_gt[y]
         # The arithmetic has its own loops, because the additions to the tables cannot be vectorized.
         for x in range(width):
-            u, v = np.float64(truth[2 * x]), np.float64(truth[2 * x + 1])
+            u, v = np.float64(gt_row[2 * x]), np.float64(gt_row[2 * x + 1])
             length = _length(u, v)
-            error = _length(found[2 * x] - u, found[2 * x + 1] - v)
+            error = _length(flow_row[2 * x] - u, flow_row[2 * x + 1] - v)
             leaves = (x + u < 0) | (x + u > width - 1) | (y + v < 0) | (y + v > height - 1)
             not_finite += length == np.inf
             errors[x] = error

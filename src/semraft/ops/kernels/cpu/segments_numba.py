@@ -20,9 +20,9 @@ def first_pixels(ids, ignore, first):
             if x > 0 and ids[y, x - 1] == ids[y, x]:
                 first[here] = first[here - 1]
             if y > 0 and ids[y - 1, x] == ids[y, x]:
-                one, other = find_root(first, here), find_root(first, here - width)
-                first[max(one, other)] = min(one, other)
-                first[here] = min(one, other)
+                root, root_above = find_root(first, here), find_root(first, here - width)
+                first[max(root, root_above)] = min(root, root_above)
+                first[here] = min(root, root_above)
     for here in range(first.size):
         first[here] = first[first[here]]
 

@@ -88,20 +88,20 @@ def _combine(start, stop, weights, neighbours, pixels):
 def _combine_backward(start, stop, weights, neighbours, gradient, of_mask, of_neighbours):
     """Compute the gradients. For a logit, this is weight * (weight gradient - weighted mean gradient)."""
     _, height, width, _, channels = neighbours.shape
-    own, mean = np.empty((channels, 64), np.float32), np.empty(64, np.float32)
+    block_gradient, mean = np.empty((channels, 64), np.float32), np.empty(64, np.float32)
     for line in range(start, stop):
         image, y = divmod(line, height)
         for x in range(width):
             for c in range(channels):
                 for i in range(8):
                     for j in range(8):
-                        own[c, 8 * i + j] = gradient[image, c, 8 * y + i, 8 * x + j]
+                        block_gradient[c, 8 * i + j] = gradient[image, c, 8 * y + i, 8 * x + j]
             mean[:] = 0
             for k in range(9):
                 weight, share = weights[image, y, x, k], of_mask[image, y, x, k]
                 share[:] = 0
                 for c in range(channels):
-                    value, pixel, total = neighbours[image, y, x, k, c], own[c], np.float32(0)
+                    value, pixel, total = neighbours[image, y, x, k, c], block_gradient[c], np.float32(0)
                     for p in range(64):
                         share[p] = share[p] + value * pixel[p]
                     for p in range(64):

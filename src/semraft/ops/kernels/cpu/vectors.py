@@ -35,35 +35,38 @@ def _shuffle(builder, vector, lanes):
     )
 
 
-def _as_vectors(context, builder, values, given, kind):
-    for value, one in zip(values, given, strict=True):
-        if not isinstance(one, Vector):
-            empty, scalar = context.get_value_type(kind)(None), context.cast(builder, value, one, kind.dtype)
+def _as_vectors(context, builder, values, value_types, kind):
+    for value, dtype in zip(values, value_types, strict=True):
+        if not isinstance(dtype, Vector):
+            empty, scalar = (
+                context.get_value_type(kind)(None),
+                context.cast(builder, value, dtype, kind.dtype),
+            )
             value = _shuffle(
                 builder, builder.insert_element(empty, scalar, cgutils.int32_t(0)), [0] * kind.lanes
             )
         yield value
 
 
-def _apply(builder, name, kind, one, other):
+def _apply(builder, name, kind, left, right):
     """Emit the instruction of an operator. `min` and `max` return their second operand for NaN."""
     if name in ("min", "max"):
-        return builder.select(_apply(builder, "<" if name == "min" else ">", kind, one, other), one, other)
+        return builder.select(_apply(builder, "<" if name == "min" else ">", kind, left, right), left, right)
     if name.isidentifier():
-        return getattr(builder, "f" * kind.is_float + name)(one, other)
+        return getattr(builder, "f" * kind.is_float + name)(left, right)
     if kind.is_float:
-        return builder.fcmp_ordered(name, one, other)
-    return (builder.icmp_signed if kind.dtype.signed else builder.icmp_unsigned)(name, one, other)
+        return builder.fcmp_ordered(name, left, right)
+    return (builder.icmp_signed if kind.dtype.signed else builder.icmp_unsigned)(name, left, right)
 
 
 def _define(function, name):
-    def result(one, other):
-        kind = one if isinstance(one, Vector) else other
+    def result(left, right):
+        kind = left if isinstance(left, Vector) else right
         if isinstance(kind, Vector):
             return kind if name.isidentifier() else Vector(types.boolean, kind.lanes)
 
     def lower(context, builder, signature, values):
-        kind = next(one for one in signature.args if isinstance(one, Vector))
+        kind = next(operand for operand in signature.args if isinstance(operand, Vector))
         return _apply(builder, name, kind, *_as_vectors(context, builder, values, signature.args, kind))
 
     type_callable(function)(lambda _: result)

@@ -64,8 +64,8 @@ def look_up_backward(
     Each program writes only its own rows, so the kernel needs no atomics or temporaries and is deterministic.
     """
     size = check([volume.shape[1:] for volume in gradients], [gradient, points, *gradients])
-    own = (tuple(gradients),)
-    launch(look_up_backward_kernel, CELLS_AND_WARPS_LOOK_UP, points, gradient, size, radius, *own)
+    arguments = (tuple(gradients),)
+    launch(look_up_backward_kernel, CELLS_AND_WARPS_LOOK_UP, points, gradient, size, radius, *arguments)
 
 
 def correlate(
@@ -78,8 +78,8 @@ def correlate(
     size = check([features.shape[1:3] for features in features2], [features1, *features2, points])
     batch, cells, channels = features1.shape
     samples = points.new_empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
-    own = (features1, tuple(features2), cells, channels, channels**-0.5, CHANNELS_CORRELATE)
-    launch(correlate_kernel, CELLS_AND_WARPS_CORRELATE, points, samples, size, radius, *own)
+    arguments = (features1, tuple(features2), cells, channels, channels**-0.5, CHANNELS_CORRELATE)
+    launch(correlate_kernel, CELLS_AND_WARPS_CORRELATE, points, samples, size, radius, *arguments)
     return samples
 
 
@@ -100,17 +100,19 @@ def correlate_backward(
     size = check([features.shape[1:3] for features in features2], tensors)
     _, cells, channels = features1.shape
     features = (features1, tuple(features2), gradient1, tuple(gradients2))
-    own = (*features, cells, channels, channels**-0.5, CHANNELS_CORRELATE)
-    launch(correlate_backward_kernel, CELLS_AND_WARPS_CORRELATE, points, gradient, size, radius, *own)
+    arguments = (*features, cells, channels, channels**-0.5, CHANNELS_CORRELATE)
+    launch(correlate_backward_kernel, CELLS_AND_WARPS_CORRELATE, points, gradient, size, radius, *arguments)
 
 
 def check(sizes: Sequence[Sequence[int]], tensors: list[Tensor]) -> tuple[int, int]:
     """Validate the level sizes and the memory layout, and return the size of level 0."""
     height, width = sizes[0]
-    found = [tuple(size) for size in sizes]
+    level_sizes = [tuple(size) for size in sizes]
     expected = [(height >> level, width >> level) for level in range(len(sizes))]
-    if found != expected:
-        raise ValueError(f"the levels have sizes {found}, expected {expected}: each must halve the previous")
+    if level_sizes != expected:
+        raise ValueError(
+            f"the levels have sizes {level_sizes}, expected {expected}: each must halve the previous"
+        )
     if not all(tensor.is_contiguous() for tensor in tensors):
         raise ValueError("a tensor is not contiguous, which the kernels require: call .contiguous() first")
     return height, width
@@ -123,16 +125,15 @@ def launch(
     samples: Float32[Tensor, "*N D"],
     size: tuple[int, int],
     radius: int,
-    *own: Any,
+    *arguments: Any,
 ) -> None:
-    """Launch a kernel once for all levels, with the common arguments followed by the kernel-specific
-    `own`."""
+    """Launch a kernel once for all levels, with the common arguments followed by its own `arguments`."""
     cells, count = points.numel() // 2, (2 * radius + 1) ** 2
     block, warps = cells_and_warps
     grid = (triton.cdiv(cells, block), samples.shape[-1] // count)
     powers = [triton.next_power_of_2(size) for size in ((2 * radius + 2) ** 2, count)]
     with torch.cuda.device(points.get_device()):  # Triton launches on the current device.
-        kernel[grid](points, samples, cells, *size, radius, *powers, block, *own, num_warps=warps)
+        kernel[grid](points, samples, cells, *size, radius, *powers, block, *arguments, num_warps=warps)
 
 
 def compiled(function: Callable[..., Any]) -> Any:
@@ -222,9 +223,9 @@ def correlate_kernel(
         channel = start + tl.arange(0, CHANNELS)
         exists1 = (cell < cells)[:, None] & (channel < channels)
         exists2 = within[:, :, None] & (channel < channels)
-        one = tl.load(vectors1 + channel, mask=exists1, other=0.0).to(tl.float32)
-        many = tl.load(vectors2 + channel, mask=exists2, other=0.0).to(tl.float32)
-        products += one[:, None, :] * many
+        chunk1 = tl.load(vectors1 + channel, mask=exists1, other=0.0).to(tl.float32)
+        chunks2 = tl.load(vectors2 + channel, mask=exists2, other=0.0).to(tl.float32)
+        products += chunk1[:, None, :] * chunks2
     window = tl.sum(products, axis=2) * scale
     store_samples(samples, blend(window, dx, dy, RADIUS, SAMPLES), cell, cells, level, RADIUS)
 
@@ -262,14 +263,14 @@ def correlate_backward_kernel(
         channel = start + tl.arange(0, CHANNELS)
         exists1 = (cell < cells)[:, None] & (channel < channels)
         exists2 = within[:, :, None] & (channel < channels)
-        one = tl.load(features1 + row1 + channel, mask=exists1, other=0.0).to(tl.float32)
-        many = tl.load(of_level(features2, level) + row2 + channel, mask=exists2, other=0.0).to(tl.float32)
+        chunk1 = tl.load(features1 + row1 + channel, mask=exists1, other=0.0).to(tl.float32)
+        chunks2 = tl.load(of_level(features2, level) + row2 + channel, mask=exists2, other=0.0).to(tl.float32)
         # Levels share gradient1 and neighbors share gradients2. Neither is read here, so relaxed order is
         # safe.
         sums = gradient1 + row1 + channel
-        tl.atomic_add(sums, tl.sum(shares * many, axis=1), mask=exists1, sem="relaxed")
+        tl.atomic_add(sums, tl.sum(shares * chunks2, axis=1), mask=exists1, sem="relaxed")
         sums2 = of_level(gradients2, level) + row2 + channel
-        tl.atomic_add(sums2, shares * one[:, None, :], mask=exists2, sem="relaxed")
+        tl.atomic_add(sums2, shares * chunk1[:, None, :], mask=exists2, sem="relaxed")
 
 
 @compiled

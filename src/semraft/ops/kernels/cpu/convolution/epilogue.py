@@ -90,7 +90,7 @@ def _finish_row(source, stride, first, pixels, epilogue):
 
 
 def _finish(kind, y, epilogue, pixel, c, count):
-    result, added, hidden, update = (own.address + pixel * own.stride for own in epilogue[2:])
+    result, added, hidden, update = (operand.address + pixel * operand.stride for operand in epilogue[2:])
     if kind == RELU:
         y = at_least(y, 0)
     elif kind == RESIDUAL:

@@ -101,11 +101,11 @@ def _prepare(layer: Layer, spare_threads: int, is_gradient: bool) -> tuple[_Plan
     batch, _, height, width = layer.inputs[0]
     is_winograd = layer.spectrum[0] > 1
     if (
-        any((own[0], *own[2:]) != (batch, height, width) for own in layer.inputs)
-        or sum(own[1] for own in layer.inputs) != channels
+        any((shape[0], *shape[2:]) != (batch, height, width) for shape in layer.inputs)
+        or sum(shape[1] for shape in layer.inputs) != channels
         or layer.spectrum != spectrum_shape(layer.weight, is_winograd)
     ):
-        inputs = " and ".join(str(list(own)) for own in layer.inputs)
+        inputs = " and ".join(str(list(shape)) for shape in layer.inputs)
         raise RuntimeError(f"expected maps of one size with {channels} channels in total, got {inputs}")
     grids = make_grids(batch, (height, width), (rows, columns), layer.stride, is_winograd)
     plan = _make_plan(grids[0], layer.spectrum, 1 + spare_threads, is_gradient)

@@ -68,7 +68,7 @@ def read_tiles(source, grid, block, border):
         top = row * y.step - y.padding
         left = column * x.step - x.padding
         pixel = (image * y.size + top) * x.size + left
-        at = source.address + pixel * source.stride
+        window = source.address + pixel * source.stride
         to = block.address + tile * block.tile_stride
         across = source.stride
         down = x.size * across
@@ -76,22 +76,22 @@ def read_tiles(source, grid, block, border):
         if is_inside and not border and across == channels:
             for i in range(y.window):
                 for c in range(0, x.window * channels, LANES):
-                    _copy(at + i * down, to + i * x.window * channels, c, LANES)
+                    _copy(window + i * down, to + i * x.window * channels, c, LANES)
         elif not (is_inside and border):
             copy = border if border else to
             for i in range(y.window):
                 for j in range(x.window):
                     available = channels if 0 <= top + i < y.size and 0 <= left + j < x.size else 0
-                    own = at + i * down + j * across if available else copy
+                    pixel_address = window + i * down + j * across if available else copy
                     for c in range(0, channels, LANES):
-                        _copy(own, copy, c, available - c)
+                        _copy(pixel_address, copy, c, available - c)
                     copy += channels
-            at = border
+            window = border
             across = channels
             down = x.window * channels
         if border:
             for c in range(0, channels, LANES):
-                _to_points(grid, at + c, down, across if x.window > 1 else down, to, block.point_stride)
+                _to_points(grid, window + c, down, across if x.window > 1 else down, to, block.point_stride)
                 to += block.vector_stride
         column += 1
         if column == x.tiles:

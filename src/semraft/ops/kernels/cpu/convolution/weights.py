@@ -121,15 +121,15 @@ def _collect_panel(layout, panel, count):
     planes = at_least(layout.points, layout.taps)
     size = planes * _count_panels(layout) * layout.channels * LANES
     with loop(count - 1) as other, loop(planes) as plane, loop(layout.channels * LANES, LANES) as at:
-        own = first + plane * stride
-        write(own, at, read(own, at) + read(own + (other + 1) * size, at))
+        total = first + plane * stride
+        write(total, at, read(total, at) + read(total + (other + 1) * size, at))
     with loop(layout.channels) as channel:
         _transform(layout.points, first + channel * LANES, stride, transpose=True)
         with loop(layout.taps) as tap:
             vector = read(first + channel * LANES, tap * stride)
-            to = layout.weight + channel * layout.channel_stride + tap * layout.tap_stride
+            target = layout.weight + channel * layout.channel_stride + tap * layout.tap_stride
             for lane in reversed(range(LANES)):  # The last output overwrites the spare lanes.
-                write_lane(to, lanes[lane], vector, lane)
+                write_lane(target, lanes[lane], vector, lane)
 
 
 def _count_panels(layout):
