@@ -1,9 +1,10 @@
 """Distributed training: joining the process group, exchanging values, and agreeing on when to stop.
 
 The processes agree on every foreseeable reason to stop. Stop requests, unreadable batches and non-finite
-values are exchanged once per step (`training.step.agreed_ending`), and `by_all` handles work that fails in
-only one process. If a process is killed, the next collective operation fails (`lost_processes_named`), or
-torchrun terminates the other processes. A machine that falls silent is detected by TCP keepalive.
+values are exchanged once per step (`training.step.agree_on_stop_reason`), and `by_all` handles work that
+fails in only one process. If a process is killed, the next collective operation fails
+(`lost_processes_named`), or torchrun terminates the other processes. A machine that falls silent is detected
+by TCP keepalive.
 """
 
 import itertools

@@ -23,7 +23,7 @@ from semraft.distributed import (
 )
 from semraft.system.connections import SILENCE_S
 from semraft.training import step
-from semraft.training.step import agreed_ending
+from semraft.training.step import agree_on_stop_reason
 from tests.patience import PATIENCE_S
 from tests.systems import native
 
@@ -49,14 +49,14 @@ def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 @pytest.mark.parametrize("others", StopReason)
 def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, others: StopReason) -> None:
     other.append(float(others))
-    assert agreed_ending(own, FINITE) is max(own, others)
+    assert agree_on_stop_reason(own, FINITE) is max(own, others)
     assert other == [float(own)]
-    assert agreed_ending(own, NOT_FINITE) is StopReason.NOT_FINITE
+    assert agree_on_stop_reason(own, NOT_FINITE) is StopReason.NOT_FINITE
 
 
 @pytest.mark.extended
 def test_a_single_process_keeps_its_stop_reason() -> None:
-    assert [agreed_ending(own, FINITE) for own in StopReason] == list(StopReason)
+    assert [agree_on_stop_reason(own, FINITE) for own in StopReason] == list(StopReason)
 
 
 def test_a_process_that_never_joins_gives_a_one_line_error(

@@ -76,7 +76,7 @@ def measure(setting: Setting) -> Iterator[Row]:
     precision = runtime.choose_precision("auto", setting.device) if setting.is_cuda else "bfloat16"
     for case in SMALL_CASES if setting.small else CASES[:2]:
         case_row: Row = {"work": str(case), "precision": precision}
-        with conv2d.one_size() if case.does == "training" else nullcontext():
+        with conv2d.cudnn_benchmark() if case.does == "training" else nullcontext():
             yield from guarded(case_row, partial(contest, case, case_row, setting))
 
 

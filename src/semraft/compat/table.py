@@ -329,6 +329,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.ops.kernels.conv2d": {
         "MIN_CHANNELS": "semraft.ops.kernels.cpu.convolution.function:MIN_CHANNELS",
         "MIN_TILES": "semraft.ops.kernels.cpu.convolution.function:MIN_TILES",
+        "one_size": "cudnn_benchmark",
     },
     "semraft.ops.kernels.cpu.normalization": {
         "opened": "semraft.compat.bfloat16_blocks:opened",
@@ -488,6 +489,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.training.state": {"numbered": "checkpoint_name"},
     "semraft.training.step": {
         "move_weights": "update_weights",
+        "agreed_ending": "semraft.compat.training:agreed_ending",
         "backward": "semraft.compat.training:backward",
         "measure_due_shares": "semraft.compat.training:measure_due_shares",
         "NoShare": "semraft.training.gradient_sums:NoShare",

@@ -5,15 +5,18 @@ Training does not call them. Its backward pass is in `training/gradient_sums.py`
 
 from collections.abc import Sequence
 
-from torch import nn
+from jaxtyping import Bool
+from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig
+from semraft.distributed import StopReason
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.losses.schedules import TermWeights
 from semraft.losses.shares import share_gradients, update_shares
 from semraft.training.gradient_sums import GradientSums, clip_gradients
 from semraft.training.state import TrainingState
+from semraft.training.step import agree_on_stop_reason
 
 
 def measure_shares(
@@ -48,3 +51,8 @@ def backward(
     sums.backward(losses)
     sums.combine_terms()
     return sums.components(clip_gradients(state, config.optim.clip_norm))
+
+
+def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
+    """Call `agree_on_stop_reason`, whose first argument has another name."""
+    return agree_on_stop_reason(own, finite)

@@ -107,7 +107,7 @@ def train(
                 for batch in session.batches():
                     state = session.state
                     separates = separates_terms(session.config, state.step + 1)
-                    result = step(state, batch, session.config, separates, session.own_ending)
+                    result = step(state, batch, session.config, separates, session.local_stop_reason)
                     with session.timer.timing("statistics"):
                         if needs_copies:
                             result = copy_result(result)

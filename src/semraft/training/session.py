@@ -90,7 +90,7 @@ class Session:
             self.timer.count_batch(self.upcoming)
             yield batch
 
-    def own_ending(self) -> StopReason:
+    def local_stop_reason(self) -> StopReason:
         """Return this process's reason, if any, to stop after the current step."""
         if isinstance(self.upcoming, Exception):
             return StopReason.UNREADABLE
@@ -319,6 +319,7 @@ class Session:
         return f"stopped after step {self.state.step}{why}: resume with `{resume}`"
 
     # Release 0.1.0 has these names.
+    own_ending = local_stop_reason
     went_back = roll_back_if_needed
     save_on_the_way_out = save_on_exit
 

@@ -23,7 +23,7 @@ from semraft.losses.pixel_counts import Counts
 from semraft.models.memory import FrozenRunningStats
 from semraft.models.network import get_class_list
 from semraft.ops.classes import CLASSES
-from semraft.ops.kernels.conv2d import autocast, exact_float32, one_size
+from semraft.ops.kernels.conv2d import autocast, cudnn_benchmark, exact_float32
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.gradient_sums import GradientSums, clip_gradients
@@ -46,7 +46,7 @@ from semraft.training.step_result import StepResult
 _STEPS = 5  # Separates this random stream from the streams of the loader and the auxiliary passes.
 
 
-@one_size()
+@cudnn_benchmark()
 def training_step(
     state: TrainingState,
     batch: FlowBatch,
@@ -62,7 +62,8 @@ def training_step(
         batch: This process's part of the batch.
         config: The run's configuration, with every `auto` resolved.
         separate_terms: Also compute the gradient of each term, with one backward pass per term.
-        own_ending: Called just before the update. Returns this process's reason to stop, if any.
+        own_ending: Called just before the update. Returns this process's reason to stop, if any, as
+            `Session.local_stop_reason` does. Release 0.1.0 has this keyword.
         loss_function: A replacement for `objective`.
     """
     weights = state.term_weights.at(state.step + 1, config)
@@ -109,7 +110,7 @@ def training_step(
     gradients = sums.components(gradient_norm)
 
     # 5. Update the weights, if the loss and the gradient are finite in every process.
-    stop_reason = agreed_ending(own_ending(), is_finite(losses, gradients, state))
+    stop_reason = agree_on_stop_reason(own_ending(), is_finite(losses, gradients, state))
     result = StepResult(
         step=state.step + 1,
         prediction=prediction,
@@ -218,10 +219,10 @@ def is_finite(losses: Objective, gradients: StepGradients, state: TrainingState)
     return total.isfinite()
 
 
-def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
-    """Return the most severe stop reason of all processes. Each reports `own`, or NOT_FINITE.
+def agree_on_stop_reason(local_reason: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
+    """Return the most severe stop reason of all processes. Each reports `local_reason`, or NOT_FINITE.
 
     One number is exchanged and read, which synchronizes with the device.
     """
-    local_code = torch.where(finite, float(own), float(StopReason.NOT_FINITE))
-    return StopReason(int(largest_over_processes(local_code)))
+    severity = torch.where(finite, float(local_reason), float(StopReason.NOT_FINITE))
+    return StopReason(int(largest_over_processes(severity)))

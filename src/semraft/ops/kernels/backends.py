@@ -162,7 +162,7 @@ def _older_switch_on_demand() -> Iterator[None]:
 
 
 @shared_setting
-def one_size() -> Iterator[None]:
+def cudnn_benchmark() -> Iterator[None]:
     """Enable cuDNN's benchmark mode, which suits training because all crops have the same size.
 
     cuDNN then times its algorithms once per input size and uses the fastest. The mode stays off when

@@ -14,8 +14,8 @@ from semraft.ops.kernels.conv2d import (
     Convolution,
     autocast,
     convolve,
+    cudnn_benchmark,
     in_parts,
-    one_size,
     prepare,
     prepare_all,
 )
@@ -238,7 +238,7 @@ def test_algorithms_are_chosen_for_one_size_inside_only() -> None:
     before, inside = torch.backends.cudnn.benchmark, []
 
     def stopped() -> None:
-        with one_size():
+        with cudnn_benchmark():
             inside.append(torch.backends.cudnn.benchmark)
             raise RuntimeError("stopped")
 
