@@ -115,8 +115,8 @@ class AugmentConfig:
 
     def __post_init__(self) -> None:
         store_plain_values(self)
-        often = [field.name for field in fields(self) if field.name.endswith("_probability")]
-        require_range(self, "data.augment.", 0, 1, "hue_turns", *often)
+        probabilities = [field.name for field in fields(self) if field.name.endswith("_probability")]
+        require_range(self, "data.augment.", 0, 1, "hue_turns", *probabilities)
         require_range(self, "data.augment.", 0, math.inf, "brightness", "contrast", "saturation")
         require_range(self, "data.augment.", 0, math.inf, "still_motion_px")
         require_range(self, "data.augment.", 1, math.inf, "eraser_size_px")
@@ -282,8 +282,8 @@ class DataConfig:
         require(fits, "data.crop", self.crop, "two multiples of 8, each at least 64")
         require_range(self, "data.", 0, 1, "truth_frac")
         require_range(self, "data.", 0, math.inf, "draw_seed")
-        right = self.workers == "auto" or self.workers >= 0
-        require(right, "data.workers", self.workers, "auto, or 0 or more")
+        is_valid = self.workers == "auto" or self.workers >= 0
+        require(is_valid, "data.workers", self.workers, "auto, or 0 or more")
         pairs = ("validation_pairs",) if self.train_pairs is None else ("validation_pairs", "train_pairs")
         require_range(self, "data.", 1, math.inf, *pairs)
         for table in by_name(self.label_table, None, "data.label-table").values():
@@ -354,19 +354,19 @@ def by_name(text: str, names: Sequence[str] | None, option: str) -> dict[str, st
     """
     if not is_by_name(text):
         return dict.fromkeys(["all"] if names is None else names, text) if text else {}
-    found = list(_NAME.finditer(text))
-    ends = [later.start() for later in found[1:]] + [len(text)]
+    matches = list(_NAME.finditer(text))
+    ends = [later.start() for later in matches[1:]] + [len(text)]
     values: dict[str, str] = {}
-    last, start = found[0][1], found[0].end()
-    for match, end in zip(found, ends, strict=True):
-        is_part = match[1] not in (names or ()) and _exists(text[start:end])
-        if match is not found[0] and not is_part:
-            last, start = match[1], match.end()
-            if last in values:
+    current_name, start = matches[0][1], matches[0].end()
+    for match, end in zip(matches, ends, strict=True):
+        is_in_path = match[1] not in (names or ()) and _exists(text[start:end])
+        if match is not matches[0] and not is_in_path:
+            current_name, start = match[1], match.end()
+            if current_name in values:
                 raise ValueError(
-                    f"{notices.option(option)} {text!r}: {last} appears twice; list it only once"
+                    f"{notices.option(option)} {text!r}: {current_name} appears twice; list it only once"
                 )
-        values[last] = text[start:end].strip()
+        values[current_name] = text[start:end].strip()
     if empty := [name for name, value in values.items() if not value]:
         raise ValueError(
             f"{notices.option(option)} {text!r}: {empty[0]} has no value, expected NAME=VALUE,NAME=VALUE,..."
@@ -390,9 +390,9 @@ def parse_roots(text: str, names: Sequence[str]) -> dict[str, Path | None]:
     with its name if that exists, and otherwise the folder itself. A dataset without its own entry or
     subfolder uses the folder of the dataset that SAME_FOLDER names.
     """
-    own = own_roots(text, [*names, *(SAME_FOLDER[name] for name in names if name in SAME_FOLDER)])
+    folders = own_roots(text, [*names, *(SAME_FOLDER[name] for name in names if name in SAME_FOLDER)])
     common = user_path(text) if text and not is_by_name(text) else None
-    return {name: own.get(name) or own.get(SAME_FOLDER.get(name, name)) or common for name in names}
+    return {name: folders.get(name) or folders.get(SAME_FOLDER.get(name, name)) or common for name in names}
 
 
 def own_roots(text: str, names: Sequence[str]) -> dict[str, Path]:

@@ -65,7 +65,7 @@ def resolve_datasets(data: DataConfig) -> dict[str, DatasetOptions]:
     weights = dict(parse_mixture(data.train))
     names = list(dict.fromkeys([*weights, *data.validation]))
     roots = parse_roots(data.root, names)
-    own = own_roots(data.root, names)
+    dedicated_roots = own_roots(data.root, names)
     common = user_path(data.root) if data.root and not is_by_name(data.root) else None
     return {
         name: DatasetOptions(
@@ -74,7 +74,7 @@ def resolve_datasets(data: DataConfig) -> dict[str, DatasetOptions]:
             is_validated=name in data.validation,
             root=roots[name],
             common_root=common,
-            has_root=name in own or (common is not None and name in (*weights, common.name)),
+            has_root=name in dedicated_roots or (common is not None and name in (*weights, common.name)),
             split=data.split_of(name),
             label_table=data.table_of(name),
             pictures_only=name in data.pictures_only,
@@ -94,13 +94,13 @@ def warn_of_unused_options(configs: Iterable[RunConfig]) -> None:
         recipe = RECIPES.get(config.recipe)
         stated.update(_stated_entries(config.data, recipe.config.data if recipe else DataConfig()))
         datasets += resolve_datasets(config.data).values()
-    trained = ", ".join(dict.fromkeys(one.name for one in datasets if one.weight))
-    validated = list(dict.fromkeys(one.name for one in datasets if one.is_validated))
+    trained = ", ".join(dict.fromkeys(dataset.name for dataset in datasets if dataset.weight))
+    validated = list(dict.fromkeys(dataset.name for dataset in datasets if dataset.is_validated))
     roles = f"a run that trains on {trained} and validates on {', '.join(validated) or 'nothing'}"
-    for field, name in sorted(stated.difference(*(one.used_entries() for one in datasets))):
+    for field, name in sorted(stated.difference(*(dataset.used_entries() for dataset in datasets))):
         entry = f": the entry for {name}" if name else ".*" if field in MADE else ""
         warn(f"{option(f'data.{field}')}{entry} has no effect on {roles}")
-    for name in sorted({one.name for one in datasets if one.split}.difference(validated)):
+    for name in sorted({dataset.name for dataset in datasets if dataset.split}.difference(validated)):
         warn(
             f"{option('data.split')} holds out pairs of {name}, which are never scored in {roles}: add "
             f"{name} to {option('data.validation')}"

@@ -44,9 +44,9 @@ MinScore = Annotated[
 ]
 
 
-def class_names(given: object) -> tuple[str, ...]:
+def class_names(classes: object) -> tuple[str, ...]:
     """Convert one name of a class, or several names or numbers."""
-    return tuple(map(str, plain_value(given, like=()) or ()))
+    return tuple(map(str, plain_value(classes, like=()) or ()))
 
 
 @dataclass(frozen=True)
@@ -86,7 +86,7 @@ def stated_reading(reading: ObjectReading) -> list[str]:
 
 
 def _stated_fields(reading: ObjectReading, kind: type[ObjectReading]) -> list[str]:
-    return [one.name for one in fields(kind) if getattr(reading, one.name) not in (one.default, [])]
+    return [field.name for field in fields(kind) if getattr(reading, field.name) not in (field.default, [])]
 
 
 @accepts_old_pickles
@@ -118,8 +118,8 @@ def warn_of_unused(options: ObjectOptions, *sources: str, is_tracked: bool = Fal
     if "decoder" in sources:  # It refuses the options that it does not read.
         return
     used = {name for source in sources for name in _OF_SOURCES.get(source, _OF_FILES)}
-    given = " ".join(map(str, sources))
-    case = f"with {option('objects', given)}" if given else f"without {option('objects')}"
+    source_names = " ".join(map(str, sources))
+    case = f"with {option('objects', source_names)}" if source_names else f"without {option('objects')}"
     for name in _stated_fields(options, ObjectOptions):
         if name not in used:
             warn(f"{option(name)} has no effect {case}")

@@ -165,14 +165,14 @@ def _idea_recipes() -> dict[str, Recipe]:
 
 def _few_truths_recipes() -> dict[str, Recipe]:
     """Build the recipes in which only some pairs have ground-truth flow and the others have only labels."""
-    few = {"truth_frac": 0.25}
-    what = "ground truth for a quarter of the pairs"
-    by_itself = "where=unsupervised,mask=forward-backward,measure-after=150,ramp=100"
+    partial_truth = {"truth_frac": 0.25}
+    supervision = "ground truth for a quarter of the pairs"
+    term_options = "where=unsupervised,mask=forward-backward,measure-after=150,ramp=100"
     return {
-        "world-few-truths-base": Recipe(f"world-base with {what}", changed(WORLD, data=few)),
+        "world-few-truths-base": Recipe(f"world-base with {supervision}", changed(WORLD, data=partial_truth)),
         "world-few-truths": Recipe(
-            f"{what}; signed-distance and census losses supervise the other pairs",
-            changed(with_terms(WORLD, *along_the_flow(0.4, 0.4, by_itself)), data=few),
+            f"{supervision}; signed-distance and census losses supervise the other pairs",
+            changed(with_terms(WORLD, *along_the_flow(0.4, 0.4, term_options)), data=partial_truth),
         ),
     }
 
@@ -189,23 +189,25 @@ def _movers_recipes() -> dict[str, Recipe]:
     The gradient-norm ratios were chosen on world seed 1, and these recipes use other seeds.
     """
     base = changed(_CONTINUED, data={"truth": "static", "world": {"seed": 3}})
-    what = "no ground truth on moving objects"
-    itself = "where=things,mask=forward-backward,labels=decoder,measure-after=80,ramp=40"
-    decoded = ("segmentation:0.5", *along_the_flow(0.6, 0.6, itself))
+    supervision = "no ground truth on moving objects"
+    term_options = "where=things,mask=forward-backward,labels=decoder,measure-after=80,ramp=40"
+    decoder_terms = ("segmentation:0.5", *along_the_flow(0.6, 0.6, term_options))
     start = changed(WORLD, data={"truth": "static", "world": {"seed": 2}})
     fine_tuned = {
-        "world-movers-base": Recipe(f"fine-tune for 250 steps with {what}; needs --model.weights", base),
+        "world-movers-base": Recipe(
+            f"fine-tune for 250 steps with {supervision}; needs --model.weights", base
+        ),
         "world-movers-signed-distance": Recipe(
             "world-movers-base with signed-distance and census losses on objects",
             with_terms(base, *along_the_flow(0.6, 0.6, "where=things,ramp=50")),
         ),
         "world-movers-decoder": Recipe(
             "world-movers-signed-distance with predicted labels and forward-backward occlusion masks",
-            _variant(base, *decoded, heads=("decoder",)),
+            _variant(base, *decoder_terms, heads=("decoder",)),
         ),
     }
-    about = f"world-base with {what}, as in KITTI 2012"
-    return {"world-movers-start": Recipe(about, start), **_marked(fine_tuned, fine_tunes=True)}
+    description = f"world-base with {supervision}, as in KITTI 2012"
+    return {"world-movers-start": Recipe(description, start), **_marked(fine_tuned, fine_tunes=True)}
 
 
 def _divergence_recipes() -> dict[str, Recipe]:
@@ -228,10 +230,10 @@ def _study_recipes() -> dict[str, Recipe]:
     ):
         base = changed(STUDY, data={"train": train, "validation": (*name.split("+"), "kitti")})
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
-        what = f"fine-tune on {description}; needs --weights"
-        few = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
-        recipes |= _marked(_and_v1(f"{name}-baseline", what, base), experiment="+" in name)
-        recipes |= _marked(_and_v1(f"{name}-overfit-100", few, overfit), experiment=True)
+        baseline_text = f"fine-tune on {description}; needs --weights"
+        overfit_text = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
+        recipes |= _marked(_and_v1(f"{name}-baseline", baseline_text, base), experiment="+" in name)
+        recipes |= _marked(_and_v1(f"{name}-overfit-100", overfit_text, overfit), experiment=True)
     second_stage = changed(
         STUDY,
         data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
@@ -314,9 +316,9 @@ def _files_recipes() -> dict[str, Recipe]:
         checkpoint_every=250,
     )
     terms = along_the_flow(0.4, 0.2, "where=things,mask=forward-backward,ramp=200")
-    what = "fine-tune RAFT on your own files; needs --data.root and --weights"
+    description = "fine-tune RAFT on your own files; needs --data.root and --weights"
     return {
-        "files-base": Recipe(what, base),
+        "files-base": Recipe(description, base),
         "files-semantic": Recipe(
             "files-base with signed-distance and census losses on objects",
             with_terms(base, *terms),

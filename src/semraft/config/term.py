@@ -106,7 +106,7 @@ def parse_term(text: str) -> TermConfig:
         )
     hints = typing.get_type_hints(TermConfig)
     fields: dict[str, Any] = {}
-    own: dict[str, str | int | float] = {}
+    options: dict[str, str | int | float] = {}
     parts = rest.split(",")
     field = ""
     for number, part in enumerate(parts):
@@ -119,13 +119,13 @@ def parse_term(text: str) -> TermConfig:
                 f"{parts[number - 1]}+{part.strip()}"
             )
         field = option.replace("-", "_")
-        if not (field and value) or field in ("name", "options") or field in fields or field in own:
+        if not (field and value) or field in ("name", "options") or field in fields or field in options:
             raise ValueError(f"loss term {text!r}: {part!r} is not OPTION=VALUE, or given twice")
         if field in hints:
             fields[field] = _from_text(hints[field], value, f"loss term {text!r}: {option}")
         else:
-            own[field] = _plain(value)
-    return TermConfig(name=name, **fields, options=own)
+            options[field] = _plain(value)
+    return TermConfig(name=name, **fields, options=options)
 
 
 def term_text(term: TermConfig) -> str:
@@ -151,19 +151,19 @@ def _to_text(value: object) -> str:
     return f"{value:g}" if isinstance(value, float) and float(f"{value:g}") == value else str(value)
 
 
-def _from_text(kind: Any, text: str, what: str) -> Any:
+def _from_text(kind: Any, text: str, setting: str) -> Any:
     """Convert text to the type of a `TermConfig` field."""
     if typing.get_origin(kind) is Literal:
         known = {str(value): value for value in typing.get_args(kind)}
         if text not in known:
-            raise ValueError(f"{what} is {text!r}: choose from {', '.join(known)}")
+            raise ValueError(f"{setting} is {text!r}: choose from {', '.join(known)}")
         return known[text]
     if kind is str:
         return text
     try:
         return int(text) if kind is int else float(text)
     except ValueError:
-        raise ValueError(f"{what} is {text!r}: expected a number") from None
+        raise ValueError(f"{setting} is {text!r}: expected a number") from None
 
 
 def _plain(text: str) -> str | int | float:

@@ -25,7 +25,7 @@ def plain_value(value: Any, like: object = None) -> Any:
 
 def store_plain_values(config: Any) -> None:
     """Apply `plain_value` to the fields that semraft has defined in a frozen dataclass."""
-    own = next(kind for kind in type(config).__mro__ if kind.__module__.startswith("semraft."))
-    for field in fields(own):
+    library_class = next(kind for kind in type(config).__mro__ if kind.__module__.startswith("semraft."))
+    for field in fields(library_class):
         if (value := getattr(config, field.name)) is not field.default:
             object.__setattr__(config, field.name, plain_value(value, field.default))
