@@ -35,7 +35,7 @@ def split_into_batches(samples: Iterable[FlowSample], max_pixels: int) -> Iterat
     batch: list[FlowSample] = []
 
     def has_room(sample: FlowSample) -> bool:
-        return sum(one.valid.size for one in (*batch, sample)) <= max_pixels
+        return sum(member.valid.size for member in (*batch, sample)) <= max_pixels
 
     for sample in samples:
         if batch and not has_room(sample):

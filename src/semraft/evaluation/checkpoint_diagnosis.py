@@ -54,18 +54,18 @@ def measure_checkpoint(name: str, pairs: Sequence[tuple[Image, Image]]) -> Check
 
 def judge_checkpoints(measured: Sequence[CheckpointDiagnosis]) -> Iterator[CheckpointDiagnosis]:
     """Order measured checkpoints by series and step, and judge each together with the earlier ones."""
-    by_name = {found.checkpoint.name: found for found in measured}
-    for series in group_series([found.checkpoint for found in measured]):
+    by_name = {diagnosis.checkpoint.name: diagnosis for diagnosis in measured}
+    for series in group_series([diagnosis.checkpoint for diagnosis in measured]):
         record = _read_run(series[0])
         is_in_series = series[0].step != series[-1].step
-        so_far: dict[int, Upsampling] = {}
+        by_step: dict[int, Upsampling] = {}
         for checkpoint in series:
-            found = replace(by_name[checkpoint.name], checkpoint=checkpoint, is_in_series=is_in_series)
-            if found.upsampling is not None:
-                so_far[checkpoint.step or 0] = found.upsampling
-                curve = _make_curve(so_far)
-                found = replace(found, states=find_states(curve), causes=_find_causes(curve, record))
-            yield found
+            diagnosis = replace(by_name[checkpoint.name], checkpoint=checkpoint, is_in_series=is_in_series)
+            if diagnosis.upsampling is not None:
+                by_step[checkpoint.step or 0] = diagnosis.upsampling
+                curve = _make_curve(by_step)
+                diagnosis = replace(diagnosis, states=find_states(curve), causes=_find_causes(curve, record))
+            yield diagnosis
 
 
 def _read_run(checkpoint: CheckpointFile) -> Record | None:
@@ -78,9 +78,9 @@ def _read_run(checkpoint: CheckpointFile) -> Record | None:
 def _make_curve(by_step: dict[int, Upsampling]) -> UpsamplingCurve:
     return UpsamplingCurve(
         steps=np.array(list(by_step), np.int64),
-        top_logit=np.array([found.top_logit for found in by_step.values()]),
-        mean_logit=np.array([found.mean_logit for found in by_step.values()]),
-        top_weight=np.array([found.top_weight for found in by_step.values()]),
+        top_logit=np.array([upsampling.top_logit for upsampling in by_step.values()]),
+        mean_logit=np.array([upsampling.mean_logit for upsampling in by_step.values()]),
+        top_weight=np.array([upsampling.top_weight for upsampling in by_step.values()]),
     )
 
 

@@ -57,15 +57,15 @@ def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointF
     parts = {checkpoint: _split_numbers(checkpoint.file) for checkpoint in checkpoints}
     step_places = {}
     groups: dict[Hashable, list[CheckpointFile]] = {}
-    for checkpoint, own in parts.items():
-        place = _find_step([other for other in parts.values() if other[::2] == own[::2]])
+    for checkpoint, path_parts in parts.items():
+        place = _find_step([other for other in parts.values() if other[::2] == path_parts[::2]])
         step_places[checkpoint.file] = place
         step = checkpoint.step
         if step is None and place is not None:
-            step = _parse_step(own[place])
+            step = _parse_step(path_parts[place])
         key: Hashable = checkpoint
         if step is not None:
-            key = checkpoint.run or (checkpoint.arch, _name_series(own, place))
+            key = checkpoint.run or (checkpoint.arch, _name_series(path_parts, place))
         groups.setdefault(key, []).append(replace(checkpoint, step=step))
     series = [run for group in groups.values() for run in _split_runs(group, step_places[group[0].file])]
     return [sorted(run, key=lambda checkpoint: checkpoint.step or 0) for run in series]

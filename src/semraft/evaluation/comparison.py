@@ -21,18 +21,18 @@ def equalize(
     Returns:
         The settings of each network, and the changed settings as options, or "" if none were changed.
     """
-    common, told = dict(settings), []
+    common, changes = dict(settings), []
     for field, plain in (("start", "zero"), ("finish", "none"), ("network_pixels", None)):
-        if len({getattr(one, field) for one in common.values()}) > 1:
-            common = {name: replace(one, **{field: plain}) for name, one in common.items()}  # type: ignore[arg-type]
-            if plain or any(one.finish == "rigid" for one in common.values()):
-                told.append(option(field, plain) if plain else "images of the full size")
+        if len({getattr(setup, field) for setup in common.values()}) > 1:
+            common = {name: replace(setup, **{field: plain}) for name, setup in common.items()}  # type: ignore[arg-type]
+            if plain or any(setup.finish == "rigid" for setup in common.values()):
+                changes.append(option(field, plain) if plain else "images of the full size")
     for arch in () if keeps_iterations else dict.fromkeys(network.arch for network in networks.values()):
         counts = {name: common[name].num_updates for name in networks if networks[name].arch == arch}
         fewest = min(counts.values())
         if fewest < max(counts.values()):
             common |= {name: replace(common[name], num_updates=fewest) for name in counts}
-            told.append(f"{option('num_updates', fewest)} for the architecture {arch}")
-    if told or not all(one.short_pass for one in common.values()):
-        common = {name: replace(one, short_pass=False) for name, one in common.items()}
-    return common, ", ".join(told)
+            changes.append(f"{option('num_updates', fewest)} for the architecture {arch}")
+    if changes or not all(setup.short_pass for setup in common.values()):
+        common = {name: replace(setup, short_pass=False) for name, setup in common.items()}
+    return common, ", ".join(changes)

@@ -166,20 +166,20 @@ def format_per_sample(evaluations: Mapping[str, Evaluation], line_end: str) -> s
     counts behind the scores of heads. A cell is empty if the pair has no pixel in that stratum.
     """
     rows = pair_rows(evaluations)
-    found = {name for row in rows for name in row}
+    row_keys = {name for row in rows for name in row}
     # The pooled metrics contain every name of the rows, in an order that does not depend on the pairs.
     ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
-    columns = ["split", "id", "scene", *(name for name in ordered if name in found)]
-    columns += sorted(found.difference(columns))
+    columns = ["split", "id", "scene", *(name for name in ordered if name in row_keys)]
+    columns += sorted(row_keys.difference(columns))
     # The columns of earlier releases keep their place.
-    of_objects = _flow_metrics([OBJECTS])
-    of_native = _flow_metrics(
+    object_columns = _flow_metrics([OBJECTS])
+    native_columns = _flow_metrics(
         stratum
         for scored in evaluations.values()
         for stratum in native_strata(scored.native_classes)
         if stratum
     )
-    columns.sort(key=lambda name: (name in of_native, name in of_objects, name.endswith(COVERED)))
+    columns.sort(key=lambda name: (name in native_columns, name in object_columns, name.endswith(COVERED)))
     cells = ([row.get(name, "") for name in columns] for row in rows)
     return format_csv([columns, *cells], line_end=line_end)
 
@@ -255,7 +255,10 @@ def as_batch_predictor(predict: Predict) -> BatchPredictor:
     """Wrap a plain function as a predictor of single samples, and return a `BatchPredictor` as it is."""
 
     def predict_each(samples: Sequence[FlowSample]) -> list[Estimate]:
-        return [one if isinstance(one, Estimate) else Estimate(flows=one) for one in map(predict, samples)]
+        return [
+            prediction if isinstance(prediction, Estimate) else Estimate(flows=prediction)
+            for prediction in map(predict, samples)
+        ]
 
     return predict if isinstance(predict, BatchPredictor) else BatchPredictor(predict_each, max_pixels=0)
 
@@ -320,20 +323,20 @@ class _Score(NamedTuple):
 
 
 def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset) -> _Score:
-    sample, found = predicted
-    flows = found.flows
+    sample, estimate = predicted
+    flows = estimate.flows
     if (shapes := {flow.shape for flow in flows}) != {sample.flow.shape}:
         raise ValueError(
             f"{sample.id}: predicted flow has shape {sorted(shapes)}, expected {sample.flow.shape}"
         )
     record, masks = measure_sample(flows[-1], sample, scored_classes(dataset))
-    heads = score_heads(sample, found, masks.get("occluded"), dataset.classes)
+    heads = score_heads(sample, estimate, masks.get("occluded"), dataset.classes)
     means = {**heads.ratios}
     if sample.labels1 is not None and not is_still(sample):
         sky = np.isin(sample.labels1, SKY, kind="sort")  # For a few values, this kind only compares.
         length_px = sum_endpoint_errors(flows[-1], None, sky)
         means[metric_name("flow_px", "sky")] = int(np.count_nonzero(sky)), length_px
-    errors_px = found.errors_px
+    errors_px = estimate.errors_px
     if errors_px is None:
         errors_px = [sum_endpoint_errors(flow, sample.flow, sample.valid) for flow in flows[:-1]]
     for number, total in enumerate((*errors_px, record[ALL].error_px) if errors_px else ()):

@@ -134,19 +134,19 @@ def score(
     if flow is not None and root is not None and (other := open_other()):
         other_pairs += other.pairs
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
-    where = runtime.choose_device(device if needs_device else "cpu")
+    torch_device = runtime.choose_device(device if needs_device else "cpu")
     reading = object_options or ObjectOptions(
         label_table=label_table, model=label_model, mask_model=mask_model
     )
     if kind_of(dataset.name) == "files" or flow is not None:
         warn_of_stored_grid(dataset.pairs[index] for index in indices)
-    of_files = None if flow is None else flow_files(flow, dataset, indices, other_pairs)
-    networks, own = {}, {}
+    file_predictor = None if flow is None else flow_files(flow, dataset, indices, other_pairs)
+    networks, network_settings = {}, {}
     for name, method in methods.items():
         if isinstance(method, str) and method in BASELINES:
             continue
         if isinstance(method, str):
-            method = load(method, arch if arch and Path(method).is_file() else None, device=where)
+            method = load(method, arch if arch and Path(method).is_file() else None, device=torch_device)
         networks[name] = network = as_network(method)
         if dataset.stills and not isinstance(network, CustomNetwork):
             require_decoder(network, f"scoring the still images of {dataset.name} {dataset.split}")
@@ -155,7 +155,7 @@ def score(
             (num_updates, precision, start, finish),
             option("objects") if objects else "",
         )
-        own[name] = resolve_settings(
+        network_settings[name] = resolve_settings(
             network,
             *options,
             fast=fast,
@@ -167,11 +167,11 @@ def score(
         _warn_of_network_options(num_updates, precision, start, fast, max_side)
     if arch and not any(name == arch or Path(name).is_file() for name in names):
         warn(f"{option('arch')} has no effect without a file of weights: to score {arch}, pass it as weights")
-    settings, common = equalize(networks, own, keeps_iterations=compares_runs)
+    settings, common = equalize(networks, network_settings, keeps_iterations=compares_runs)
     source = None
     decoders = {}
     if not names_decoder(objects, *networks.values()):
-        source = open_sample_objects(objects, dataset, where, reading)
+        source = open_sample_objects(objects, dataset, torch_device, reading)
         if source and isinstance(source.source, FileSource):
             files.require_writable(source.source.inputs)
     elif flow is not None or len(networks) < len(methods):
@@ -194,9 +194,9 @@ def score(
             evaluations[name] = score_other_method(scored, predict, finish, source, car_shape)
             continue
         network, used = networks[name], settings[name]
-        its_objects = decoders.get(name, source)
-        predict = predictor_with(network, used, its_objects)
-        evaluation = score_with_finish(scored, predict, used.finish, its_objects, car_shape)
+        network_objects = decoders.get(name, source)
+        predict = predictor_with(network, used, network_objects)
+        evaluation = score_with_finish(scored, predict, used.finish, network_objects, car_shape)
         scenes = [row["scene"] for row in evaluation.per_sample]
         evaluations[name] = replace(
             evaluation,
@@ -211,10 +211,10 @@ def score(
             ),
             training_overlap=training_overlap(network.source, dataset, root, scenes),
         )
-    if of_files is not None:  # The folder may have the same name as a baseline.
+    if file_predictor is not None:  # The folder may have the same name as a baseline.
         name = f"{flow}/" if str(flow) in evaluations else str(flow)
         evaluations[name] = score_other_method(
-            partial(score_all_pairs, ""), of_files, finish, source, car_shape
+            partial(score_all_pairs, ""), file_predictor, finish, source, car_shape
         )
     return evaluations
 
@@ -248,8 +248,12 @@ def synthetic_configs(
 
 def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, start: str, finish: str) -> str:
     """Return a warning if these settings differ from the network's validation, or else an empty string."""
-    own = model.validation_updates, model.validation_precision
-    if (num_updates, precision, start, finish) == (*own, model.validation_start, model.validation_finish):
+    stored = model.validation_updates, model.validation_precision
+    if (num_updates, precision, start, finish) == (
+        *stored,
+        model.validation_start,
+        model.validation_finish,
+    ):
         return ""
     choices = {"start": (start, model.validation_start), "finish": (finish, model.validation_finish)}
     differing = {name: values for name, values in choices.items() if values[0] != values[1]}

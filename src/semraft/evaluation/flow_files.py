@@ -37,37 +37,37 @@ def flow_files(
     Raises:
         ValueError: The folder does not exist, a pair has no file or several, or a file matches several pairs.
     """
-    given = option("flow", folder)
+    flag = option("flow", folder)
     if not folder.is_dir():
-        raise ValueError(f"{given}: no such folder")
+        raise ValueError(f"{flag}: no such folder")
     frames = {pair.id: _first_frame(pair) for pair in dataset.pairs}
     scenes = SceneNames([*frames.values(), *map(_first_frame, other_pairs)])
-    _require_distinct_first_frames(given, dataset, indices, frames)
+    _require_distinct_first_frames(flag, dataset, indices, frames)
     relative = below_common_folder(list(frames.values()), (frame.parent for frame in frames.values()))
     names = dict(zip(frames, relative, strict=True))
-    found: dict[Path, Path] = {}
+    flow_paths: dict[Path, Path] = {}
     stills = {pair.id for pair in dataset.pairs if pair.is_still}
     wanted = [dataset.pairs[index].id for index in indices if not dataset.pairs[index].is_still]
     for path, owners in _match_files(
         folder, dict(zip(relative, frames.values(), strict=True)), scenes
     ).items():
         if len(owners) > 1:
-            raise ValueError(f"{given}: {path} matches both {owners[0]} and {owners[1]}: add scene folders")
+            raise ValueError(f"{flag}: {path} matches both {owners[0]} and {owners[1]}: add scene folders")
         for owner in owners:
-            if owner in found:
+            if owner in flow_paths:
                 raise ValueError(
-                    f"{given}: {found[owner].relative_to(folder)} and {path} both match {owner}: give a "
+                    f"{flag}: {flow_paths[owner].relative_to(folder)} and {path} both match {owner}: give a "
                     "folder with one flow file for each pair"
                 )
-            found[owner] = folder / path
-    if missing := [pair_id for pair_id in wanted if names[pair_id] not in found]:
+            flow_paths[owner] = folder / path
+    if missing := [pair_id for pair_id in wanted if names[pair_id] not in flow_paths]:
         first = f"{missing[0]} ({frames[missing[0]]})"
-        raise ValueError(f"{given}: no flow for {len(missing)} of {len(wanted)} pairs, the first {first}")
+        raise ValueError(f"{flag}: no flow for {len(missing)} of {len(wanted)} pairs, the first {first}")
 
     def predict(sample: FlowSample) -> list[Float32[np.ndarray, "H W 2"]]:
         if sample.id in stills:
             return [np.zeros_like(sample.flow)]
-        path = found[names[sample.id]]
+        path = flow_paths[names[sample.id]]
         flow, valid = read_flow(path, "kitti")
         flow[~valid] = np.nan
         require_size(path, flow.shape[:2], sample.valid.shape, f"frame 1 of {sample.id}")
@@ -81,7 +81,7 @@ def _first_frame(pair: Pair) -> Path:
 
 
 def _require_distinct_first_frames(
-    given: str, dataset: FlowDataset, indices: Sequence[int], frames: Mapping[str, Path]
+    flag: str, dataset: FlowDataset, indices: Sequence[int], frames: Mapping[str, Path]
 ) -> None:
     """Raise a ValueError if the first frame of a scored pair also starts a pair with another second frame."""
     pair_ids: dict[Path, dict[Path, str]] = defaultdict(dict)
@@ -93,7 +93,7 @@ def _require_distinct_first_frames(
         if len(sharing) > 1 and not pair.is_still:
             other = next(pair_id for pair_id in sharing if pair_id != pair.id)
             raise ValueError(
-                f"{given}: the pairs {pair.id} and {other} both start at {frames[pair.id]}, which names "
+                f"{flag}: the pairs {pair.id} and {other} both start at {frames[pair.id]}, which names "
                 "their flow file: score a dataset with one pair per first frame"
             )
 
@@ -117,8 +117,12 @@ def _match_files(folder: Path, frames: Mapping[Path, Path], scenes: SceneNames) 
     }
 
     def is_of_other_scene(path: Path, name: Path) -> bool:
-        own = scene_folders.get(name, path.parent)
-        return own != path.parent and own.parent == path.parent.parent and bool(path.parent.name)
+        scene_folder = scene_folders.get(name, path.parent)
+        return (
+            scene_folder != path.parent
+            and scene_folder.parent == path.parent.parent
+            and bool(path.parent.name)
+        )
 
     return {
         path: [name for name in names if not is_of_other_scene(path, name)] for path, names in owners.items()

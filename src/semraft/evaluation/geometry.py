@@ -52,13 +52,13 @@ def open_sample_objects(
     paths = {
         pair.id: unpacked_name(pair.files.get("image1", Path(f"{pair.id}.png"))) for pair in dataset.pairs
     }
-    every = {
+    all_frames = {
         *paths.values(),
         *(unpacked_name(pair.files["image2"]) for pair in dataset.pairs if "image2" in pair.files),
     }
     size = None if all(path.is_file() for path in paths.values()) else dataset[0].valid.shape
     source = open_objects(
-        objects, InputFrames.of_images(sorted(every), size, paths.values()), options, device
+        objects, InputFrames.of_images(sorted(all_frames), size, paths.values()), options, device
     )
     warn_of_untracked(source.skipped, paths.values())
     # A model takes seconds for each frame, and several checkpoints are scored on the same frames.
@@ -66,10 +66,10 @@ def open_sample_objects(
 
     def objects_of(sample: FlowSample) -> Instances:
         if sample.id not in compressed:
-            found = source.instances(paths[sample.id], sample.image1)
+            instances = source.instances(paths[sample.id], sample.image1)
             compressed[sample.id] = (
-                zlib.compress(found.ids.tobytes(), 1),
-                replace(found, ids=np.zeros((0, 0), np.int32)),
+                zlib.compress(instances.ids.tobytes(), 1),
+                replace(instances, ids=np.zeros((0, 0), np.int32)),
             )
         content, details = compressed[sample.id]
         ids = np.frombuffer(bytearray(zlib.decompress(content)), np.int32)
@@ -99,17 +99,17 @@ def score_with_finish(
     unrefined: list[str] = []
 
     def counted(sample: FlowSample) -> Estimate:
-        found = predict(sample)
-        assert isinstance(found, Estimate)
-        if found.moving1 is None and not is_still(sample):
+        estimate = predict(sample)
+        assert isinstance(estimate, Estimate)
+        if estimate.moving1 is None and not is_still(sample):
             unrefined.append(sample.id)
-        return found
+        return estimate
 
-    result = score(counted if finish == "rigid" else predict)
+    evaluation = score(counted if finish == "rigid" else predict)
     if objects and objects.source:
         objects.source.finish()
     description = objects and objects.description + ("" if car_shape else ", without a car's shape")
-    return replace(result, finish=finish, objects=description, unrefined=tuple(unrefined))
+    return replace(evaluation, finish=finish, objects=description, unrefined=tuple(unrefined))
 
 
 def score_other_method(
@@ -125,14 +125,14 @@ def score_other_method(
         return score(predict)
 
     def finished(sample: FlowSample) -> Estimate:
-        found = predict(sample)
-        flow = (found.flows if isinstance(found, Estimate) else found)[-1]
+        prediction = predict(sample)
+        flow = (prediction.flows if isinstance(prediction, Estimate) else prediction)[-1]
         known = np.isfinite(flow).all(axis=2, keepdims=True)
         complete = np.where(known, flow, np.float32(0))
         ids, hints = split_objects(objects and objects.objects_of(sample))
         pair = PairInputs(sample.image1, sample.image2, ids, hints, flow=complete)
-        found = estimate_pair(None, pair, settings_without_network(chosen, car_shape), Request())
+        prediction = estimate_pair(None, pair, settings_without_network(chosen, car_shape), Request())
         # A pixel without flow in its file still counts as an error.
-        return replace(found, flows=[np.where(known, found.flows[-1], flow)])
+        return replace(prediction, flows=[np.where(known, prediction.flows[-1], flow)])
 
     return score_with_finish(score, finished, chosen, objects, car_shape)

@@ -47,7 +47,7 @@ class HeadScores:
 
 
 def score_heads(
-    sample: FlowSample, found: Estimate, occluded: Mask | None, classes: ClassList = ()
+    sample: FlowSample, estimate: Estimate, occluded: Mask | None, classes: ClassList = ()
 ) -> HeadScores:
     """Score the outputs of a network's heads. A score that cannot be measured is left out.
 
@@ -55,17 +55,17 @@ def score_heads(
     the labels of both frames reveal part of the occlusion. `classes` are the native classes of the dataset.
     """
     scores = HeadScores()
-    if found.labels1 is None and found.occluded1 is None:
+    if estimate.labels1 is None and estimate.occluded1 is None:
         return scores
     if occluded is None and sample.labels1 is not None and sample.labels2 is not None:
         occluded = occlusion_by_labels(sample.labels1, sample.labels2, sample.flow)
-        if found.occluded1 is not None:
-            both = found.occluded1 & sample.valid, occluded & sample.valid
+        if estimate.occluded1 is not None:
+            both = estimate.occluded1 & sample.valid, occluded & sample.valid
             scores.ratios[BY_LABELS] = occlusion_overlap(*both, sample.flow, sample.valid)["occlusion_f1_pct"]
-    _add_classes(scores, sample, found, classes)
-    _add_consistency(scores, sample, found, occluded)
-    if found.occluded1 is not None:
-        _add_occlusion(scores, sample, found.occluded1)
+    _add_classes(scores, sample, estimate, classes)
+    _add_consistency(scores, sample, estimate, occluded)
+    if estimate.occluded1 is not None:
+        _add_occlusion(scores, sample, estimate.occluded1)
     return scores
 
 
@@ -81,16 +81,16 @@ def with_mean_iou(scores: Mapping[str, float], labeled: Collection[str]) -> dict
     return kept | mean_over_classes(kept)
 
 
-def _add_classes(scores: HeadScores, sample: FlowSample, found: Estimate, classes: ClassList) -> None:
+def _add_classes(scores: HeadScores, sample: FlowSample, estimate: Estimate, classes: ClassList) -> None:
     truths = sample.class_ids1, sample.class_ids2
-    if not (classes and (has_other_ids(found.classes) or has_own_classes(classes))):
+    if not (classes and (has_other_ids(estimate.classes) or has_own_classes(classes))):
         classes = COMMON_LIST
         truths = sample.labels1, sample.labels2
-    frames = zip((found.labels1, found.labels2), truths, strict=True)
-    known = [(own, true) for own, true in frames if own is not None and true is not None]
+    frames = zip((estimate.labels1, estimate.labels2), truths, strict=True)
+    known = [(decoded, true) for decoded, true in frames if decoded is not None and true is not None]
     if not known:
         return
-    scores.matching = matching = match_classes(found.classes or COMMON_LIST, classes)
+    scores.matching = matching = match_classes(estimate.classes or COMMON_LIST, classes)
     predicted, labels = map(np.concatenate, zip(*known, strict=True))
     labels = matching.of_truth.take(labels)
     scores.ratios |= label_overlap(matching.of_prediction.take(predicted), labels, matching.names)
@@ -99,17 +99,19 @@ def _add_classes(scores: HeadScores, sample: FlowSample, found: Estimate, classe
     scores.label_pixels = int(counts.sum()), sum(true.size for _, true in known if true.min() != IGNORE_LABEL)
 
 
-def _add_consistency(scores: HeadScores, sample: FlowSample, found: Estimate, occluded: Mask | None) -> None:
-    if found.labels1 is None or found.labels2 is None or is_still(sample):
+def _add_consistency(
+    scores: HeadScores, sample: FlowSample, estimate: Estimate, occluded: Mask | None
+) -> None:
+    if estimate.labels1 is None or estimate.labels2 is None or is_still(sample):
         return
     if sample.valid.any():
         flow = sample.flow
         visible = sample.valid if occluded is None else sample.valid & ~occluded
     else:
-        flow = found.flows[-1]
+        flow = estimate.flows[-1]
         visible = np.ones_like(sample.valid)
         scores.substitutes.add(ALONG_PREDICTION)
-    scores.ratios[CONSISTENCY] = label_consistency(found.labels1, found.labels2, flow, visible)
+    scores.ratios[CONSISTENCY] = label_consistency(estimate.labels1, estimate.labels2, flow, visible)
 
 
 def _add_occlusion(scores: HeadScores, sample: FlowSample, predicted: Mask) -> None:

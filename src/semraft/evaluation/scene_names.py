@@ -24,26 +24,29 @@ class SceneNames:
 
     def contradict(self, file: Path, frame: Path) -> bool:
         """Return whether a file's relative path has another of these names in place of one of the frame's."""
-        own = _names_of(frame)
-        found = {name for folder in file.parent.parts for name in self._find(_split(folder))}
+        frame_names = _names_of(frame)
+        file_names = {name for folder in file.parent.parts for name in self._find(_split(folder))}
         # A frame's number may equal the number of a scene.
         words = _split(file.stem)
-        found |= {name for name in self._find(words) if len(name) > 1 or not name[0].isdecimal()}
+        file_names |= {name for name in self._find(words) if len(name) > 1 or not name[0].isdecimal()}
         spare = Counter(numbers(file.stem)) - Counter(numbers(frame.stem))
-        found |= {(word,) for word in words if word.isdecimal() and spare[int(word)]}
-        lacking = {depth for depth, name in enumerate(own) if name not in found}
-        return any(not lacking.isdisjoint(self._depths.get(name, ())) for name in found.difference(own[1:]))
+        file_names |= {(word,) for word in words if word.isdecimal() and spare[int(word)]}
+        lacking = {depth for depth, name in enumerate(frame_names) if name not in file_names}
+        return any(
+            not lacking.isdisjoint(self._depths.get(name, ()))
+            for name in file_names.difference(frame_names[1:])
+        )
 
     def _find(self, words: Name) -> set[Name]:
         """Return the longest known names among some words, so that `city_night` does not name `city`."""
-        found = set()
+        names = set()
         start = 0
         while start < len(words):
             runs = (words[start:stop] for stop in range(len(words), start, -1))
             name = next((run for run in runs if run in self._depths), ())
-            found.add(name)
+            names.add(name)
             start += len(name) or 1
-        return found - {()}
+        return names - {()}
 
 
 def _names_of(frame: Path) -> list[Name]:

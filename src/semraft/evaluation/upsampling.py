@@ -59,11 +59,11 @@ def measure_upsampling(model: FlowNetwork, pairs: Sequence[tuple[Image, Image]])
     logits = torch.cat(samples, dim=1)
     if not logits.isfinite().all():
         raise ValueError("the logits of its upsampling are not finite: use an earlier checkpoint")
-    found = {name: value.item() for name, value in upsampling_statistics(logits).items()}
+    statistics = {name: value.item() for name, value in upsampling_statistics(logits).items()}
     return Upsampling(
-        top_logit=found[TOP_LOGIT],
-        mean_logit=found[MEAN_LOGIT],
-        top_weight=found[TOP_WEIGHT],
+        top_logit=statistics[TOP_LOGIT],
+        mean_logit=statistics[MEAN_LOGIT],
+        top_weight=statistics[TOP_WEIGHT],
         unscaled_top_weight=upsampling_statistics(logits / RAFT_FACTOR)[TOP_WEIGHT].item(),
     )
 

@@ -84,11 +84,11 @@ def predictor_with(
         alike = defaultdict(list)
         for index, sample in enumerate(samples):
             alike[sample.image1.shape, _top_padding(sample), needed_outputs(sample)].append(index)
-        found: dict[int, Estimate] = {}
+        by_index: dict[int, Estimate] = {}
         for (_, _, outputs), indices in alike.items():
             estimates = predict_alike([samples[index] for index in indices], outputs)
-            found.update(zip(indices, estimates, strict=True))
-        return [found[index] for index in range(len(samples))]
+            by_index.update(zip(indices, estimates, strict=True))
+        return [by_index[index] for index in range(len(samples))]
 
     def needed_outputs(sample: FlowSample) -> tuple[HeadOutput, ...] | None:
         """Return the outputs of the heads that come with the flow, or None if no flow is needed."""
@@ -105,10 +105,10 @@ def predictor_with(
         if outputs is None:
             return list(map(segment.estimate_still, samples))
         if is_processed:
-            found = [_predict_processed(model, sample, settings, outputs, objects) for sample in samples]
+            estimates = [_predict_processed(model, sample, settings, outputs, objects) for sample in samples]
         else:
-            found = _predict_plain(model, samples, settings, outputs)
-        return found if "labels" in outputs else list(map(segment.add_labels, samples, found))
+            estimates = _predict_plain(model, samples, settings, outputs)
+        return estimates if "labels" in outputs else list(map(segment.add_labels, samples, estimates))
 
     # Post-processing makes choices, which could turn the rounding of a batch into another flow.
     return BatchPredictor(predict, BATCH_PIXELS if not is_processed and accepts_batches(model) else 0)
@@ -171,10 +171,10 @@ class _Segmenter:
             flows=[zero], labels1=self._segment(sample.image1), classes=get_class_list(self._model)
         )
 
-    def add_labels(self, sample: FlowSample, found: Estimate) -> Estimate:
+    def add_labels(self, sample: FlowSample, estimate: Estimate) -> Estimate:
         """Add the labels of both frames to an estimate."""
         labels1, labels2 = map(self._segment, (sample.image1, sample.image2))
-        return replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(self._model))
+        return replace(estimate, labels1=labels1, labels2=labels2, classes=get_class_list(self._model))
 
     def _segment(self, image: Image) -> Labels:
         if self._last is None or not np.array_equal(self._last[0], image):
@@ -209,7 +209,7 @@ def validate(
     assert config.precision != "auto"
     share_statistics(model)
     predict = network_predictor(model, config.validation_updates, config.precision)
-    own: dict[str, Scores] = {}
+    local_scores: dict[str, Scores] = {}
     with by_all(processes):
         for split, (dataset, indices) in validation.items():
             first = indices[: config.saved_pairs] if keep_pairs else ()
@@ -220,19 +220,21 @@ def validate(
             ) -> list[Estimate]:
                 before_pair()
                 estimates = predict.predict_batch(samples)
-                for sample, found in zip(samples, estimates, strict=True):
+                for sample, estimate in zip(samples, estimates, strict=True):
                     if sample.id in kept:
-                        keep_pair(run / directory.PAIRS / split, sample, found, validation[split][0].classes)
+                        keep_pair(
+                            run / directory.PAIRS / split, sample, estimate, validation[split][0].classes
+                        )
                 return estimates
 
-            own[split] = score_pairs(
+            local_scores[split] = score_pairs(
                 replace(predict, predict_batch=predict_and_keep),
                 dataset,
                 share_of(indices, processes.rank, processes.count, len(first)),
                 damaged=config.data.damaged,
                 progress=processes.is_main,
             )
-    shares = all_gather_objects(own, processes.patient)
+    shares = all_gather_objects(local_scores, processes.patient)
     return {
         split: pooled(dataset, [share[split] for share in shares])
         for split, (dataset, _) in validation.items()
