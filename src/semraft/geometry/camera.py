@@ -149,22 +149,22 @@ class Camera:
         ]
 
 
-def has_only_bending(camera: Camera) -> bool:
+def has_only_distortion(camera: Camera) -> bool:
     """Return whether a camera's distortion was measured from edges, which give no focal length."""
     return camera.distortion_certainty.source == "measured" and camera.focal_certainty.source == "assumed"
 
 
 def scale_focal_length(camera: Camera, factor: float) -> Camera:
-    """Multiply the focal length. A bending that was measured without it stays the same in the image."""
+    """Multiply the focal length. A distortion that was measured without it stays the same in the image."""
     intrinsics = camera.intrinsics.copy()
     intrinsics[[0, 1], [0, 1]] *= factor
     return replace(
-        scale_bending(camera, factor) if has_only_bending(camera) else camera, intrinsics=intrinsics
+        scale_bending(camera, factor) if has_only_distortion(camera) else camera, intrinsics=intrinsics
     )
 
 
 def scale_bending(camera: Camera, factor: float) -> Camera:
-    """Convert the coefficients of a measured bending for a focal length that is multiplied by a factor."""
+    """Convert the coefficients of a measured distortion for a focal length that is multiplied by a factor."""
     powers = 2, 4, 1, 1, 6, 2, 4, 6
     if camera.model != "rational_polynomial" or len(camera.distortion) != len(powers):
         return camera

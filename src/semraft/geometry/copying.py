@@ -32,7 +32,7 @@ def rate_copying(patches: Patches, gray2: np.ndarray) -> float:
 
 def _count_copies(patches: Patches, blur_px: int) -> float:
     detail, error = (
-        _measure_blocks(one, blur_px) for one in (patches.later, patches.later - patches.earlier)
+        _measure_blocks(pixels, blur_px) for pixels in (patches.later, patches.later - patches.earlier)
     )
     low, high = FAINT_LEVELS[blur_px]
     is_faint = (detail > low) & (detail < high)
@@ -42,7 +42,9 @@ def _count_copies(patches: Patches, blur_px: int) -> float:
 def _measure_blocks(patches: np.ndarray, blur_px: int) -> np.ndarray:
     detail = (patches - blur_patches(patches, blur_px)).reshape(-1, PATCH_PX)
     size = PATCH_PX // BLOCK_PX, len(detail) // BLOCK_PX
-    mean, squares = (cv2.resize(one, size, interpolation=cv2.INTER_AREA) for one in (detail, detail * detail))
+    mean, squares = (
+        cv2.resize(moment, size, interpolation=cv2.INTER_AREA) for moment in (detail, detail * detail)
+    )
     return np.asarray(np.sqrt(np.abs(squares - mean * mean)))
 
 

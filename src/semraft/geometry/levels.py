@@ -121,12 +121,13 @@ class Levels:
 def measure_levels(gray: np.ndarray) -> Levels:
     """Measure a uint8 gray image that has no black bars, and that has not been resampled."""
     step = max(round((gray.size / 20_000) ** 0.5), 1)
-    some = gray[::step, ::step]
-    darkest, white = np.percentile(some, [0.1, 99.9]).tolist()
-    if min(some.shape) < 2 * BLOCK_PX or white == darkest:
+    thumbnail = gray[::step, ::step]
+    darkest, white = np.percentile(thumbnail, [0.1, 99.9]).tolist()
+    if min(thumbnail.shape) < 2 * BLOCK_PX or white == darkest:
         return Levels()
     scene, ground = (
-        some[int(top * len(some)) : int(end * len(some))] for top, end in (SCENE_ROWS, GROUND_ROWS)
+        thumbnail[int(top * len(thumbnail)) : int(end * len(thumbnail))]
+        for top, end in (SCENE_ROWS, GROUND_ROWS)
     )
     black = float(np.clip(np.percentile(scene, 1), darkest, white))
     ground_white = float(np.clip(np.percentile(ground, 99), black, white))

@@ -11,7 +11,7 @@ import torch
 from jaxtyping import Float32
 from torch.nn import functional as F
 
-from semraft.geometry.camera import Camera, has_only_bending
+from semraft.geometry.camera import Camera, has_only_distortion
 from semraft.geometry.derived import once_per_frame
 from semraft.geometry.sizes import Matrix, interpolate, scaling
 from semraft.geometry.types import CameraMotion, Hints, Region, Scene
@@ -24,7 +24,7 @@ MAX_TANGENTS = (1.8, 1.0)
 MAX_GROWTH = 1.6
 """The pinhole has at most this many times the pixels of the frame. Otherwise it keeps the center's detail."""
 MAX_UNCALIBRATED_GROWTH = 1.1
-"""The limit for a bending that was measured without a focal length, where more pixels gain no accuracy."""
+"""The limit for lens distortion measured without a focal length, where more pixels gain no accuracy."""
 GRID_POINTS = 20_000
 """The rays of the frame's pixels are interpolated between this many points."""
 REACH_FRAC = 0.3
@@ -169,8 +169,8 @@ def _look_up(table: Field, to_table: Matrix, positions: Field) -> Field:
     to_grid = np.array([[2 / (width - 1), 0, -1], [0, 2 / (height - 1), -1]]) @ to_table
     grid = torch.from_numpy(cv2.transform(positions, to_grid))
     planes = torch.from_numpy(table).permute(2, 0, 1)
-    found = F.grid_sample(planes[None], grid[None], padding_mode="border", align_corners=True)
-    return np.asarray(cv2.merge(list(found[0].numpy())))
+    samples = F.grid_sample(planes[None], grid[None], padding_mode="border", align_corners=True)
+    return np.asarray(cv2.merge(list(samples[0].numpy())))
 
 
 @once_per_frame
@@ -221,7 +221,7 @@ def _choose_pinhole(camera: Camera, rays: Field) -> tuple[tuple[int, int], Matri
     border = np.concatenate([rays[0], rays[-1], rays[:, 0], rays[:, -1]])
     low = np.maximum(border.min(axis=0), -limits)
     high = np.minimum(border.max(axis=0), limits)
-    growth = MAX_UNCALIBRATED_GROWTH if has_only_bending(camera) else MAX_GROWTH
+    growth = MAX_UNCALIBRATED_GROWTH if has_only_distortion(camera) else MAX_GROWTH
     focal = focal * min((growth * height * width / np.prod(focal * (high - low))) ** 0.5, 1)
     columns, rows = np.ceil(focal * (high - low)).astype(int) + 1
     center = -low * focal
@@ -245,6 +245,6 @@ def _project_grid(camera: Camera, pinhole: Matrix, size: tuple[int, int]) -> Fie
     tangents = cv2.magnitude(*cv2.split(rays))
     is_folded = tangents > np.tan(angles[-1])
     radius = radii[-1] + (np.arctan(tangents[is_folded]) - angles[-1]) / 2
-    bent = rays[is_folded] * (radius / tangents[is_folded])[:, None]
-    positions[is_folded] = bent * camera.intrinsics.diagonal()[:2] + camera.intrinsics[:2, 2]
+    distorted_rays = rays[is_folded] * (radius / tangents[is_folded])[:, None]
+    positions[is_folded] = distorted_rays * camera.intrinsics.diagonal()[:2] + camera.intrinsics[:2, 2]
     return np.asarray(positions)

@@ -171,7 +171,9 @@ class Hints:
             veiled=None if self.veiled is None else warp(self.veiled),
             dropped=None if self.dropped is None else warp(self.dropped),
             road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
-            bodies=tuple(one and one._replace(intrinsics=pixel_map @ one.intrinsics) for one in self.bodies),
+            bodies=tuple(
+                body and body._replace(intrinsics=pixel_map @ body.intrinsics) for body in self.bodies
+            ),
         )
 
 
