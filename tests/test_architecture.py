@@ -23,6 +23,7 @@ LAYERS = [
     ["system"],
     ["extras"],
     ["storage"],
+    ["imaging"],
     ["shipped", "geometry"],
     ["sample", "distributed"],
     ["config"],

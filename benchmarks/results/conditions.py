@@ -29,7 +29,7 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 from semraft import runtime
-from semraft.geometry.levels import Levels
+from semraft.imaging.levels import Levels
 from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import Flow
 
@@ -181,7 +181,7 @@ def score_night(options: argparse.Namespace) -> Table:
         stream = semraft.Stream(model, frames_per_s=night.RATE, **method)
         return night.score_results(options.data, list(map(stream.push, frames))[1:])
 
-    with patch("semraft.geometry.noise.MAX_NOISE", 0):
+    with patch("semraft.imaging.noise.MAX_NOISE", 0):
         scores = {"a stream that keeps the noise": score()}
     scores |= {
         "a stream": score(),

@@ -28,8 +28,8 @@ from tqdm import tqdm
 
 import semraft
 from semraft import runtime
-from semraft.geometry.levels import standardize
 from semraft.geometry.types import SceneOptions
+from semraft.imaging.levels import standardize
 from semraft.inference.scene.choice.evidence import (
     CHANNELS,
     COUNT,

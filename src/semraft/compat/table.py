@@ -159,6 +159,12 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.inference.scene.hidden_parts": "semraft.inference.scene.corrections.hidden_parts",
     "semraft.inference.scene.labels": "semraft.inference.scene.corrections.labels",
     "semraft.inference.scene.moving": "semraft.inference.scene.corrections.moving",
+    "semraft.geometry.copying": "semraft.imaging.copying",
+    "semraft.geometry.derived": "semraft.imaging.derived",
+    "semraft.geometry.levels": "semraft.imaging.levels",
+    "semraft.geometry.noise": "semraft.imaging.noise",
+    "semraft.geometry.patches": "semraft.imaging.patches",
+    "semraft.geometry.sizes": "semraft.imaging.sizes",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",
@@ -297,6 +303,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     },
     "semraft.export.conversion": {"mixed": "mix_weights"},
     "semraft.export.submission": {"VIPER_LIST": "semraft.export.benchmark_files:VIPER_LIST"},
+    "semraft.geometry.sizes": {"Matrix": "semraft.geometry.matrix:Matrix"},
     "semraft.inference": {
         "run_model": "semraft.inference.network:run_model",
         "to_estimate": "semraft.inference.network:to_estimate",

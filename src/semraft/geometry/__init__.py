@@ -1,1 +1,4 @@
-"""The types of a camera, a lens and a scene. Their estimators are in `inference` and `video`."""
+"""The types of a camera, a lens and a scene, and the rectification of distorted frames.
+
+The code that estimates a camera or a scene is in `inference` and `video`.
+"""

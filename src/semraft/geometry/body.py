@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 
 Vector = Float[np.ndarray, " 3"]
 

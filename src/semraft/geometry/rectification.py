@@ -12,9 +12,10 @@ from jaxtyping import Float32
 from torch.nn import functional as F
 
 from semraft.geometry.camera import Camera, has_only_distortion
-from semraft.geometry.derived import once_per_frame
-from semraft.geometry.sizes import Matrix, interpolate, scaling
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion, Hints, Region, Scene
+from semraft.imaging.derived import once_per_frame
+from semraft.imaging.sizes import interpolate, scaling
 
 Field = Float32[np.ndarray, "_ _ 2"]
 """A position or a flow for each pixel."""

@@ -11,9 +11,10 @@ from semraft.geometry.body import Body
 from semraft.geometry.camera import Camera
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
-from semraft.geometry.levels import Levels
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.memory import Memory
-from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
+from semraft.imaging.levels import Levels
+from semraft.imaging.sizes import interpolate, resize_flow, resize_mask, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
 Region = Bool[np.ndarray, "_ _"]

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import Scene, SceneOptions
+from semraft.imaging.sizes import resize_flow, resize_mask
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import (
     EARLY_UPDATES,

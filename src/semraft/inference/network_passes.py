@@ -5,8 +5,8 @@ from typing import Any
 
 import numpy as np
 
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask
+from semraft.imaging.derived import to_gray
+from semraft.imaging.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask
 from semraft.inference.network import (
     EARLY_UPDATES,
     network_turn,

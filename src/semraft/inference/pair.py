@@ -5,9 +5,9 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
-from semraft.geometry.derived import cache_of, share
-from semraft.geometry.sizes import resize
 from semraft.geometry.types import Hints
+from semraft.imaging.derived import cache_of, share
+from semraft.imaging.sizes import resize
 from semraft.inference.finishing import apply_finish, predict_and_finish, refine_classical, with_scene
 from semraft.inference.network_passes import resize_estimate
 from semraft.inference.optics.frames import FrameShape, assume_camera

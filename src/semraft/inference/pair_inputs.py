@@ -7,8 +7,8 @@ from typing import Literal, NamedTuple
 import numpy as np
 
 from semraft.geometry.rectification import Rectifier
-from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Hints, SceneOptions
+from semraft.imaging.sizes import resize_mask, shrink
 from semraft.inference.network import (
     HEAD_OUTPUTS,
     HeadOutput,

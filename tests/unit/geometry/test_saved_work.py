@@ -2,7 +2,6 @@
 
 import copy
 import dataclasses
-import gc
 import pickle
 import weakref
 from itertools import islice
@@ -12,28 +11,10 @@ import pytest
 
 import semraft
 from semraft.geometry import types
-from semraft.geometry.derived import share, to_gray
-from semraft.geometry.levels import Levels
-from semraft.geometry.sizes import resize, shrink
+from semraft.imaging.levels import Levels
 from semraft.inference.scene.correspondence import matching
 from semraft.video.sequence.pairs import known_drive
 from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
-
-
-@pytest.mark.extended
-def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_lives():
-    image = np.zeros((8, 12, 3), np.uint8)
-    assert to_gray(image).max() == 0
-    image += 9
-    assert to_gray(image).min() == 9
-    share(image)
-    assert shrink(to_gray(image), (4, 6)) is shrink(to_gray(image), (4, 6))
-    assert shrink(to_gray(image), (2, 3)).shape == (2, 3)
-    assert resize(image, (8, 12)) is image
-    gone = weakref.ref(image), weakref.ref(shrink(to_gray(image), (4, 6)))
-    del image
-    gc.collect()
-    assert [one() for one in gone] == [None, None]
 
 
 @pytest.mark.extended

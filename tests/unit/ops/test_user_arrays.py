@@ -5,7 +5,7 @@ import pytest
 import torch
 
 import semraft
-from semraft.geometry import sizes
+from semraft.imaging import sizes
 from tests.helpers import needs_tracing
 
 

@@ -9,7 +9,7 @@ import numpy as np
 
 from semraft.geometry.body import Body
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import to_gray
+from semraft.imaging.derived import to_gray
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.inference.objects.labeling.class_names import is_car
 from semraft.inference.objects.readers.matching import FrameKey

@@ -11,7 +11,7 @@ import numpy as np
 from jaxtyping import Float
 
 from semraft.geometry.camera import Camera, Certainty
-from semraft.geometry.levels import Levels
+from semraft.imaging.levels import Levels
 from semraft.inference.optics.edges import Edges, find_edges
 from semraft.inference.scene.ego_motion.robust import geman_mcclure_weight
 from semraft.inference.scene.picture.quality import denoise_pair, measure_picture

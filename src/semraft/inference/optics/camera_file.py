@@ -19,7 +19,7 @@ from semraft.geometry.camera import (
     scale_bending,
 )
 from semraft.geometry.lens import HEIGHT_RANGE_M
-from semraft.geometry.sizes import scaling
+from semraft.imaging.sizes import scaling
 from semraft.inference.optics.camera_entries import find_entries, normalize_name, read_numbers
 from semraft.inference.optics.camera_syntax import (
     parse_document,

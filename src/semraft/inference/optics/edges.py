@@ -9,9 +9,9 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.geometry.derived import to_gray
-from semraft.geometry.levels import Levels, standardize
-from semraft.geometry.sizes import reduced_size, scaling, shrink
+from semraft.imaging.derived import to_gray
+from semraft.imaging.levels import Levels, standardize
+from semraft.imaging.sizes import reduced_size, scaling, shrink
 from semraft.inference.optics.edges_numba import BORDER_PX, trace_arcs
 from semraft.sample import Image, Mask
 

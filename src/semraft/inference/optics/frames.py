@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Camera
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
-from semraft.geometry.sizes import scaling
+from semraft.imaging.sizes import scaling
 from semraft.inference.scene.picture.bars import find_picture
 from semraft.notices import warn
 from semraft.sample import Image

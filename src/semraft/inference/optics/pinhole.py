@@ -6,11 +6,11 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import share
-from semraft.geometry.levels import Levels
 from semraft.geometry.rectification import Field, Rectifier
-from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import CameraMotion, Hints
+from semraft.imaging.derived import share
+from semraft.imaging.levels import Levels
+from semraft.imaging.sizes import resize_flow
 from semraft.inference.objects import Instances
 from semraft.inference.optics.bending import examine_pair, with_bending
 from semraft.inference.scene.picture.quality import denoise_pair, measure_picture

@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.rectification import Field, Rectifier
-from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
+from semraft.imaging.sizes import reduced_size, resize_flow, resize_mask, shrink
 from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import Estimate, Image, Mask
 

@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.optics.camera_entries import normalize_name
 from semraft.inference.optics.camera_file import COEFFICIENTS, MODELS, read_camera
 from semraft.inference.optics.frames import (

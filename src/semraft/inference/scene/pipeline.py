@@ -5,10 +5,10 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import to_gray
-from semraft.geometry.levels import Levels, standardize
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
+from semraft.imaging.derived import to_gray
+from semraft.imaging.levels import Levels, standardize
+from semraft.imaging.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
 from semraft.inference.scene.choice.proposals import Proposals, propose
 from semraft.inference.scene.choice.selection import Selection, select

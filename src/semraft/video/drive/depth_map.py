@@ -12,9 +12,9 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import CameraMotion, RoadMotion, Scene, SceneOptions
+from semraft.imaging.derived import to_gray
+from semraft.imaging.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
 from semraft.inference.objects import Instances
 from semraft.inference.scene.correspondence.matching import (
     Map,

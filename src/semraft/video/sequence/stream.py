@@ -13,8 +13,8 @@ from semraft.config.data import IdTable
 from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import share
 from semraft.geometry.types import Scene
+from semraft.imaging.derived import share
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances

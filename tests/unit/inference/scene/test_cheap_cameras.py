@@ -8,7 +8,7 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, drive
 
 import semraft
-from semraft.geometry.levels import Levels
+from semraft.imaging.levels import Levels
 from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.choice.proposals import propose
 from semraft.inference.scene.choice.selection import _rate_raised_ground

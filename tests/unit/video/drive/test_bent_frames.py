@@ -9,8 +9,8 @@ import pytest
 
 import semraft
 from semraft.geometry.rectification import Rectifier
-from semraft.geometry.sizes import scaling, shrink
 from semraft.geometry.types import CameraMotion
+from semraft.imaging.sizes import scaling, shrink
 from semraft.inference.optics.bending import with_bending
 from semraft.inference.optics.frames import FrameShape, assume_camera
 from semraft.video.drive.camera import fixed_parts

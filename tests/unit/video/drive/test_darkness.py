@@ -9,8 +9,8 @@ from benchmarks.results.real_pairs import read_video
 from benchmarks.results.scorecard.cases import Frames, score_compressed_night, score_dark_camera
 
 import semraft
-from semraft.geometry.levels import Levels
 from semraft.geometry.types import CameraMotion, Hints
+from semraft.imaging.levels import Levels
 from semraft.inference.scene.correspondence.corners import CornerTracks, GrayPair
 from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.heading import Heading, add_bearing

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.geometry.sizes import scaling
+from semraft.imaging.sizes import scaling
 from semraft.video.drive.camera.follower import CameraFollower
 from tests.unit.video.drive.dashcam import observe
 from tests.unit.video.drive.known_speeds import believe, film, follow, follow_film

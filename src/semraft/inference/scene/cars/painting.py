@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry import car_state as at
-from semraft.geometry.sizes import scaling
+from semraft.imaging.sizes import scaling
 from semraft.inference.scene.cars.fit import OUTLINE_STD_M
 from semraft.inference.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
 from semraft.inference.scene.cars.summary import CarFlow

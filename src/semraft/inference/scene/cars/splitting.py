@@ -12,8 +12,8 @@ import cv2
 import numpy as np
 from jaxtyping import Bool
 
-from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Hints
+from semraft.imaging.sizes import resize_mask
 from semraft.inference.scene.cars import fit
 from semraft.inference.scene.cars.estimate import MAX_MISFIT, MAX_UNNAMED_MISFIT
 from semraft.inference.scene.cars.hypotheses import Hypothesis, propose_poses

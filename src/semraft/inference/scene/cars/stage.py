@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import numpy as np
 
 from semraft.geometry.car_state import KnownCar
-from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import Hints, SceneOptions
+from semraft.imaging.sizes import resize_flow, resize_mask
 from semraft.inference.objects.labeling.class_names import CAR, common_class, is_car
 from semraft.inference.scene.cars.estimate import estimate_car
 from semraft.inference.scene.cars.hypotheses import advance, propose_poses

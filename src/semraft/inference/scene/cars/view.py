@@ -7,7 +7,7 @@ from jaxtyping import Float, Float32, Int32
 
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.car_state import State
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.cars.shape import build_faces
 from semraft.inference.scene.correspondence.matching import Map

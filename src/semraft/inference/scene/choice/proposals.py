@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.geometry.levels import Levels
 from semraft.geometry.types import Hints, SceneOptions
+from semraft.imaging.levels import Levels
 from semraft.inference.scene.background.static_scene import refill_static_scene, solve_static_scene
 from semraft.inference.scene.choice.ratings import Rating, find_cells, rate_proposal
 from semraft.inference.scene.correspondence.affinities import Affinities, add_local_offset, cut_outlines

@@ -16,7 +16,7 @@ import numpy as np
 import torch
 from jaxtyping import Float32
 
-from semraft.geometry.sizes import scaling
+from semraft.imaging.sizes import scaling
 from semraft.inference.scene.background.static_scene import REMNANT_TEXTURE
 from semraft.inference.scene.choice.evidence import COUNT, collect_evidence, describe_pair
 from semraft.inference.scene.choice.overrides import (

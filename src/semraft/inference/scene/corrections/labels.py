@@ -9,8 +9,8 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
-from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import Hints, SceneOptions
+from semraft.imaging.sizes import resize_flow, resize_mask
 from semraft.inference.scene.cars.splitting import split_regions
 from semraft.inference.scene.cars.stage import shapes_cars
 from semraft.inference.scene.choice.proposals import Proposals, add_labels

@@ -7,9 +7,9 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.levels import Levels
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.rectification import Rectifier
-from semraft.geometry.sizes import Matrix
+from semraft.imaging.levels import Levels
 from semraft.inference.scene.correspondence.matching import Gray, Region, dilate
 
 Points = Float[np.ndarray, "_ 2"]

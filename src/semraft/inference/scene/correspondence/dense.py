@@ -5,8 +5,8 @@ from typing import Any, Literal
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import once_per_pair, to_gray
-from semraft.geometry.sizes import reduced_size, resize_flow, shrink
+from semraft.imaging.derived import once_per_pair, to_gray
+from semraft.imaging.sizes import reduced_size, resize_flow, shrink
 from semraft.sample import Flow, Image
 
 _SMOOTHNESS = 40.0

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Int32
 
-from semraft.geometry.derived import once_per_frame
+from semraft.imaging.derived import once_per_frame
 from semraft.inference.scene.correspondence.affinities import Affinities, cut_outlines, find_affinities
 from semraft.inference.scene.correspondence.matching import (
     EVERYWHERE,

@@ -6,10 +6,10 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32, UInt8
 
-from semraft.geometry.derived import once_per_frame, to_gray
-from semraft.geometry.levels import Levels
-from semraft.geometry.sizes import scaling
 from semraft.geometry.types import Region as Region
+from semraft.imaging.derived import once_per_frame, to_gray
+from semraft.imaging.levels import Levels
+from semraft.imaging.sizes import scaling
 from semraft.inference.scene.kernels import matching_numba
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows

@@ -6,7 +6,7 @@ import numpy as np
 from jaxtyping import Float, Float32
 from numpy.typing import ArrayLike
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.correspondence.matching import Map, Positions, transform
 from semraft.inference.scene.ego_motion.epipolar import Rays

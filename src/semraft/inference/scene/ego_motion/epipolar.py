@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.scene.ego_motion.robust import geman_mcclure_loss, geman_mcclure_weight
 
 Rays = Float[np.ndarray, "3 N"]

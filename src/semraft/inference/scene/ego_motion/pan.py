@@ -6,7 +6,7 @@ the ground is nearer than the background, and has more flow.
 
 import numpy as np
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.scene.correspondence.corners import Points
 from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 

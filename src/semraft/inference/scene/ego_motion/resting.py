@@ -11,7 +11,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Int
 
-from semraft.geometry.sizes import reduced_size, resize_mask, shrink
+from semraft.imaging.sizes import reduced_size, resize_mask, shrink
 from semraft.inference.scene.correspondence.corners import (
     MIN_SIDE_PX,
     STILL_PX,

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.scene.ego_motion.epipolar import (
     LINE_PX,
     EpipolarFit,

@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion, Hints, RoadMotion, SceneOptions, Status
 from semraft.inference.scene.correspondence.matching import (
     ImagePair,

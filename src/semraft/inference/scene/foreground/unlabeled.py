@@ -12,7 +12,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.geometry.derived import once_per_frame
+from semraft.imaging.derived import once_per_frame
 from semraft.inference.scene.correspondence.matches import can_distinguish
 from semraft.inference.scene.correspondence.matching import (
     CLEAR_GAIN,

@@ -5,8 +5,8 @@ from functools import reduce
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import once_per_frame, once_per_pair
-from semraft.geometry.sizes import resize_mask
+from semraft.imaging.derived import once_per_frame, once_per_pair
+from semraft.imaging.sizes import resize_mask
 from semraft.inference.scene.correspondence.matching import Box
 from semraft.sample import Image, Mask
 

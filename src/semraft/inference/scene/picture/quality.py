@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.geometry.copying import rate_copying
-from semraft.geometry.derived import once_per_frame, once_per_pair, to_gray
-from semraft.geometry.levels import Levels, measure_levels
-from semraft.geometry.noise import Noise, measure_noise, remove_noise
-from semraft.geometry.patches import match_patches
+from semraft.imaging.copying import rate_copying
+from semraft.imaging.derived import once_per_frame, once_per_pair, to_gray
+from semraft.imaging.levels import Levels, measure_levels
+from semraft.imaging.noise import Noise, measure_noise, remove_noise
+from semraft.imaging.patches import match_patches
 from semraft.inference.scene.picture.bars import MIN_PICTURE_PX, find_picture
 from semraft.sample import Image
 

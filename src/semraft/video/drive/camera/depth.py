@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
 from semraft.geometry.types import CameraMotion, Scene
+from semraft.imaging.derived import to_gray
+from semraft.imaging.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
 from semraft.inference.scene.correspondence.matching import (
     Map,
     Positions,

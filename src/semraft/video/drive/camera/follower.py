@@ -9,12 +9,13 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_in_margin, is_scene_change
-from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
-from semraft.geometry.levels import Levels, standardize
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.rectification import Rectifier
-from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
+from semraft.imaging.derived import to_gray
+from semraft.imaging.levels import Levels, standardize
+from semraft.imaging.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.scene.correspondence.corners import (
     MIN_SIDE_PX,

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.scene.correspondence.corners import GrayPair, Values
 from semraft.inference.scene.correspondence.matching import Gray
 from semraft.video.drive.camera.odometry import Odometry, mounted_heading, search_odometry

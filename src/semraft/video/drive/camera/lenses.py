@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.geometry.sizes import interpolate, scaling
 from semraft.geometry.types import Hints
+from semraft.imaging.sizes import interpolate, scaling
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.scene.correspondence.matching import Positions, sample, transform
 from semraft.video.drive.camera.fixed_parts import FixedParts, warp_exposure

@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.correspondence.corners import (
     REGION_COLUMNS,

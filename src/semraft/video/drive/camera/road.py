@@ -15,9 +15,9 @@ import numpy as np
 from jaxtyping import Float
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.noise import GROUPS, QUIET_FRAC
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
+from semraft.imaging.noise import GROUPS, QUIET_FRAC
 from semraft.inference.scene.correspondence.corners import GrayPair, Values
 from semraft.inference.scene.correspondence.matching import Gray, Map, dilate, sample
 from semraft.inference.scene.ego_motion.robust import cauchy_weight

@@ -8,7 +8,7 @@ position. A truck ahead is narrow, and the horizon and lane lines look the same 
 import cv2
 import numpy as np
 
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.scene.correspondence.corners import (
     STILL_PX,
     UPPER_REGIONS,

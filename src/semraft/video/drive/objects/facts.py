@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.geometry.body import Vector
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.objects.traffic import Outlook
 from semraft.sample import Mask
 from semraft.video.drive.camera.repeats import ASSUMED_STEP_S

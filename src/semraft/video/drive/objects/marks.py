@@ -14,8 +14,8 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Region, Scene
+from semraft.imaging.sizes import resize_mask
 from semraft.inference.objects.instances import Instances, Size, number_parts
 from semraft.inference.scene.correspondence.matches import ObjectIds
 from semraft.inference.scene.foreground.carried_labels import draw_points

@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.matrix import Matrix
 from semraft.inference.scene.correspondence.corners import Points
 from semraft.inference.scene.correspondence.patch_tracking import NOTHING, sample_patch, track_corners
 from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly, geman_mcclure_weight

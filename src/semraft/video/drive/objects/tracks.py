@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.body import Body, Vector
-from semraft.geometry.derived import once_per_frame, to_gray
+from semraft.imaging.derived import once_per_frame, to_gray
 from semraft.inference.objects import Instances
 from semraft.sample import Flow, Image, Mask
 from semraft.video.drive.objects.facts import CameraFacts

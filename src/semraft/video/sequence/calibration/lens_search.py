@@ -9,8 +9,8 @@ import numpy as np
 
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.imaging.derived import to_gray
+from semraft.imaging.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.sample import Mask
 from semraft.system.thread_limits import one_blas_thread
 from semraft.video.drive.camera_parameters.adjustment import MIN_FRAMES, LensFit, fit_lens

@@ -6,8 +6,8 @@ from itertools import chain
 import numpy as np
 
 from semraft.geometry.camera import Camera
-from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import CameraMotion, Hints
+from semraft.imaging.sizes import resize_mask
 from semraft.inference.objects import ObjectSource
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.sample import Mask

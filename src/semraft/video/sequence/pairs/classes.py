@@ -8,7 +8,7 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, shrink
+from semraft.imaging.sizes import reduced_size, resize, resize_flow, shrink
 from semraft.inference.segmentation import ClassScores, class_probabilities, to_labels
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, get_class_list

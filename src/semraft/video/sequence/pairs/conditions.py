@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import share
-from semraft.geometry.levels import Levels
+from semraft.imaging.derived import share
+from semraft.imaging.levels import Levels
 from semraft.inference.optics.bending import describe_distortion, is_distortion_unknown
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
 from semraft.inference.scene.picture.quality import measure_apart, measure_picture

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.geometry.levels import standardize
-from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region
+from semraft.imaging.levels import standardize
+from semraft.imaging.sizes import resize_mask, shrink
 from semraft.inference.finishing import with_scene
 from semraft.inference.objects import Instances
 from semraft.inference.pair_inputs import PairInputs

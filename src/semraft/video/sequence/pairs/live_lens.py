@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from semraft.geometry.camera import Camera
-from semraft.geometry.levels import Levels
+from semraft.imaging.levels import Levels
 from semraft.inference.optics.bending import Evidence, examine_pair, with_bending
 from semraft.sample import Image, Mask
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from semraft.geometry.levels import Levels
+from semraft.imaging.levels import Levels
 from semraft.notices import warn
 from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.road import MIN_FORWARD_COSINE

@@ -14,9 +14,9 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.camera import Camera
-from semraft.geometry.levels import Levels
-from semraft.geometry.sizes import shrink
 from semraft.geometry.types import Hints, Scene
+from semraft.imaging.levels import Levels
+from semraft.imaging.sizes import shrink
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions

@@ -9,9 +9,9 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.car_state import KnownCar
-from semraft.geometry.levels import Levels
 from semraft.geometry.memory import KnownObject
 from semraft.geometry.types import Scene
+from semraft.imaging.levels import Levels
 from semraft.inference.objects import FIRST_DISCOVERED_ID, Instances, Tracker
 from semraft.inference.objects.traffic import KeyFrames
 from semraft.inference.optics.pinhole import Pinhole

@@ -9,7 +9,7 @@ import numpy as np
 
 from semraft.data.frames import FramePairs
 from semraft.geometry.camera import Camera
-from semraft.geometry.sizes import resize
+from semraft.imaging.sizes import resize
 from semraft.results.report.drive_log import CAUSES, ROW, Encounter, printable
 from semraft.sample import Image
 from semraft.video.drive.camera.mounting import REMEDIES, Fault

@@ -15,7 +15,7 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask
 from semraft.data.frames import FramePair
 from semraft.data.labels.predicted_labels import write_labels
-from semraft.geometry.derived import to_gray
+from semraft.imaging.derived import to_gray
 from semraft.notices import warn
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color

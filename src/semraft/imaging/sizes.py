@@ -4,9 +4,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.geometry.derived import once_per_frame
-
-Matrix = Float[np.ndarray, "3 3"]
+from semraft.imaging.derived import once_per_frame
 
 MIN_SIDE_PX = 64
 MAX_SIDE_PX = 32766
@@ -19,7 +17,7 @@ def reduced_size(size: tuple[int, ...], max_pixels: float, min_side_px: int = MI
     return round(size[0] * scale), round(size[1] * scale)
 
 
-def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Matrix:
+def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Float[np.ndarray, "3 3"]:
     """Return the map of pixel centers when an image is resized from one height and width to another."""
     x, y = new[1] / old[1], new[0] / old[0]
     return np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])

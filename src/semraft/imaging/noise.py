@@ -10,9 +10,9 @@ from itertools import pairwise
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import to_gray
-from semraft.geometry.patches import Patches, blur_patches
-from semraft.geometry.sizes import interpolate, shrink
+from semraft.imaging.derived import to_gray
+from semraft.imaging.patches import Patches, blur_patches
+from semraft.imaging.sizes import interpolate, shrink
 
 SCALES_PX = 1, 2, 4, 8
 """Each band is the difference between two of these blurs. The first band starts from the image."""

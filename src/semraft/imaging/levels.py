@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.geometry.copying import BLOCK_PX
-from semraft.geometry.derived import once_per_frame
-from semraft.geometry.noise import Noise
+from semraft.imaging.copying import BLOCK_PX
+from semraft.imaging.derived import once_per_frame
+from semraft.imaging.noise import Noise
 
 BLACK, WHITE = 8.0, 248.0
 """The standard levels of a frame's black and white."""

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from benchmarks.tools.conditions import compress_video
 
-from semraft.geometry.levels import Levels, standardize
+from semraft.imaging.levels import Levels, standardize
 from semraft.inference.scene.picture.bars import find_picture
 from semraft.inference.scene.picture.quality import measure_picture
 from tests.unit.inference.corridor import corridor

@@ -9,9 +9,9 @@ from benchmarks.tools.conditions import compress_video
 from benchmarks.tools.footage import compress_jpeg
 
 import semraft
-from semraft.geometry.levels import Levels
-from semraft.geometry.noise import BRIGHTNESSES
 from semraft.geometry.types import Hints
+from semraft.imaging.levels import Levels
+from semraft.imaging.noise import BRIGHTNESSES
 from semraft.inference.scene.picture.quality import denoise_pair, measure_picture
 from semraft.video.drive.camera.state import Step
 from semraft.video.sequence.pairs.speed_notice import LEARNING_PAIRS, SpeedNotice

@@ -1,0 +1,6 @@
+"""The type of intrinsics, rotations and homographies."""
+
+import numpy as np
+from jaxtyping import Float
+
+Matrix = Float[np.ndarray, "3 3"]

@@ -1,0 +1,1 @@
+"""Image processing on NumPy arrays: resizing, contrast, denoising and the detection of compression."""
