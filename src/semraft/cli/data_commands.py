@@ -13,7 +13,8 @@ from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.options import DatasetName, Json, LabelTable
 from semraft.config import WorldConfig
-from semraft.config.data import FlowEncoding, IdTable, Split, require
+from semraft.config.data import FlowEncoding, IdTable, Split
+from semraft.config.ranges import require
 from semraft.notices import warn
 from semraft.outputs.checks import require_output_folder, require_writable_text
 from semraft.storage.atomic import trial_folder, write_text

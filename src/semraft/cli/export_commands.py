@@ -7,8 +7,8 @@ from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli.frame_options import CarShape, ObjectFlags, Objects, object_options
 from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, Weights
-from semraft.config.data import require
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.config.ranges import require
 from semraft.notices import inform, warn
 from semraft.outputs.checks import require_writable
 

@@ -211,6 +211,18 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "require_writable_folder": "semraft.outputs.checks:require_writable_folder",
     },
     "semraft.compat.configs": {"upgraded": "upgrade_config"},
+    "semraft.config.data": {
+        "CORES": "semraft.system.limits:CORES",
+        "require": "semraft.config.ranges:require",
+        "require_range": "semraft.config.ranges:require_range",
+        "PAIR_TABLES": "semraft.config.per_dataset:PAIR_TABLES",
+        "SAME_FOLDER": "semraft.config.per_dataset:SAME_FOLDER",
+        "by_name": "semraft.config.per_dataset:by_name",
+        "is_by_name": "semraft.config.per_dataset:is_by_name",
+        "own_roots": "semraft.config.per_dataset:own_roots",
+        "parse_mixture": "semraft.config.per_dataset:parse_mixture",
+        "parse_roots": "semraft.config.per_dataset:parse_roots",
+    },
     "semraft.config.recipes": {"named": "assign_recipe_names"},
     "semraft.data.checks.alignment": {
         "MIN_ESTIMATE_SIDE_PX": "semraft.data.checks.alignment_errors:MIN_ESTIMATE_SIDE_PX",

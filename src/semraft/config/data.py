@@ -1,17 +1,13 @@
 """Configuration of a run's training and validation data."""
 
 import math
-import re
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
-from pathlib import Path
 from typing import Any, Literal, get_args
 
-from semraft import notices
+from semraft.config.per_dataset import by_name, is_by_name, parse_mixture
+from semraft.config.ranges import require, require_range
 from semraft.config.values import store_plain_values
-from semraft.storage.pack_layout import is_pack
-from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 
 IdTable = Literal[
@@ -38,40 +34,10 @@ Split = Literal["train", "val", "test"]
 ScoredClasses = Literal["auto", "common"]
 """The classes on which a decoder is scored: those that it shares with the dataset, or the common classes."""
 
-SAME_FOLDER = {
-    "kitti-raw": "kitti-raw-moving",
-    "kitti-raw-moving": "kitti-raw",
-    "sintel": "sintel-final",
-    "sintel-final": "sintel",
-    "flying-things-clean": "flying-things",
-}
-"""For a variant of a dataset, another dataset whose folder holds it too."""
-
 WITH_IDS = ("viper", "kitti", "kitti-2012", "camvid", "files")
 """The datasets whose label files hold ids that can follow one of several label tables."""
 MADE = ("world", "shapes")
 """The synthetic datasets. They have no files, and render a scene when it is read."""
-PAIR_TABLES = ("pairs.csv", "pairs.jsonl")
-"""The names of the table that describes a dataset `files`."""
-
-CORES = "SEMRAFT_CORES"
-"""The environment variable with the number of cores that a study assigns to a run."""
-
-
-def require(ok: bool, option: str, value: object, expected: str) -> None:
-    """Raise a ValueError that names the option and its expected values, unless `ok` is true."""
-    if not ok:
-        raise ValueError(f"{notices.option(option)} is {value}: expected {expected}")
-
-
-def require_range(owner: object, prefix: str, low: int, high: int | float, *names: str) -> None:
-    """Raise a ValueError unless the named fields of `owner` are finite numbers from `low` to `high`."""
-    expected = f"{low:g} or more" if math.isinf(high) else f"{low:g} to {high:g}"
-    for name in names:
-        value = getattr(owner, name)
-        for number in value if isinstance(value, tuple) else (value,):
-            fits = low <= number <= high and math.isfinite(number)  # False for NaN.
-            require(fits, prefix + name, value, expected)
 
 
 @accepts_old_pickles
@@ -309,106 +275,3 @@ def parse_augment_entry(text: str) -> tuple[str, dict[str, Any]]:
             changes[name] = float(value)
         require(name in known and name in changes, "data.augment-by-dataset", text, expected)
     return dataset.strip(), changes
-
-
-def parse_mixture(text: str) -> tuple[tuple[str, float], ...]:
-    """Parse `viper`, `viper,kitti` (equal weights) or `viper:0.7,kitti:0.3` into (name, weight) pairs.
-
-    Raises:
-        ValueError: The text is malformed, repeats a dataset, or has a weight that is not a positive number.
-    """
-    form = "expected NAME or NAME:WEIGHT,NAME:WEIGHT,..."
-    mixture: dict[str, float] = {}
-    for part in text.split(","):
-        name, colon, weight = (piece.strip() for piece in part.partition(":"))
-        if not name:
-            raise ValueError(f"data mixture {text!r}: a name is empty; {form}")
-        if name in mixture:
-            raise ValueError(f"data mixture {text!r}: {name} appears twice; list it only once")
-        if bool(colon) != (":" in text):
-            raise ValueError(f"data mixture {text!r}: {name} has no weight but others have; {form}")
-        try:
-            mixture[name] = float(weight) if colon else 1.0
-        except ValueError:
-            raise ValueError(
-                f"data mixture {text!r}: the weight {weight!r} is not a number; {form}"
-            ) from None
-        if not 0 < mixture[name] < float("inf"):
-            raise ValueError(f"data mixture {text!r}: the weight of {name} must be above 0, got {weight}")
-    return tuple(mixture.items())
-
-
-_NAME = re.compile(r"(?:^|,)\s*([a-z][\w-]*)\s*=")
-"""Matches the start of a NAME=VALUE entry."""
-
-
-def by_name(text: str, names: Sequence[str] | None, option: str) -> dict[str, str]:
-    """Parse an option into one value per dataset in `names`. Datasets without a value are omitted.
-
-    `text` is either one value for all datasets or NAME=VALUE,NAME=VALUE,... Entries for other names are
-    ignored, unless `names` is None, which returns all entries. A value may be an existing path that contains
-    `=` or `,`, provided that no part of it looks like an entry for one of `names`.
-
-    Raises:
-        ValueError: A value is empty, or a name occurs twice.
-    """
-    if not is_by_name(text):
-        return dict.fromkeys(["all"] if names is None else names, text) if text else {}
-    matches = list(_NAME.finditer(text))
-    ends = [later.start() for later in matches[1:]] + [len(text)]
-    values: dict[str, str] = {}
-    current_name, start = matches[0][1], matches[0].end()
-    for match, end in zip(matches, ends, strict=True):
-        is_in_path = match[1] not in (names or ()) and _exists(text[start:end])
-        if match is not matches[0] and not is_in_path:
-            current_name, start = match[1], match.end()
-            if current_name in values:
-                raise ValueError(
-                    f"{notices.option(option)} {text!r}: {current_name} appears twice; list it only once"
-                )
-        values[current_name] = text[start:end].strip()
-    if empty := [name for name, value in values.items() if not value]:
-        raise ValueError(
-            f"{notices.option(option)} {text!r}: {empty[0]} has no value, expected NAME=VALUE,NAME=VALUE,..."
-        )
-    return values if names is None else {name: values[name] for name in names if name in values}
-
-
-def _exists(path: str) -> bool:
-    return user_path(path.strip()).exists()
-
-
-def is_by_name(text: str) -> bool:
-    """Return whether an option gives one value per dataset, as opposed to one value for all."""
-    return _NAME.match(text) is not None and not _exists(text)
-
-
-def parse_roots(text: str, names: Sequence[str]) -> dict[str, Path | None]:
-    """Return the folder of each dataset in `names`, or None where `text` gives none.
-
-    `text` has the form that `by_name` describes. If it is a single folder, each dataset uses the subfolder
-    with its name if that exists, and otherwise the folder itself. A dataset without its own entry or
-    subfolder uses the folder of the dataset that SAME_FOLDER names.
-    """
-    folders = own_roots(text, [*names, *(SAME_FOLDER[name] for name in names if name in SAME_FOLDER)])
-    common = user_path(text) if text and not is_by_name(text) else None
-    return {name: folders.get(name) or folders.get(SAME_FOLDER.get(name, name)) or common for name in names}
-
-
-def own_roots(text: str, names: Sequence[str]) -> dict[str, Path]:
-    """Return the folders of the datasets that have an entry in `text`, or a subfolder in its folder."""
-    folders = {name: user_path(value) for name, value in by_name(text, names, "data.root").items()}
-    if is_by_name(text):
-        return folders
-    return {name: folder / name for name, folder in folders.items() if _has_subfolder(folder, name)}
-
-
-def _has_subfolder(folder: Path, name: str) -> bool:
-    """Return whether a folder has a subfolder for a dataset, and not one for the files of its own table."""
-    if name.partition("-")[0] == "files" and _is_described(folder):
-        return _is_described(folder / name)
-    return (folder / name).is_dir()
-
-
-def _is_described(folder: Path) -> bool:
-    return any((folder / name).is_file() for name in PAIR_TABLES) or is_pack(folder)

@@ -4,19 +4,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from semraft.config.data import (
-    MADE,
-    SAME_FOLDER,
-    WITH_IDS,
-    DataConfig,
-    IdTable,
-    by_name,
-    is_by_name,
-    own_roots,
-    parse_augment_entry,
-    parse_mixture,
-    parse_roots,
-)
+from semraft.config.data import MADE, WITH_IDS, DataConfig, IdTable, parse_augment_entry
+from semraft.config.per_dataset import SAME_FOLDER, by_name, is_by_name, own_roots, parse_mixture, parse_roots
 from semraft.config.recipes import RECIPES
 from semraft.config.run import RunConfig
 from semraft.notices import option, warn

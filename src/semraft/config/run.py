@@ -14,7 +14,8 @@ from typing import Any, Literal, NamedTuple, TypeVar
 
 from semraft.compat.configs import read_upgraded
 from semraft.config.architectures import FlowLoss
-from semraft.config.data import DataConfig, require, require_range
+from semraft.config.data import DataConfig
+from semraft.config.ranges import require, require_range
 from semraft.config.term import TermConfig, parse_term
 from semraft.config.values import store_plain_values
 from semraft.notices import option

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from semraft.config.data import require, require_range
+from semraft.config.ranges import require, require_range
 from semraft.config.values import store_plain_values
 from semraft.storage.pickles import accepts_old_pickles
 

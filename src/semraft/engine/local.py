@@ -11,11 +11,11 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from semraft.config.data import CORES
 from semraft.engine.slot_queue import SlotQueue
 from semraft.engine.tasks import Slot, SlotFailed, SlotUnsuitable, Submit, Task
 from semraft.engine.worker import Worker, WorkerLost
 from semraft.notices import inform
+from semraft.system.limits import CORES
 
 RETRIES = 2
 """Number of workers that a task may lose before it counts as failed."""

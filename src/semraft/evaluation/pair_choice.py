@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 from semraft.config import DataConfig
-from semraft.config.data import by_name
+from semraft.config.per_dataset import by_name
 from semraft.data.held_out import part_of_split
 from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.subsets import validation_draw

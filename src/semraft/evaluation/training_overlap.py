@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from semraft.config import DataConfig
-from semraft.config.data import SAME_FOLDER, parse_roots
+from semraft.config.per_dataset import SAME_FOLDER, parse_roots
 from semraft.data import MADE, kind_of, open_dataset
 from semraft.data.files.locate import fold_name
 from semraft.data.held_out import part_of_split

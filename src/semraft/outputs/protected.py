@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.config.data import PAIR_TABLES
+from semraft.config.per_dataset import PAIR_TABLES
 from semraft.runs import directory
 from semraft.runs.lock import LOCK
 from semraft.runs.study_layout import INITIAL, JOBS, STUDY

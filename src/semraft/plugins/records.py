@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from semraft.config import RunConfig
-from semraft.config.data import parse_mixture
+from semraft.config.per_dataset import parse_mixture
 from semraft.plugins.loading import KINDS, registries
 from semraft.plugins.registry import active_plugins
 from semraft.runs.directory import ENVIRONMENT

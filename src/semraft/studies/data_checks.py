@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from semraft.config import DataConfig
-from semraft.config.data import parse_roots
+from semraft.config.per_dataset import parse_roots
 from semraft.data import needs_root
 from semraft.data.incomplete import describe_incomplete
 from semraft.evaluation.availability import unavailable_on

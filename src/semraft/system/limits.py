@@ -9,6 +9,8 @@ from pathlib import Path, PurePosixPath
 
 MEMBERSHIPS, GROUPS = Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
 """The file that names the control groups of this process, and the folder in which they are mounted."""
+CORES = "SEMRAFT_CORES"
+"""The environment variable with the number of cores that a study assigns to a run."""
 
 
 def usable_cores() -> int:

@@ -6,11 +6,9 @@ from functools import partial
 from typing import Any, Literal
 
 from semraft.config import HEADS, DataConfig, RunConfig
-from semraft.config.data import (
-    SAME_FOLDER,
-    parse_augment_entry,
-)
+from semraft.config.data import parse_augment_entry
 from semraft.config.dataset_options import DatasetOptions, resolve_datasets
+from semraft.config.per_dataset import SAME_FOLDER
 from semraft.data import DATASETS, find_split, kind_of, needs_root, open_dataset
 from semraft.data.checks.class_coverage import describe_coverage
 from semraft.data.checks.leaks import describe_leaks

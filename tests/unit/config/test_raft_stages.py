@@ -9,7 +9,7 @@ import pytest
 from semraft.cli import main
 from semraft.cli.options import run_config
 from semraft.config import DataConfig, RunConfig, changed
-from semraft.config.data import parse_roots
+from semraft.config.per_dataset import parse_roots
 from semraft.config.recipes import RECIPES
 from semraft.data.loader import training_sample
 from semraft.data.mixture import block_shares

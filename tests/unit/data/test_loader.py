@@ -20,7 +20,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.data._utils.pin_memory import pin_memory
 
 from semraft.config import DataConfig, OptimConfig, WorldConfig
-from semraft.config.data import parse_mixture, parse_roots
+from semraft.config.per_dataset import parse_mixture, parse_roots
 from semraft.data import open_dataset
 from semraft.data.loader import (
     _batches_on_device,

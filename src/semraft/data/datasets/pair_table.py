@@ -5,7 +5,7 @@ from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.config.data import PAIR_TABLES
+from semraft.config.per_dataset import PAIR_TABLES
 from semraft.data.files.channels import Channels, parse_channels
 from semraft.data.files.flow_units import FLOW_ENCODINGS, FlowUnits
 from semraft.data.files.locate import FileLocator, fold_name, unprotect_path

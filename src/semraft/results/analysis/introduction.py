@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.architectures import architecture_of
-from semraft.config.data import parse_mixture
+from semraft.config.per_dataset import parse_mixture
 from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words, quoted
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import Outcome

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Literal
 
 from semraft.config import DataConfig
-from semraft.config.data import parse_roots
+from semraft.config.per_dataset import parse_roots
 from semraft.plugins.records import plugin_options_of
 from semraft.system.quoting import shell_command
 

@@ -12,7 +12,7 @@ import numpy as np
 from jaxtyping import Bool, Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
-from semraft.config.data import parse_mixture
+from semraft.config.per_dataset import parse_mixture
 from semraft.results.diagnosis.record import Record, Values, lines_with_floor, lines_with_truth, with_truth
 from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
 from semraft.storage.pickles import accepts_old_pickles
