@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from semraft.evaluation.evaluate import readable
+from semraft.evaluation.background import readable
 from semraft.evaluation.head_scores import CLASS_NAMES
 from semraft.evaluation.strata import measure_sample, native_strata, scored_classes
 from semraft.evaluation.validate import Validation

@@ -6,7 +6,8 @@ from typing import Literal
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.evaluation.evaluate import Predict, readable
+from semraft.evaluation.background import readable
+from semraft.evaluation.evaluate import Predict
 from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import FlowDataset, FlowSample
 

@@ -5,60 +5,32 @@ read ahead and predictions are scored in background threads. The metrics are def
 """
 
 import math
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from tqdm import tqdm
 
 from semraft.data.checks.ignored_pixels import ignored_warning
+from semraft.evaluation.background import map_in_background, readable, scorers
 from semraft.evaluation.batches import BatchPredictor, split_into_batches
 from semraft.evaluation.head_scores import HeadScores, score_heads, with_mean_iou
 from semraft.evaluation.photometric import photometric_error
-from semraft.evaluation.strata import measure_sample, native_strata, scored_classes
-from semraft.metrics import (
-    ALL,
-    COVERED,
-    METRICS,
-    OBJECTS,
-    Ratio,
-    Record,
-    metric_name,
-    pair_metrics,
-    pixels_name,
-    pool,
-)
+from semraft.evaluation.strata import measure_sample, scored_classes
+from semraft.metrics import ALL, Ratio, Record, metric_name, pair_metrics, pixels_name, pool
 from semraft.metrics.one_pass import sum_endpoint_errors
 from semraft.ops.classes import SKY
 from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
-from semraft.runtime import own_cores
-from semraft.sample import (
-    ClassList,
-    DamagedFile,
-    Estimate,
-    Flow,
-    FlowDataset,
-    FlowSample,
-    Item,
-    Problem,
-    WrongSize,
-)
+from semraft.sample import ClassList, Estimate, Flow, FlowDataset, FlowSample, Problem
 from semraft.sample.datasets import is_still
-from semraft.storage.atomic import json_ready, write_text
+from semraft.storage.atomic import json_ready
 from semraft.storage.pickles import accepts_old_pickles
-from semraft.storage.spreadsheet import format_csv
 
 Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
 optional. It returns an `Estimate` if the outputs of heads are to be scored too."""
-
-MAX_THREADS = 8
-"""The limit on reader threads and on scorer threads. A 1080p pair with all maps takes about 100 MB."""
 
 
 @accepts_old_pickles
@@ -149,45 +121,6 @@ def logged_metrics(evaluation: Evaluation) -> dict[str, float]:
     return values | dict.fromkeys(evaluation.substitutes, 1.0)
 
 
-def pair_rows(evaluations: Mapping[str, Evaluation]) -> list[dict[str, Any]]:
-    """Return the rows of all pairs, each with the key of its evaluation as `split`."""
-    return [{"split": split, **row} for split, scored in evaluations.items() for row in scored.per_sample]
-
-
-def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
-    """Write the table of `format_per_sample` atomically."""
-    write_text(path, format_per_sample(evaluations, line_end="\r\n"))
-
-
-def format_per_sample(evaluations: Mapping[str, Evaluation], line_end: str) -> str:
-    """Format per_sample.csv, with one row per pair. The column `split` holds the evaluation's key.
-
-    The columns are split, id, scene, the metrics over all pixels, the metrics of each stratum, and the pixel
-    counts behind the scores of heads. A cell is empty if the pair has no pixel in that stratum.
-    """
-    rows = pair_rows(evaluations)
-    row_keys = {name for row in rows for name in row}
-    # The pooled metrics contain every name of the rows, in an order that does not depend on the pairs.
-    ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
-    columns = ["split", "id", "scene", *(name for name in ordered if name in row_keys)]
-    columns += sorted(row_keys.difference(columns))
-    # The columns of earlier releases keep their place.
-    object_columns = _flow_metrics([OBJECTS])
-    native_columns = _flow_metrics(
-        stratum
-        for scored in evaluations.values()
-        for stratum in native_strata(scored.native_classes)
-        if stratum
-    )
-    columns.sort(key=lambda name: (name in native_columns, name in object_columns, name.endswith(COVERED)))
-    cells = ([row.get(name, "") for name in columns] for row in rows)
-    return format_csv([columns, *cells], line_end=line_end)
-
-
-def _flow_metrics(strata: Iterable[str]) -> set[str]:
-    return {metric_name(metric, stratum) for stratum in strata for metric in METRICS if metric != "iou_pct"}
-
-
 class Scores(NamedTuple):
     """The scores of a subset of a dataset's pairs, in order."""
 
@@ -248,7 +181,7 @@ def score_pairs(
                 bar.update(len(batch))
 
         score = partial(_score, dataset=dataset)
-        return Scores(list(_in_background(score, predictions(), ahead=scorers())), skipped)
+        return Scores(list(map_in_background(score, predictions(), ahead=scorers())), skipped)
 
 
 def as_batch_predictor(predict: Predict) -> BatchPredictor:
@@ -261,16 +194,6 @@ def as_batch_predictor(predict: Predict) -> BatchPredictor:
         ]
 
     return predict if isinstance(predict, BatchPredictor) else BatchPredictor(predict_each, max_pixels=0)
-
-
-def readers() -> int:
-    """Return the number of threads that read pairs. A run's loader leaves all cores free meanwhile."""
-    return min(MAX_THREADS, max(2, own_cores()))
-
-
-def scorers() -> int:
-    """Return the number of threads that score predictions."""
-    return min(MAX_THREADS, own_cores())
 
 
 def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
@@ -364,45 +287,3 @@ def _pool(scores: Sequence[_Score]) -> dict[str, float]:
         if count := sum(part_count for part_count, _ in parts):
             metrics[name] = math.fsum(total for _, total in parts) / count
     return with_mean_iou(metrics, {name for score in scores for name in score.heads.labeled})
-
-
-def readable(
-    dataset: FlowDataset, indices: Sequence[int], damaged: Literal["refuse", "skip"], skipped: list[Problem]
-) -> Iterator[FlowSample]:
-    """Yield the samples in order, reading ahead. A corrupt sample raises or is added to `skipped`."""
-
-    def read(index: int) -> FlowSample | Problem:
-        try:
-            return dataset[index]
-        except DamagedFile as error:
-            if damaged == "refuse":
-                raise
-            kind: Literal["size", "damaged"] = "size" if isinstance(error, WrongSize) else "damaged"
-            return Problem(dataset.pairs[index].id, error.path, kind, error.reason)
-
-    for result in _in_background(read, indices, ahead=readers()):
-        if isinstance(result, Problem):
-            skipped.append(result)
-        else:
-            yield result
-
-
-Result = TypeVar("Result")
-
-
-def _in_background(function: Callable[[Item], Result], items: Iterable[Item], ahead: int) -> Iterator[Result]:
-    """Yield `function(item)` for each item in order, while threads work on up to `ahead` further items.
-
-    Closing the iterator does not wait for the items that are in progress.
-    """
-    pending: deque[Future[Result]] = deque()
-    threads = ThreadPoolExecutor(ahead)
-    try:
-        for item in items:
-            pending.append(threads.submit(function, item))
-            if len(pending) > ahead:
-                yield pending.popleft().result()
-        while pending:
-            yield pending.popleft().result()
-    finally:
-        threads.shutdown(wait=False, cancel_futures=True)

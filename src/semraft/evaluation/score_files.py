@@ -5,7 +5,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from semraft.evaluation.evaluate import Evaluation, format_per_sample, write_per_sample
+from semraft.evaluation.evaluate import Evaluation
+from semraft.evaluation.per_sample import format_per_sample, write_per_sample
 from semraft.outputs.checks import require_distinct, require_writable_text
 from semraft.storage.atomic import write_text
 from semraft.storage.paths import STANDARD_OUTPUT

@@ -14,16 +14,9 @@ from semraft.config import Precision, RunConfig
 from semraft.data.labels.native_classes import convert_labels
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.batches import BATCH_PIXELS, BatchPredictor, accepts_batches
-from semraft.evaluation.evaluate import (
-    Evaluation,
-    Scores,
-    logged_metrics,
-    pair_rows,
-    pooled,
-    score_pairs,
-    write_per_sample,
-)
+from semraft.evaluation.evaluate import Evaluation, Scores, logged_metrics, pooled, score_pairs
 from semraft.evaluation.geometry import SampleObjects
+from semraft.evaluation.per_sample import pair_rows, write_per_sample
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects

@@ -16,7 +16,8 @@ from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.baselines import BASELINES, baseline, best_constant
-from semraft.evaluation.evaluate import evaluate, write_per_sample
+from semraft.evaluation.evaluate import evaluate
+from semraft.evaluation.per_sample import write_per_sample
 from semraft.evaluation.score_table import table
 from semraft.evaluation.strata import derive_occlusion, sample_masks
 from semraft.inference.scene.correspondence.dense import opencv_flow

@@ -5,7 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from semraft.evaluation.evaluate import evaluate, write_per_sample
+from semraft.evaluation.evaluate import evaluate
+from semraft.evaluation.per_sample import write_per_sample
 from semraft.evaluation.score_table import table
 from tests.unit.data.yard import COMMON, OWN, UNMAPPED, open_yard
 

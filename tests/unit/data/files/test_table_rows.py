@@ -6,7 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from semraft.data.datasets.pair_table import read_pair_table
-from semraft.evaluation.evaluate import Evaluation, write_per_sample
+from semraft.evaluation.evaluate import Evaluation
+from semraft.evaluation.per_sample import write_per_sample
 from semraft.storage.table_rows import read_rows, read_table
 from semraft.system import IS_WINDOWS
 

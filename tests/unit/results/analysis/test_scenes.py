@@ -8,7 +8,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from semraft.evaluation.evaluate import evaluate, write_per_sample
+from semraft.evaluation.evaluate import evaluate
+from semraft.evaluation.per_sample import write_per_sample
 from semraft.metrics import ALL, Record, measure, pair_metrics, pool
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.scenes import scene_sums
