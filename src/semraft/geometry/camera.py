@@ -159,11 +159,11 @@ def scale_focal_length(camera: Camera, factor: float) -> Camera:
     intrinsics = camera.intrinsics.copy()
     intrinsics[[0, 1], [0, 1]] *= factor
     return replace(
-        scale_bending(camera, factor) if has_only_distortion(camera) else camera, intrinsics=intrinsics
+        scale_distortion(camera, factor) if has_only_distortion(camera) else camera, intrinsics=intrinsics
     )
 
 
-def scale_bending(camera: Camera, factor: float) -> Camera:
+def scale_distortion(camera: Camera, factor: float) -> Camera:
     """Convert the coefficients of a measured distortion for a focal length that is multiplied by a factor."""
     powers = 2, 4, 1, 1, 6, 2, 4, 6
     if camera.model != "rational_polynomial" or len(camera.distortion) != len(powers):

@@ -16,7 +16,7 @@ from semraft.geometry.camera import (
     Certainty,
     LensModel,
     Source,
-    scale_bending,
+    scale_distortion,
 )
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.imaging.sizes import scaling
@@ -264,7 +264,7 @@ def _with_certainties(camera: Camera, notes: object, path: Path) -> Camera:
         focal_px = focal_px if factor is None else factor * noted_px  # These are the pixels of the notes.
         if focal_note["source"] == "assumed" and distortion.source == "measured":
             # The coefficients are relative to the focal length that the user has replaced.
-            camera = scale_bending(camera, focal_px / noted_px)
+            camera = scale_distortion(camera, focal_px / noted_px)
             if factor is None:
                 warn(
                     f"{path}: the distortion is converted to the edited focal length. If the image size was "

@@ -20,7 +20,7 @@ from semraft.inference.scene.correspondence.matching import (
     sample,
 )
 from semraft.inference.scene.ego_motion.consistency import MOVING_PX
-from semraft.inference.scene.ego_motion.resting import HOOD_FRAC
+from semraft.inference.scene.ego_motion.stationary import HOOD_FRAC
 
 Weights = Float32[np.ndarray, "_ _ lanes"]
 """The weights of the proposals at each point of the half grid, in the order of `Candidates`."""

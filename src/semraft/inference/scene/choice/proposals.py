@@ -28,7 +28,7 @@ from semraft.inference.scene.correspondence.matching import (
     prepare_pair,
 )
 from semraft.inference.scene.ego_motion.consistency import is_not_static
-from semraft.inference.scene.ego_motion.resting import find_changed
+from semraft.inference.scene.ego_motion.stationary import find_changed
 from semraft.inference.scene.ego_motion.two_view import MIN_POINTS, TwoView, estimate_two_view
 from semraft.inference.scene.foreground.boxes import find_background, rate_boxes
 from semraft.inference.scene.foreground.objects import move_objects

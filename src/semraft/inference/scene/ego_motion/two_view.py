@@ -33,9 +33,9 @@ from semraft.inference.scene.ego_motion.camera import (
 from semraft.inference.scene.ego_motion.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
 from semraft.inference.scene.ego_motion.known_road import Ground, choose_road
 from semraft.inference.scene.ego_motion.pan import fit_pan
-from semraft.inference.scene.ego_motion.resting import find_changed, is_background_stationary
 from semraft.inference.scene.ego_motion.road import find_road, static_matches
 from semraft.inference.scene.ego_motion.shutter import fit_row_shift, row_terms
+from semraft.inference.scene.ego_motion.stationary import find_changed, is_background_stationary
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import required
 
