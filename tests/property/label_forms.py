@@ -280,8 +280,9 @@ def saturated_mask(street, choices):
     """Return a soft mask whose upper levels are raised to the maximum, which leaves a faint rim."""
     bodies = draw_bodies(street) if choices.pick("round", "square") == "round" else np.float32(street.ids > 0)
     scores = cv2.GaussianBlur(bodies, (0, 0), choices.pick(0.5, 1, 2, 3))
-    if choices.pick("whole", "whole", "enlarged") == "enlarged":
-        scores = cv2.resize(scores[::2, ::2], SIZE[::-1], interpolation=cv2.INTER_NEAREST)
+    stride = choices.pick(1, 1, 2, 4)
+    choices.mark("masks like ids", stride > 2)
+    scores = cv2.resize(scores[::stride, ::stride], SIZE[::-1], interpolation=cv2.INTER_NEAREST)
     scores[scores > choices.pick(0.15, 0.3, 0.49, 0.49)] = 1
     depth = choices.pick("uint8", "uint8", "uint16", "float32")
     image = np.rint(scores * (65535 if depth == "uint16" else 255)).astype(depth)

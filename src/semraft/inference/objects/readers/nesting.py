@@ -31,7 +31,7 @@ class Nesting(NamedTuple):
     enclosed_frac: float
     """The fraction of the cores' outline that does not border on the background."""
     are_blocks: bool
-    """Whether most regions are only one or two pixels of a smaller image that was enlarged."""
+    """Whether most regions are only one pixel thick in a smaller image that was enlarged."""
 
     @property
     def has_mostly_rims(self) -> bool:
@@ -62,8 +62,10 @@ def measure_nesting(image: np.ndarray) -> Nesting:
 def _are_blocks(regions: np.ndarray) -> bool:
     edges = [np.flatnonzero(np.diff(lines).any(axis=0)) + 1 for lines in (regions, regions.T)]
     stride = np.gcd.reduce(np.concatenate(edges))
-    areas = np.bincount(regions.ravel())[1:]
-    return bool(1 < stride <= MAX_STRIDE and np.median(areas) <= 2 * stride**2)
+    if not 1 < stride <= MAX_STRIDE:
+        return False
+    boxes = Instances(regions).boxes
+    return bool(np.median((boxes[:, 2:] - boxes[:, :2]).min(axis=1)) <= stride)
 
 
 def has_void(values: np.ndarray, voids: tuple[int, ...] = (255,)) -> bool:
@@ -71,7 +73,8 @@ def has_void(values: np.ndarray, voids: tuple[int, ...] = (255,)) -> bool:
     if values.max() == 255 and are_small_ids(set(np.unique(values[values > 0]).tolist()) - {255}):
         # The faint rim of a saturated mask has such values too, but each of them is scattered around it.
         ids = number_values(np.where(values == 255, 0, values).astype(np.int64))[0]
-        if np.mean(fills_box(ids)[ids[ids > 0] - 1]) > 0.5:
+        # If the mask was enlarged, single blocks of its rim fill their boxes as well.
+        if np.mean(fills_box(ids)[ids[ids > 0] - 1]) > 0.5 and not measure_nesting(values).are_blocks:
             return True
     # A soft mask has its lower levels next to the background, whereas an outline keeps the ids away from it.
     lower, higher = _values_at_edges(values)
@@ -103,7 +106,7 @@ def holds_8_bit_scores(image: np.ndarray) -> bool:
     if is_interpolated(image):  # The thin ramps of interpolated ids nest too.
         image = snap_to_plateaus(image, find_plateaus(image)[0])
     nesting = measure_nesting(image)
-    return nesting.has_mostly_rims and nesting.is_clear
+    return nesting.has_mostly_rims and (nesting.is_clear or nesting.are_blocks)
 
 
 def _values_at_edges(image: np.ndarray) -> tuple[np.ndarray, np.ndarray]:

@@ -151,6 +151,16 @@ def test_a_saturated_core_with_a_faint_rim_is_a_mask(sigma_px, cut, dtype, tmp_p
         assert np.mean((objects.ids > 0) != (scores == 1)) < 0.002  # Sharpening rounds the corners.
 
 
+def test_the_blocks_of_an_enlarged_rim_are_not_objects():
+    predicted = np.zeros((SIZE[0] // 4, SIZE[1] // 4), np.uint8)
+    predicted[9:15, 10:16] = 255
+    predicted[9, 10], predicted[14, 10], predicted[15, 11:16] = 54, 72, 1
+    image = predicted.repeat(4, axis=0).repeat(4, axis=1)
+    with pytest.warns(UserWarning, match="soft mask"):
+        objects = to_instances(image, SIZE)
+    assert np.array_equal(objects.ids, image == 255)
+
+
 @pytest.mark.filterwarnings("ignore:.*blended along")
 def test_the_dimmed_peak_of_a_small_object_is_no_level_of_its_own(tmp_path):
     scores = np.float32(CARS > 0)
