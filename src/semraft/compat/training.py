@@ -34,8 +34,8 @@ def measure_shares(
 def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
     """Measure the gradient-norm ratios of the terms that are scheduled for this step."""
     sums = GradientSums(state, config, weights={}, separate_terms=False)
-    sums.add_shares(losses)
-    return sums.finish_shares()
+    sums.add_calibration_gradients(losses)
+    return sums.calibrate_term_weights()
 
 
 def backward(

@@ -114,10 +114,10 @@ def own_roots(text: str, names: Sequence[str]) -> dict[str, Path]:
 
 def _has_subfolder(folder: Path, name: str) -> bool:
     """Return whether a folder has a subfolder for a dataset, and not one for the files of its own table."""
-    if name.partition("-")[0] == "files" and _is_described(folder):
-        return _is_described(folder / name)
+    if name.partition("-")[0] == "files" and _holds_table_or_pack(folder):
+        return _holds_table_or_pack(folder / name)
     return (folder / name).is_dir()
 
 
-def _is_described(folder: Path) -> bool:
+def _holds_table_or_pack(folder: Path) -> bool:
     return any((folder / name).is_file() for name in PAIR_TABLES) or is_pack(folder)

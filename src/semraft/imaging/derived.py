@@ -14,10 +14,10 @@ Result = TypeVar("Result")
 PairDerivation = Callable[[np.ndarray, np.ndarray], Result]
 
 _derived: dict[int, dict[Hashable, np.ndarray]] = {}
-"""The cached results for each shared image, by the image's `id`."""
+"""The cache of each image that was passed to `enable_cache`, by the image's `id`."""
 
 
-def share(*images: np.ndarray) -> None:
+def enable_cache(*images: np.ndarray) -> None:
     """Mark images as immutable, so that results derived from them are cached for their lifetime."""
     for image in images:
         if id(image) not in _derived:
@@ -26,12 +26,12 @@ def share(*images: np.ndarray) -> None:
 
 
 def cache_of(image: np.ndarray) -> dict[Hashable, Any] | None:
-    """Return the cache that lives as long as a shared image, or None for any other image."""
+    """Return the cache that lives as long as an image, or None if `enable_cache` has not given it one."""
     return _derived.get(id(image))
 
 
 def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
-    """Cache a function's result for each shared image. The result must not be modified."""
+    """Cache a function's result for each image that has a cache. The result must not be modified."""
 
     @wraps(function)
     def derive(image: np.ndarray, /, *arguments: Arguments.args, **options: Arguments.kwargs) -> np.ndarray:
@@ -41,14 +41,14 @@ def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
         result = function(image, *arguments, **options)
         if known is not None and not np.may_share_memory(result, image):  # A view would keep its image alive.
             result = known.setdefault(key, result)  # Another thread may have been faster.
-            share(result)
+            enable_cache(result)
         return result
 
     return derive
 
 
 def once_per_pair(function: PairDerivation[Result]) -> PairDerivation[Result]:
-    """Cache a function's result for a shared image and its latest partner. It must not be modified."""
+    """Cache a function's result for an image with a cache and its latest partner. Do not modify it."""
 
     @wraps(function)
     def derive(image1: np.ndarray, image2: np.ndarray) -> Result:

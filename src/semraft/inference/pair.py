@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 import numpy as np
 
 from semraft.geometry.types import Hints
-from semraft.imaging.derived import cache_of, share
+from semraft.imaging.derived import cache_of, enable_cache
 from semraft.imaging.sizes import resize
 from semraft.inference.finishing import apply_finish, predict_and_finish, refine_classical, with_scene
 from semraft.inference.network_passes import resize_estimate
@@ -42,7 +42,7 @@ class Drive(Protocol):
 
 def estimate_pair(
     network: FlowNetwork | None,
-    frames: PairInputs,
+    raw_pair: PairInputs,
     settings: Settings,
     request: Request,
     pinhole: Pinhole | None = None,
@@ -51,13 +51,13 @@ def estimate_pair(
     """Predict one pair without checking the arguments and without warnings. See `api.estimate` for both.
 
     Args:
-        network: None refines the flow of `frames`, or DIS if they have none.
+        network: None refines the flow of `raw_pair`, or DIS if it has none.
         pinhole: The known lens. Without it, the finish "rigid" corrects a lens that the pair clearly shows.
     """
-    images = frames.image1, frames.image2
-    pair = frames
+    images = raw_pair.image1, raw_pair.image2
+    pair = raw_pair
     if settings.finish == "rigid":
-        pair, pinhole = _measure_and_denoise(frames, pinhole, request.measures_lens)
+        pair, pinhole = _measure_and_denoise(raw_pair, pinhole, request.measures_lens)
     rectifier = None if pinhole is None else pinhole.rectifier
     segmenter = None
     if network is not None and "labels" in request.outputs and has_decoder(network):
@@ -71,12 +71,16 @@ def estimate_pair(
     if rectifier is None:
         estimate = _estimate_undistorted(network, pair, settings, request, drive)
     else:
-        fixed = mark_bars(*images, pair.hints.fixed)
+        fixed_to_camera = mark_bars(*images, pair.hints.fixed)
         if isinstance(settings.start, np.ndarray):
-            initial_flow = resize(np.ascontiguousarray(settings.start, np.float32), frames.image1.shape)
+            initial_flow = resize(np.ascontiguousarray(settings.start, np.float32), raw_pair.image1.shape)
             settings = replace(settings, start=rectifier.flow_to_pinhole(initial_flow))
-        estimate = _estimate_undistorted(network, pair.rectified(rectifier, fixed), settings, request, drive)
-        estimate = restore_estimate(rectifier, estimate, pair.image1, pair.image2, fixed, frames.flow)
+        estimate = _estimate_undistorted(
+            network, pair.rectified(rectifier, fixed_to_camera), settings, request, drive
+        )
+        estimate = restore_estimate(
+            rectifier, estimate, pair.image1, pair.image2, fixed_to_camera, raw_pair.flow
+        )
 
     if segmenter is not None:
         labels1, labels2 = (segment_frame(segmenter, image, settings) for image in images)
@@ -85,24 +89,24 @@ def estimate_pair(
 
 
 def _measure_and_denoise(
-    frames: PairInputs, pinhole: Pinhole | None, measures_lens: bool
+    raw_pair: PairInputs, pinhole: Pinhole | None, measures_lens: bool
 ) -> tuple[PairInputs, Pinhole | None]:
     """Measure what is not known of the frames' levels and lens, and remove their noise."""
     # The caller may change its arrays later, so the stages share their work through views.
-    image1, image2 = (image if cache_of(image) is not None else image.view() for image in frames[:2])
-    share(image1, image2)
-    levels = frames.hints.levels or measure_picture(image1, image2)
+    image1, image2 = (image if cache_of(image) is not None else image.view() for image in raw_pair[:2])
+    enable_cache(image1, image2)
+    levels = raw_pair.hints.levels or measure_picture(image1, image2)
     if pinhole is None and measures_lens:
-        assumed_camera = assume_camera(FrameShape.of(frames.image1), is_fisheye=False)
-        pinhole = measure_pinhole(assumed_camera, image1, image2, frames.hints.fixed, levels)
+        assumed_camera = assume_camera(FrameShape.of(raw_pair.image1), is_fisheye=False)
+        pinhole = measure_pinhole(assumed_camera, image1, image2, raw_pair.hints.fixed, levels)
     hints = replace(
-        frames.hints,
+        raw_pair.hints,
         levels=levels,
         intrinsics=None if pinhole is None else pinhole.hints.intrinsics,
-        fixed=mark_black_corners(image1, image2, frames.hints.fixed),
+        fixed=mark_black_corners(image1, image2, raw_pair.hints.fixed),
     )
     image1, image2 = denoise_pair(image1, image2, levels)
-    return frames._replace(image1=image1, image2=image2, hints=hints), pinhole
+    return raw_pair._replace(image1=image1, image2=image2, hints=hints), pinhole
 
 
 def _estimate_undistorted(

@@ -31,7 +31,7 @@ def shared_features(
     """Return the features of two frames of a video, or None if the network must compute them itself.
 
     Args:
-        frames: The frames, which keep their features if they are marked with `imaging.derived.share`.
+        frames: The frames, which keep their features if they are marked with `imaging.derived.enable_cache`.
         images: The same frames as the network reads them.
         settings: Whatever else the features depend on.
     """

@@ -91,12 +91,12 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
     """
     if config.weights and not config.has_plugin_weights:
         model = load_model(config.weights, arch=None if config.arch == "auto" else config.arch)
-        of_plugin = build_custom(model.arch).heads if model.plugin and model.heads else ()
-        if unnamed := [head for head in model.heads if head not in (*config.heads, *of_plugin)]:
+        plugin_heads = build_custom(model.arch).heads if model.plugin and model.heads else ()
+        if unlisted_heads := [head for head in model.heads if head not in (*config.heads, *plugin_heads)]:
             raise ValueError(
-                f"{config.weights} has the head {' and '.join(unnamed)}, which {option('model.heads')} "
-                f"({' '.join(config.heads) or 'empty'}) does not list: add it, or remove it from the weights "
-                "with `semraft convert --drop-heads`"
+                f"{config.weights} has the head {' and '.join(unlisted_heads)}, which "
+                f"{option('model.heads')} ({' '.join(config.heads) or 'empty'}) does not list: add it, or "
+                "remove it from the weights with `semraft convert --drop-heads`"
             )
         if model.conditioning not in ("none", config.conditioning):
             raise ValueError(

@@ -36,11 +36,11 @@ class OutputFolder:
     """A folder and the names of the files in it that may be overwritten (by default those in `RECORD`)."""
 
     def __init__(self, path: Path, written_files: set[str] | None = None) -> None:
-        self.path, self.own = path, written_before(path) if written_files is None else written_files
+        self.path, self.written_files = path, written_before(path) if written_files is None else written_files
 
     def require_own(self, file: str) -> None:
         """Raise a ValueError if a file exists and is the user's, such as ground truth of the same name."""
-        if file not in self.own and (self.path / file).exists():
+        if file not in self.written_files and (self.path / file).exists():
             raise ValueError(
                 f"{self.path / file} exists and was not written by semraft: choose another {option('out')}"
             )
@@ -48,9 +48,9 @@ class OutputFolder:
     def claim(self, file: str) -> Path:
         """Register a file that is about to be written, and return its path. See `require_own`."""
         path = self.path / file
-        if file not in self.own:
+        if file not in self.written_files:
             self.require_own(file)
-            self.own.add(file)
+            self.written_files.add(file)
             self.path.mkdir(parents=True, exist_ok=True)
             with open_shared(self.path / RECORD) as record:
                 append_to(record, WrittenFile(file=file))

@@ -56,7 +56,7 @@ class GradientSums:
         """The parameters that the gradients belong to."""
         return [parameter for parameter in self.state.model.parameters() if parameter.requires_grad]
 
-    def add_shares(self, losses: Objective) -> None:
+    def add_calibration_gradients(self, losses: Objective) -> None:
         """Add the gradients of the terms whose `share` is measured in this step. The graph is retained."""
         step = self.state.step + 1
         if not any(is_measured(chosen, step) for chosen in self.config.loss.terms):
@@ -84,7 +84,7 @@ class GradientSums:
             else:
                 torch.autograd.backward(scale(losses.total + zero_gradient_for_idle_heads(self.state.model)))
 
-    def finish_shares(self) -> dict[str, float]:
+    def calibrate_term_weights(self) -> dict[str, float]:
         """Update the measurements of shares, and return the weights of those that end with this step.
 
         Raises:

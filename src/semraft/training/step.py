@@ -43,7 +43,7 @@ from semraft.training.optim import average_decay, move_average
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult
 
-_STEPS = 5  # Separates this random stream from the streams of the loader and the auxiliary passes.
+_STEP_STREAM_ID = 5  # Separates this random stream from the streams of the loader and the auxiliary passes.
 
 
 @cudnn_benchmark()
@@ -66,11 +66,11 @@ def training_step(
             `Session.local_stop_reason` does. Release 0.1.0 has this keyword.
         loss_function: A replacement for `objective`.
     """
-    weights = state.term_weights.at(state.step + 1, config)
+    term_weights = state.term_weights.at(state.step + 1, config)
     device = batch.image1.device
     compute_losses = loss_function or select_loss_function(config)
     micro_batches = split_batch(batch, config.optim)
-    sums = GradientSums(state, config, weights, separate_terms and state.can_separate_terms)
+    sums = GradientSums(state, config, term_weights, separate_terms and state.can_separate_terms)
     # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
     seeded_generators = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
 
@@ -83,12 +83,12 @@ def training_step(
             prediction = predict(state, micro_batch, config)
 
             # 2. Compute the losses, weighted by this micro-batch's fraction of the batch.
-            evaluate_losses = partial(compute_losses, prediction, micro_batch, config.loss, weights)
+            evaluate_losses = partial(compute_losses, prediction, micro_batch, config.loss, term_weights)
             losses = micro_batch_losses(evaluate_losses, len(micro_batch.ids) / len(batch.ids), pixel_counts)
 
             # 3. Run the backward pass.
             with exact_float32(device):
-                sums.add_shares(losses)
+                sums.add_calibration_gradients(losses)
                 sums.backward(losses)
         return prediction.detached(), losses.detached()
 
@@ -104,7 +104,7 @@ def training_step(
 
     # 4. Clip the gradient of the whole batch.
     with exact_float32(device):
-        calibrated_weights = sums.finish_shares()
+        calibrated_weights = sums.calibrate_term_weights()
         sums.combine_terms()
         gradient_norm = clip_gradients(state, config.optim.clip_norm)
     gradients = sums.components(gradient_norm)
@@ -115,7 +115,7 @@ def training_step(
         step=state.step + 1,
         prediction=prediction,
         losses=losses,
-        weights=weights,
+        weights=term_weights,
         log_variances=state.term_weights.known_log_variances(),
         measured=calibrated_weights,
         gradients=gradients,
@@ -156,7 +156,7 @@ def _count_batch_pixels(
 def seeded_step(seed: int, step: int, device: torch.device) -> Iterator[None]:
     """Seed the global generators of PyTorch, NumPy and Python from (seed, step, rank), then restore them."""
     rank = torch.distributed.get_rank() if process_count() > 1 else 0
-    step_seed = int(np.random.SeedSequence([seed, step, rank, _STEPS]).generate_state(1)[0])
+    step_seed = int(np.random.SeedSequence([seed, step, rank, _STEP_STREAM_ID]).generate_state(1)[0])
     gpus = [device] if device.type == "cuda" else []
     # A plugin may draw from NumPy's legacy generator, and its run must still resume exactly.
     python_state, numpy_state = random.getstate(), np.random.get_state()  # noqa: NPY002

@@ -6,7 +6,7 @@ import weakref
 import numpy as np
 import pytest
 
-from semraft.imaging.derived import share, to_gray
+from semraft.imaging.derived import enable_cache, to_gray
 from semraft.imaging.sizes import resize, shrink
 
 
@@ -16,7 +16,7 @@ def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_liv
     assert to_gray(image).max() == 0
     image += 9
     assert to_gray(image).min() == 9
-    share(image)
+    enable_cache(image)
     assert shrink(to_gray(image), (4, 6)) is shrink(to_gray(image), (4, 6))
     assert shrink(to_gray(image), (2, 3)).shape == (2, 3)
     assert resize(image, (8, 12)) is image

@@ -6,7 +6,7 @@ import torch
 from torch.testing._internal.two_tensor import TwoTensor
 
 import semraft
-from semraft.imaging.derived import share
+from semraft.imaging.derived import enable_cache
 from semraft.inference.shared_features import _describe_encoder, shared_features
 
 
@@ -25,6 +25,6 @@ def test_a_network_whose_weights_wrap_other_tensors_encodes_its_frames_itself():
     stem = model.feature_encoder.stem
     stem.weight = torch.nn.Parameter(TwoTensor(stem.weight.data, stem.weight.data))
     frames = tuple(np.zeros((2, 64, 72, 3), np.uint8))
-    share(*frames)
+    enable_cache(*frames)
     with torch.inference_mode():
         assert shared_features(model, frames, list(torch.zeros(2, 1, 3, 64, 72)), ()) is None

@@ -8,7 +8,7 @@ from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.rectification import Field, Rectifier
 from semraft.geometry.types import CameraMotion, Hints
-from semraft.imaging.derived import share
+from semraft.imaging.derived import enable_cache
 from semraft.imaging.levels import Levels
 from semraft.imaging.sizes import resize_flow
 from semraft.inference.objects import Instances
@@ -39,7 +39,7 @@ class Pinhole:
 
     def rectify_pair(self, pair: FramePair, levels: Levels | None = None) -> FramePair:
         """Return the pair with the pinhole's images, without their noise. By default, that is measured."""
-        share(pair.image1, pair.image2)
+        enable_cache(pair.image1, pair.image2)
         image1, image2 = denoise_pair(
             pair.image1, pair.image2, levels or measure_picture(pair.image1, pair.image2)
         )

@@ -9,7 +9,7 @@ from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.imaging.derived import to_gray
 from semraft.imaging.levels import Levels, standardize
 from semraft.imaging.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
-from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
+from semraft.inference.scene.cars.stage import is_car_shape_enabled, shape_cars
 from semraft.inference.scene.choice.proposals import Proposals, propose
 from semraft.inference.scene.choice.selection import Selection, select
 from semraft.inference.scene.corrections.hidden_parts import find_hidden_parts
@@ -71,7 +71,7 @@ def refine_scene(
 
 
 def precompute(image1: Image, image2: Image, levels: Levels, with_rough_flow: bool) -> None:
-    """Cache what `refine_scene` derives from two shared frames and their levels."""
+    """Cache what `refine_scene` derives from two frames and their levels. See `enable_cache`."""
     _, first, second = _crop_bars(image1, image2)
     working_size = reduced_size(first.shape, SceneOptions().max_pixels)
     first, second = (standardize(resize(image, working_size), levels) for image in (first, second))
@@ -147,10 +147,10 @@ def _refine(
     moving = np.zeros(targets.shape[1:], bool)
     if proposals.geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
-    if objects is not None and shapes_cars(options):
+    if objects is not None and is_car_shape_enabled(options):
         proposals = shape_cars(refined_flow, proposals, selection, objects, hints)
         targets = proposals.pair.targets_of(resize_flow(refined_flow, working_size))
-        moving &= ~proposals.behind
+        moving &= ~proposals.box_background
     return _build_scene(refined_flow, targets, moving, proposals, selection, objects)
 
 
@@ -168,17 +168,19 @@ def _add_subpixel_detail(
     return refined_flow
 
 
-def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objects: ObjectIds | None) -> None:
+def _restore_road(
+    flow: Flow, proposals: Proposals, reflections: Region | None, objects: ObjectIds | None
+) -> None:
     """Give the road's flow to bare road and to reflections, which both match without moving."""
     pair = proposals.pair
     size = flow.shape[:2]
     targets = pair.targets_of(resize_flow(flow, pair.size))
     is_bare = _find_bare_road(proposals, targets)
     is_road = from_half_grid(np.uint8(255) * is_bare, pair, size) > 50
-    if veiled is not None:
-        is_road |= resize_mask(veiled, size)
+    if reflections is not None:
+        is_road |= resize_mask(reflections, size)
     if objects is not None:
-        is_road &= (objects == 0) | resize_mask(proposals.behind, size)
+        is_road &= (objects == 0) | resize_mask(proposals.box_background, size)
     if is_road.any():
         cv2.copyTo(_targets_to_flow(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
 
@@ -250,8 +252,8 @@ def _build_scene(
     if objects is not None:  # A labeled object keeps its exact outline.
         is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
         np.copyto(scene.moving, is_moving[objects], where=objects > 0)
-        if proposals.behind.any():
-            scene.moving[resize_mask(proposals.behind, objects.shape)] = False
+        if proposals.box_background.any():
+            scene.moving[resize_mask(proposals.box_background, objects.shape)] = False
     return scene
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from semraft.results.analysis.broken_runs import find_break, find_worse_validations, read_errors
+from semraft.results.analysis.broken_runs import find_break, find_worse_validations, read_error_curves
 from semraft.results.analysis.comparability import count_runs
 from semraft.results.analysis.further_outcomes import compare_pairs
 from semraft.results.analysis.outcome import Outcome
@@ -62,7 +62,7 @@ def find_breakdown(
     worse_validations: list[WorseValidation] = []
     for name, group in groups.items():
         for run in group:
-            errors = read_errors(run)
+            errors = read_error_curves(run)
             entry = find_break(name, run, errors)
             if entry is None:
                 worse_validations += find_worse_validations(name, run, errors)

@@ -13,8 +13,8 @@ from semraft.results.analysis.records import BreakKind, BrokenRun, WorseValidati
 from semraft.results.analysis.runs import Run, health_of
 from semraft.results.diagnosis.divergence import (
     DIVERGENCE,
-    FAR_TIMES,
-    RISE_TIMES,
+    LARGE_RISE_FACTOR,
+    RISE_FACTOR,
     Curve,
     Rise,
     RunErrors,
@@ -23,7 +23,7 @@ from semraft.results.diagnosis.divergence import (
     find_rise,
     find_settled_step,
 )
-from semraft.results.diagnosis.record import pulse_of_metrics, read_whole_lines, series
+from semraft.results.diagnosis.record import read_whole_lines, series, train_log_from_metrics
 from semraft.results.diagnosis.symptoms import WORSE_FRAC
 from semraft.results.diagnosis.upsampling import INITIAL_WEIGHTS
 from semraft.runs.directory import PULSE
@@ -46,7 +46,7 @@ VALIDATION_FINDINGS = (*POOR_SCORE_FINDINGS, "validation-worsening")
 """The findings that say nothing about the training, and that successful overfitting has too."""
 
 
-def read_errors(run: Run) -> RunErrors:
+def read_error_curves(run: Run) -> RunErrors:
     """Return a run's errors up to its result, as the diagnosis reads them."""
     if run.is_flow_frozen:
         return RunErrors(training=None, validation={}, settled_step=0)
@@ -56,7 +56,7 @@ def read_errors(run: Run) -> RunErrors:
     except DamagedFile:  # The training lines serve too, and `semraft diagnose` names the file.
         train_log = series(())
     if not len(train_log.steps):
-        train_log = pulse_of_metrics(
+        train_log = train_log_from_metrics(
             {**row, "step": step} for step, row in run.logged.get("train", {}).items()
         )
     metrics = (EPE, PHOTOMETRIC, "valid", "non_finite")
@@ -92,10 +92,10 @@ def find_break(variant: str, run: Run, errors: RunErrors) -> BrokenRun | None:
                 kind, train_rise.first_step if train_rise else _find_onset_step(run, faults, errors), []
             )
         # A run that had to end is broken on every set, whichever of them had shown the harm.
-        has_ended = (
+        affects_all_splits = (
             state == "stopped" or (state == "diverged" and DIVERGENCE not in faults) or "non-finite" in faults
         )
-        return broken_run(kind, divergence.first_step, [] if has_ended else divergence.splits)
+        return broken_run(kind, divergence.first_step, [] if affects_all_splits else divergence.splits)
     if errors.training is None and (large_rises := _find_large_rises(errors)):
         return broken_run(
             "diverged" if faults else "suspected",
@@ -138,7 +138,7 @@ def _find_faults(run: Run, errors: RunErrors) -> dict[str, int]:
     diagnosed_step = run.last_step if health.first_step is None else health.first_step
     findings = [*(run.verdict.get("symptoms") or ()), *(run.verdict.get("causes") or ())]
     has_risen = all(
-        curve.errors[-1] > RISE_TIMES * curve.errors.min() for curve in errors.validation.values()
+        curve.errors[-1] > RISE_FACTOR * curve.errors.min() for curve in errors.validation.values()
     )
     ignored_findings = BENIGN_FINDINGS if has_risen else (*BENIGN_FINDINGS, *POOR_SCORE_FINDINGS)
     faults: dict[str, int] = {}
@@ -153,7 +153,7 @@ def _find_training_rise(errors: RunErrors, faults: Mapping[str, int]) -> Rise | 
     """Return a large rise of the training error, or a slight one if a training fault was diagnosed."""
     if any(name not in VALIDATION_FINDINGS for name in faults):
         return errors.training_rise(1 + WORSE_FRAC)
-    rise = errors.training_rise(FAR_TIMES)
+    rise = errors.training_rise(LARGE_RISE_FACTOR)
     return rise if rise and rise.is_clear else None
 
 
@@ -171,7 +171,8 @@ def _curves_after_start(errors: RunErrors) -> dict[str, Curve]:
 def _find_large_rises(errors: RunErrors) -> dict[str, Rise]:
     """Return the rises that suggest a divergence even without a training error."""
     rises = {
-        split: find_rise(curve, FAR_TIMES, RISE_TIMES) for split, curve in _curves_after_start(errors).items()
+        split: find_rise(curve, LARGE_RISE_FACTOR, RISE_FACTOR)
+        for split, curve in _curves_after_start(errors).items()
     }
     return {split: rise for split, rise in rises.items() if rise and rise.is_clear}
 

@@ -10,7 +10,7 @@ from semraft.config.loss_warmup import describe_untested_terms
 from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.ranking import RankedCause, ranked_causes
 from semraft.results.diagnosis.record import TAKEN as TAKEN
-from semraft.results.diagnosis.record import Record, pulse_of_metrics, read_record, read_whole_lines
+from semraft.results.diagnosis.record import Record, read_record, read_whole_lines, train_log_from_metrics
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.symptoms import Finding
@@ -127,7 +127,7 @@ def _read(run: Path) -> tuple[Record, list[str]]:
     lacks = []
     if not len(record.pulse.steps):
         lines = [line for line in read_whole_lines(run / METRICS, MetricsLine) if line["split"] == "train"]
-        record = dataclasses.replace(record, pulse=pulse_of_metrics(lines))
+        record = dataclasses.replace(record, pulse=train_log_from_metrics(lines))
         lacks.append(
             f"no {PULSE}: the diagnosis uses the {len(lines)} training lines of {METRICS}, and cannot check "
             "the batches, the learning rate or the optimizer"

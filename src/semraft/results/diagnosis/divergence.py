@@ -21,9 +21,9 @@ from semraft.runs.schema import TRAIN_SUFFIX
 
 DIVERGENCE = "divergence"
 
-RISE_TIMES = 1.1
+RISE_FACTOR = 1.1
 """An error has risen if it ends this many times as high as its best level."""
-FAR_TIMES = 1.5
+LARGE_RISE_FACTOR = 1.5
 """The factor that a rise needs if a harmless cause, such as the warm-up, could explain a smaller one."""
 NOISE_TIMES = 3.5
 """A rise must also exceed this many standard deviations of the noise, beyond the luck of the best level."""
@@ -82,12 +82,12 @@ class RunErrors:
     settled_step: float
     """The end of the present cycle's warm-up, which raises the errors for a while, or 0 in a finished run."""
 
-    def rise_of(self, curve: Curve, times: float = RISE_TIMES) -> Rise | None:
+    def rise_of(self, curve: Curve, times: float = RISE_FACTOR) -> Rise | None:
         """Return the rise with which one of the run's curves ends, or None."""
         settled = find_rise(curve.since(self.settled_step), times)
-        return (find_rise(curve, FAR_TIMES) or settled) if self.settled_step else settled
+        return (find_rise(curve, LARGE_RISE_FACTOR) or settled) if self.settled_step else settled
 
-    def training_rise(self, times: float = RISE_TIMES) -> Rise | None:
+    def training_rise(self, times: float = RISE_FACTOR) -> Rise | None:
         """Return the rise of the training error, or None."""
         return None if self.training is None else self.rise_of(self.training, times)
 
@@ -150,7 +150,7 @@ def divergence(record: Record) -> Iterator[Finding]:
         yield Finding(DIVERGENCE, diverged.first_step, diverged.evidence)
 
 
-def find_rise(curve: Curve, times: float = RISE_TIMES, onset_times: float = 1 + MIN_CHANGE) -> Rise | None:
+def find_rise(curve: Curve, times: float = RISE_FACTOR, onset_times: float = 1 + MIN_CHANGE) -> Rise | None:
     """Return the rise with which the finite errors of a curve end, if it exceeds `times` and their noise.
 
     The rise begins where the errors exceed `onset_times` their best level for good. A narrow window finds a
@@ -164,7 +164,7 @@ def find_rise(curve: Curve, times: float = RISE_TIMES, onset_times: float = 1 + 
         return None
     least = math.log(times)
     if len(steps) < MIN_NOISY:  # The only sign of their noise is how far the errors have wavered.
-        least = max(least, min(2 * _largest_passed_rise(log_errors), math.log(FAR_TIMES)))
+        least = max(least, min(2 * _largest_passed_rise(log_errors), math.log(LARGE_RISE_FACTOR)))
     has_outliers = curve.is_of_batches and len(steps) >= MIN_NOISY
     narrowest = max(MIN_BATCHES, int(MIN_BATCHES_FRAC * len(steps))) if has_outliers else 1
     rises = []

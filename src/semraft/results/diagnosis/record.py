@@ -229,7 +229,7 @@ TAKEN = {
 """The name in pulse.jsonl for each training metric of metrics.jsonl."""
 
 
-def pulse_of_metrics(lines: Iterable[Line]) -> Series:
+def train_log_from_metrics(lines: Iterable[Line]) -> Series:
     """Convert the training lines of metrics.jsonl into a substitute for a missing pulse.jsonl."""
     unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches was not recorded.
     return series(

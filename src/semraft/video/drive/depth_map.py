@@ -132,7 +132,7 @@ def _place_objects(inverse_depth: Map, moving: Region, sources: DepthSources) ->
             ratio = np.quantile(window[is_measured], 1 - NEAREST_FRAC) / nearest
             window[is_measured] *= np.clip(ratio, 1 - AGREEMENT_FRAC, 1 + AGREEMENT_FRAC) / ratio
         columns = np.arange(box[1].start, box[1].stop) * to_frame[0, 0] + to_frame[0, 2]
-        shape = 1 if reading.body is None else reading.body.nearness(columns)
+        shape = 1 if reading.expected_body is None else reading.expected_body.nearness(columns)
         np.copyto(window, nearest * shape, "unsafe", on_object & ~is_measured)
 
 

@@ -257,10 +257,10 @@ def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
     """List the pages of all calls that have written to a folder, if there are several."""
     folder = OutputFolder(out)
     ending = FORMATS["report"].ending
-    drives = find_drives(out, (out / file for file in folder.own if file.endswith(ending)))
-    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.own):
+    drives = find_drives(out, (out / file for file in folder.written_files if file.endswith(ending)))
+    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.written_files):
         return
-    if INDEX not in folder.own and (out / INDEX).exists():
+    if INDEX not in folder.written_files and (out / INDEX).exists():
         warn(f"{out / INDEX} was not written by semraft, so it stays: `semraft view` lists the drives")
         return
     write_text(folder.claim(INDEX), render_index(drives, problems))

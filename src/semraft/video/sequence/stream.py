@@ -14,7 +14,7 @@ from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import Scene
-from semraft.imaging.derived import share
+from semraft.imaging.derived import enable_cache
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
@@ -288,7 +288,7 @@ class Stream:
 
     def _update_lens(self, pair: FramePair) -> None:
         """Measure the distortion of an unknown lens, and rectify the frames once it is clear."""
-        share(pair.image1, pair.image2)
+        enable_cache(pair.image1, pair.image2)
         steps = self._steps
         pinhole = steps.pinhole_for(pair.image1)
         if (

@@ -16,7 +16,7 @@ from semraft.video.drive.objects.kinds import KINDS
 from semraft.video.drive.objects.marks import mark_moving, useful_labels
 from semraft.video.drive.objects.motion_verdict import decide_motion
 from semraft.video.drive.objects.motions import describe_objects
-from semraft.video.drive.objects.reading import read_track
+from semraft.video.drive.objects.reading import estimate_from_track
 from semraft.video.drive.objects.track_filter import Lane, Measurement, State, Track
 from semraft.video.drive.objects.tracks import LOST_S, follow_objects
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
@@ -134,7 +134,7 @@ def test_a_car_that_cannot_be_matched_keeps_its_state_and_proposes_its_motion():
     frames = [frame(20 - 1.6 * at, -4, is_blank=at > 5) for at in range(8)]
     last, objects = follow(frames, 8)[0][-1], frames[-2][1]
     assert last.moves is True
-    assert last.body.shift == pytest.approx([0, 0, -1.6 / 10.4], abs=0.035)
+    assert last.expected_body.shift == pytest.approx([0, 0, -1.6 / 10.4], abs=0.035)
     assert (
         mark_moving(scene_of(objects), objects, [last], (HEIGHT, WIDTH), None).moving.sum()
         == objects.ids.sum()
@@ -261,7 +261,9 @@ def test_a_near_car_that_shows_its_side_collides_only_within_the_corridor(gap_m,
     mean[[State.APPROACH, State.DEPTH]] = -10, np.log(depth_m)
     track = Track(mean, 1e-4 * np.eye(State.SIZE))
     body = Body(LENS, np.eye(3), np.zeros(3), depth_m, length_m, inner)
-    reading = read_track(track, KINDS["car"], np.array([left, 50, right, HEIGHT]), body, facts_of(8), [])
+    reading = estimate_from_track(
+        track, KINDS["car"], np.array([left, 50, right, HEIGHT]), body, facts_of(8), []
+    )
     assert reading.is_on_collision_course is collides
 
 

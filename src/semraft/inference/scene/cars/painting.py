@@ -41,7 +41,7 @@ SHADOW_M = 1.5
 
 
 class Canvas(NamedTuple):
-    """A flow that is changed in place, together with the fields `objects` and `behind` of its proposals."""
+    """A flow that is changed in place, together with its proposals' `objects` and `box_background`."""
 
     flow: Flow
     objects: ObjectIds
@@ -70,16 +70,18 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
 
     # The car may also lie in the box of a farther object, or in the background of a nearer one.
     ids = canvas.proposals.objects[car.box]
-    behind = canvas.proposals.behind[car.box]
+    box_background = canvas.proposals.box_background[car.box]
     saved_cost = _saved_cost(canvas, car.box, car.flow)
     rim_m = 0 if car.is_moving else BOX_RIM_M
     is_car = (car.gaps_m + rim_m).clip(-MAX_GAP_M) < GAIN_M * saved_cost
-    is_car &= np.where(label.nearer[car.box], behind & (saved_cost > 0.01), behind | (ids > 0))
+    is_car &= np.where(
+        label.nearer[car.box], box_background & (saved_cost > 0.01), box_background | (ids > 0)
+    )
     # What looks like its glass may be another object, so all matches count.
     is_car &= ~_find_contradicted(canvas, car, car.box, flow, is_car)
     _paint(canvas, car.box, flow, is_car)
     ids[is_car & label_mask] = label.number
-    behind[is_car & label_mask] = False
+    box_background[is_car & label_mask] = False
     return np.asarray(is_car)
 
 
@@ -126,7 +128,7 @@ def paint_shadow(canvas: Canvas, view: RoadView, car: CarFlow) -> None:
     follows &= is_near.reshape(follows.shape) & (proposals.objects[box] == 0) & ~proposals.on_object[box]
     follows &= ~_find_contradicted(canvas, car, box, road, follows)
     _paint(canvas, box, road, follows, 0)
-    _paint(canvas, box, road, follows & proposals.behind[box], car.label.number)
+    _paint(canvas, box, road, follows & proposals.box_background[box], car.label.number)
 
 
 def _find_contradicted(

@@ -29,7 +29,7 @@ MAX_UNCERTAINTY = 0.9
 """A car with a more uncertain fit keeps its flow."""
 
 
-def shapes_cars(options: SceneOptions) -> bool:
+def is_car_shape_enabled(options: SceneOptions) -> bool:
     """Return whether these options turn the stage on."""
     return options.object_motion and options.near_objects and options.car_shape
 
@@ -47,7 +47,7 @@ def shape_cars(
     view = None if camera is None else find_view(camera, proposals.geometry.road)
     if view is None:
         return proposals
-    ids = np.where(proposals.behind, resize_mask(objects, pair.size)[HALF], proposals.objects)
+    ids = np.where(proposals.box_background, resize_mask(objects, pair.size)[HALF], proposals.objects)
     old = np.ascontiguousarray(resize_flow(flow, pair.size)[HALF].transpose(2, 0, 1))
     near = _find_near_cars(proposals, ids, old, hints)
     labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
@@ -67,7 +67,9 @@ def shape_cars(
         later = {car.label.number: KnownCar(advance(view, car.state), car.support) for car in seen}
         hints.memory.remember_cars(later)
 
-    proposals = proposals._replace(objects=proposals.objects.copy(), behind=proposals.behind.copy())
+    proposals = proposals._replace(
+        objects=proposals.objects.copy(), box_background=proposals.box_background.copy()
+    )
     trust = float(np.median(selection.input_share[::16, ::16]))
     canvas = Canvas(flow, objects, proposals, old, trust)
     for car in cars:

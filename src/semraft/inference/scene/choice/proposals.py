@@ -74,7 +74,7 @@ class Proposals(NamedTuple):
     """The convex hulls of the matches of discovered objects."""
     boxed: Region
     """The points of the labels that are boxes."""
-    behind: Region
+    box_background: Region
     """The background inside the labels that are boxes, which is not part of `objects`."""
     added: Region
     """The points of `objects` that their labels have missed."""
@@ -136,7 +136,7 @@ def propose(
         has_object_motion=nowhere,
         hulls=nowhere,
         boxed=nowhere,
-        behind=nowhere,
+        box_background=nowhere,
         added=nowhere,
         matches=matches,
         fixed=fixed,
@@ -258,7 +258,7 @@ def _add_labeled_objects(
     pair = proposals.pair
     static = proposals.candidates.static
     boxed = proposals.boxed
-    behind = proposals.behind
+    box_background = proposals.box_background
     incomplete = hints.incomplete - set(np.unique(proposals.objects[boxed]).tolist())
     affine, near, has_motion, ids = move_objects(
         pair, matches, proposals.geometry, static, options.near_objects, hints.bodies, prior > 0, incomplete
@@ -268,18 +268,18 @@ def _add_labeled_objects(
             affinities=separate_objects(proposals.matches, ids * ~boxed).affinities
         )
     if boxed.any():
-        behind = find_background(pair, proposals.affinities, boxed, prior, static, near)
-        affine = np.where(behind, static, affine)
-        near = np.where(behind, static, near)
-        ids = ids * ~behind
-        has_motion = has_motion & ~behind
+        box_background = find_background(pair, proposals.affinities, boxed, prior, static, near)
+        affine = np.where(box_background, static, affine)
+        near = np.where(box_background, static, near)
+        ids = ids * ~box_background
+        has_motion = has_motion & ~box_background
         cut_outlines(proposals.affinities, ids * boxed)
     candidates = proposals.candidates._replace(affine=affine, near=near)
     return proposals._replace(
         candidates=candidates,
         objects=ids,
         has_object_motion=has_motion,
-        behind=behind,
+        box_background=box_background,
         added=(ids > 0) & (proposals.objects == 0),
     )
 

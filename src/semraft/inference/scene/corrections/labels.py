@@ -12,7 +12,7 @@ import numpy as np
 from semraft.geometry.types import Hints, SceneOptions
 from semraft.imaging.sizes import resize_flow, resize_mask
 from semraft.inference.scene.cars.splitting import split_regions
-from semraft.inference.scene.cars.stage import shapes_cars
+from semraft.inference.scene.cars.stage import is_car_shape_enabled
 from semraft.inference.scene.choice.proposals import Proposals, add_labels
 from semraft.inference.scene.choice.selection import Selection, select
 from semraft.inference.scene.correspondence.matches import ObjectIds
@@ -41,7 +41,7 @@ def apply_labels(
     pair = plain.pair
     earlier = pair.targets_of(resize_flow(selected.flow, pair.size))
     is_unsplit = np.zeros(earlier.shape[1:], bool)
-    if hints.regions and shapes_cars(options):
+    if hints.regions and is_car_shape_enabled(options):
         cars = split_regions(plain, earlier, objects, hints)
         hints = replace(hints, regions=hints.regions | set(np.unique(cars[cars != objects]).tolist()))
         is_unsplit = resize_mask((cars == 0) & (objects > 0), pair.size)[HALF]

@@ -63,7 +63,7 @@ ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
 MIN_STATIONARY_VOTES = 0.2
 """With a smaller fraction of such matches, the test for a stationary background is not worth its time."""
-STILL_PX = 0.5
+MIN_FLOWING_PX = 0.5
 """The flow below which a match may be fixed to the camera."""
 MIN_FLOWING_FRAC = 0.15
 """The fraction of the matches that must have more flow in a drive."""
@@ -112,23 +112,23 @@ def estimate_two_view(
     known_road = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
     flow_px = length(matches - pair.pixels)
     # Traffic may outvote the background, which a stationary camera moves by very little.
-    still = voters & (flow_px < ROCKING_PX)
+    barely_moving = voters & (flow_px < ROCKING_PX)
     if hints.is_stationary:
-        stationary = _fit_stationary(matched, still)
+        stationary = _fit_stationary(matched, barely_moving)
         return stationary._replace(reason="the sequence shows that the camera is stationary")
-    flowing = voters & (flow_px > STILL_PX)
+    flowing = voters & (flow_px > MIN_FLOWING_PX)
     if known_road:
         return _fit_with_known_road(matched, flowing, known_road)
     if pair.levels.noisiness and _is_only_noise(matched, voters):
-        return _fit_stationary(matched, still)._replace(reason="the images differ only by noise")
+        return _fit_stationary(matched, barely_moving)._replace(reason="the images differ only by noise")
     geometry = _fit_majority(matched, voters, flowing, options)
-    is_open = geometry.status in ("driving", "not rigid") or geometry.is_close_call
-    may_be_stationary = is_open and still.sum() > MIN_STATIONARY_VOTES * voters.sum()
+    may_fit_traffic = geometry.status in ("driving", "not rigid") or geometry.is_close_call
+    may_be_stationary = may_fit_traffic and barely_moving.sum() > MIN_STATIONARY_VOTES * voters.sum()
     direction = required(geometry.motion).translation if geometry.status == "driving" else None
     if may_be_stationary and is_background_stationary(
         pair, direction, _find_street(pair, geometry, matches, flowing)
     ):
-        stationary = _fit_stationary(matched, still)
+        stationary = _fit_stationary(matched, barely_moving)
         return stationary._replace(reason="the texture beside the moving things is motionless")
     is_sideways = direction is not None and abs(direction[2]) < MAX_PAN_COSINE
     if is_sideways and (pan := fit_pan(pair.size, *matched.sample(voters))) is not None:
@@ -168,12 +168,14 @@ def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: S
             if road is not None:
                 return drive._replace(road=road)
 
-    still = to_parallax_model(matched.intrinsics, np.eye(3), np.zeros(3), matched.pair.pixels)
+    zero_flow_model = to_parallax_model(matched.intrinsics, np.eye(3), np.zeros(3), matched.pair.pixels)
     drive = _fit_drive(matched, voters)
     if drive is None:
-        return TwoView("no texture", "too few textured pixels match between the images", still)
+        return TwoView("no texture", "too few textured pixels match between the images", zero_flow_model)
     if drive.fit_frac < options.min_rigid_frac * (1 - NOISY_MISFIT_FRAC * matched.pair.levels.noisiness):
-        return TwoView("not rigid", f"only {drive.fit_frac:.0%} of the matches fit one camera motion", still)
+        return TwoView(
+            "not rigid", f"only {drive.fit_frac:.0%} of the matches fit one camera motion", zero_flow_model
+        )
     stationary = _fit_stationary(matched, voters, PLANE_PX)
     if stationary.fit_frac < STATIONARY_FRAC * drive.fit_frac:
         return drive
@@ -238,9 +240,9 @@ def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
 
 def _fit_with_known_road(matched: _Matched, flowing: Region, known: RoadMotion) -> TwoView:
     """Fit the pair's own camera, and let the images choose between it and the sequence's."""
-    converting = SideTask(_from_known_road, matched.pair, known)
+    known_road_task = SideTask(_from_known_road, matched.pair, known)
     drive = _fit_drive(matched, flowing, known.camera)
-    hinted = converting.result()
+    hinted = known_road_task.result()
     if drive is None or drive.fit_frac <= MIN_DRIVE_FRAC:
         return hinted
     ground = Ground(hinted.camera, required(hinted.road))

@@ -121,7 +121,7 @@ class Track:
     mean: np.ndarray
     covariance: np.ndarray
     unseen_s: float = 0.0
-    passed_m: float = 0.0
+    passed_length_m: float = 0.0
     """The length that has passed `MIN_DEPTH_M`. The state describes the rest of the object."""
     was_whole: bool = False
     """Whether the object has shown its whole height. Until then, its depth is a guess."""
@@ -184,7 +184,7 @@ class Track:
             mean=mean,
             covariance=step @ self.covariance @ step.T + np.diag(drift**2 * duration_s),
             unseen_s=self.unseen_s + duration_s,
-            passed_m=float(self.passed_m + max(MIN_DEPTH_M - reached_m, 0)),
+            passed_length_m=float(self.passed_length_m + max(MIN_DEPTH_M - reached_m, 0)),
         )
 
 
@@ -238,7 +238,7 @@ def add_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: b
     outline = measure_outline(track, box, facts, is_labeled)
     if is_labeled and outline.innovation[0] > UNCOVERED:
         track = track.with_noise([State.DEPTH], outline.innovation[0])
-    return replace(track.updated(outline), was_whole=True, passed_m=0.0)
+    return replace(track.updated(outline), was_whole=True, passed_length_m=0.0)
 
 
 def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: bool) -> Measurement:

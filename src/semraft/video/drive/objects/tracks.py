@@ -12,7 +12,7 @@ from semraft.inference.objects import Instances
 from semraft.sample import Flow, Image, Mask
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import Kind, kind_of
-from semraft.video.drive.objects.reading import Reading, read_track
+from semraft.video.drive.objects.reading import Reading, estimate_from_track
 from semraft.video.drive.objects.shift import measure_shift, search_shift, shift_of_flow
 from semraft.video.drive.objects.track_filter import State, Track, add_outline, add_texture, continue_track
 
@@ -75,7 +75,7 @@ def follow_objects(
         lanes = [
             neighbor.lane for key, neighbor in earlier.items() if key != number and neighbor.lane is not None
         ]
-        reading = read_track(track, kind, box, body, facts, lanes)
+        reading = estimate_from_track(track, kind, box, body, facts, lanes)
         readings.append(reading._replace(matched=matched))
         tracks[number] = replace(
             track, unseen_s=0.0, moves=reading.moves, speed_m_s=reading.speed_m_s, lane=reading.lane
@@ -112,7 +112,7 @@ def _body_of(track: Track, kind: Kind, box: np.ndarray, facts: CameraFacts) -> B
         rotation=np.eye(3) if facts.travel.camera is None else facts.travel.camera.rotation,
         shift=track.mean[State.RATE] * facts.duration_s,
         depth_m=float(np.exp(track.mean[State.DEPTH])),
-        length_m=max(kind.length_m - track.passed_m, 0.1),
+        length_m=max(kind.length_m - track.passed_length_m, 0.1),
         inner=float(np.clip(0, left_x, right_x)),
     )
 

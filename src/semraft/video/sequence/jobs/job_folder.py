@@ -75,7 +75,7 @@ class JobFolder(OutputFolder):
 
     def require_free(self, files: Iterable[str]) -> None:
         """Raise a ValueError if one of the files exists and is the user's."""
-        taken = [file for file in files if file not in self.own and (self.path / file).exists()]
+        taken = [file for file in files if file not in self.written_files and (self.path / file).exists()]
         if taken and (self.path / RECORD).exists():  # Another job may have just written them.
             with open_shared(self.path / RECORD) as record:
                 self._catch_up(record)
@@ -87,7 +87,7 @@ class JobFolder(OutputFolder):
         folder = self.path.resolve()
         for path in map(Path.resolve, set(inputs)):
             file = path.relative_to(folder).as_posix() if path.is_relative_to(folder) else ""
-            if file in self.own and belongs_to_input(file):
+            if file in self.written_files and belongs_to_input(file):
                 raise ValueError(
                     f"{self.path / file} is an earlier result that this job would replace, but also an "
                     f"input: choose another {option('out')}"
@@ -174,7 +174,7 @@ class JobFolder(OutputFolder):
                 line = JobFile(file=file) if pair is None else JobFile(file=file, job=self.job, pair=pair)
                 append_to(record, line)
             self._jobs[file] = line.get("job", "--")
-            self.own.add(file)
+            self.written_files.add(file)
         remove_file(self.path / EARLIER / file)
         self._set_aside.discard(file)
         return self.claim(file)
@@ -188,7 +188,7 @@ class JobFolder(OutputFolder):
             with suppress(ValueError):  # A killed job may have left half a line.
                 line = json.loads(text)
                 self._jobs[line["file"]] = line.get("job", "--")
-                self.own.add(line["file"])
+                self.written_files.add(line["file"])
 
     def _has_same_settings(self, job: str) -> bool:
         return job.partition("-")[2].startswith(self.key.settings)

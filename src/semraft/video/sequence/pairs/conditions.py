@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
-from semraft.imaging.derived import share
+from semraft.imaging.derived import enable_cache
 from semraft.imaging.levels import Levels
 from semraft.inference.optics.bending import describe_distortion, is_distortion_unknown
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
@@ -48,7 +48,7 @@ class Conditions:
 
     def find_levels(self, pair: FramePair, follows: bool) -> Levels:
         """Return the levels of the next pair, which change slowly if it follows the latest pair."""
-        share(pair.image1, pair.image2)
+        enable_cache(pair.image1, pair.image2)
         if not follows or self.levels is None:
             return measure_picture(pair.image1, pair.image2)
         is_compared = self.levels.pairs < FIRST_PAIRS or self.levels.pairs % COMPARED_EVERY == 0

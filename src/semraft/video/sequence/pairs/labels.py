@@ -61,9 +61,9 @@ class LabelFollower:
         if not facts.is_repeated:
             numbered = zip(objects.numbers, readings, strict=True)
             bodies = {
-                number: reading.matched or reading.body
+                number: reading.matched or reading.expected_body
                 for number, reading in numbered
-                if reading.body is not None
+                if reading.expected_body is not None
             }
             self.tracker.expect(bodies, camera)
         return readings

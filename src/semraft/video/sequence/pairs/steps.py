@@ -228,7 +228,7 @@ class Steps:
             hints = replace(hints, memory=None if step.is_repeated else memory)
             if pinhole_objects is not None:
                 readings = self._labels.follow(pinhole_pair, pinhole_objects, facts, camera)
-                bodies = tuple(reading.body for reading in readings)
+                bodies = tuple(reading.expected_body for reading in readings)
                 hints = replace(
                     hints, bodies=bodies, incomplete=self._labels.find_incomplete(pinhole_objects)
                 )
