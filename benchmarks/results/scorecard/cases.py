@@ -26,7 +26,7 @@ from semraft.video.sequence.stream import StreamResult
 SUBFOLDERS = (
     *("cameras", "dashcams", "fixed_cameras", "jam", "middlebury", "night_highway"),
     *("kitti2012", "kitti2012_rebuilt", "kitti2015_pairs", "kitti_history", "kitti_odometry_01"),
-    "kitti_unrectified",
+    *("kitti_raw", "kitti_unrectified"),
 )
 CHANGED_FRAC = 0.01
 DASHCAM_FRAMES = 36
@@ -138,6 +138,16 @@ def score_stream(frames: Frames, name: str, fast: bool = False) -> Measures:
     return score_flow(last.flow, clip.flow, clip.valid, clip.objects)
 
 
+def score_leaving_road(frames: Frames, number: int) -> Measures:
+    """Score the pixels that leave at the bottom. They have no match, and need the road of earlier pairs."""
+    raw = frames.data / "kitti_raw"
+    files = sorted((raw / "2011_09_26/2011_09_26_drive_0013_sync/image_02/data").iterdir())[: number + 2]
+    last = frames.stream(list(map(semraft.read_image, files)), camera.KITTI_RATE, fast=True)[-1]
+    flow_gt, valid = semraft.read_flow(raw / f"reference/0013/{number:010d}.png", encoding="kitti")
+    is_leaving = np.arange(len(valid))[:, None] + flow_gt[..., 1] > len(valid) - 1
+    return {"EPE, px": semraft.evaluate_flow(last.flow, flow_gt, valid & is_leaving)["epe"]}
+
+
 def score_highway(frames: Frames, method: str) -> Measures:
     """Score blank asphalt as single pairs, or as a short range of a job."""
     truths = list(highway_pairs(frames.data))
@@ -228,6 +238,8 @@ VIEWS = ["30 pair", "60 pair", "90 pair", "75 stream"]
 GROUPS = {
     "night": Group(score_night, ["default", "fast"]),
     "compressed-night": Group(score_compressed_night, [30]),
+    # The error of these pairs depends most on `KNOWN_ROAD_PRIOR`.
+    "leaving-road": Group(score_leaving_road, [10, 12]),
     "traffic-masks": Group(partial(score_traffic, labels="masks"), range(6)),
     "traffic-boxes": Group(partial(score_traffic, labels="boxes"), range(0, 6, 2)),
     "traffic-one-mask": Group(partial(score_traffic, labels="one mask"), range(2, 5)),

@@ -42,7 +42,10 @@ ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 The geometry fails more often on the synthetic scenes than on real streets, so the selector underrates it.
 """
 KNOWN_ROAD_PRIOR = 2.5
-"""Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
+"""Added to the logit of a road from a sequence, which is more reliable than one pair's matches.
+
+The scorecard's case `leaving-road` needs it.
+"""
 NOISY_SKY_PRIOR = 3.0
 """Added to the logit of infinite depth where a wide region above the horizon has shown only noise."""
 RAISED_PRIOR = 4.0
