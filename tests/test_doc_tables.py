@@ -11,7 +11,13 @@ from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fil
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
 FLOW_REVISION = 18
-"""The last change of the refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
+"""The last change of a pair's refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
+VIDEO_REVISION = 19
+"""The last change of the flow of a video, which makes only the tables `OF_VIDEOS` stale."""
+OF_VIDEOS = {
+    *("cars-drives", "conditions-dashcams", "conditions-night", "conditions-streams"),
+    *("history", "moving-objects", "sequences"),
+}
 OF_EARLIER_RELEASES = {"held-out"}
 """No script can measure this table, because the folder of real data omits its pairs."""
 
@@ -28,7 +34,8 @@ def test_every_table_is_marked_on_one_page():
 
 
 def test_the_scores_belong_to_the_present_method():
-    stale = {name for name, table in load_tables().items() if table.method_revision < FLOW_REVISION}
+    revisions = dict.fromkeys(load_tables(), FLOW_REVISION) | dict.fromkeys(OF_VIDEOS, VIDEO_REVISION)
+    stale = {name for name, revision in revisions.items() if load_tables()[name].method_revision < revision}
     assert stale <= OF_EARLIER_RELEASES, "measure them with the commands in benchmarks/README.md"
     texts = [page.read_text("utf-8") for page in WITH_TABLES]
     for name in stale:
