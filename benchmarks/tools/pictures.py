@@ -137,7 +137,7 @@ def stages(index: int) -> None:
             scene.moving[..., None], images[0] // 2 + np.uint8([127, 70, 0]), images[0]
         ),
         "ground truth": colors(sample.flow, sample),
-        scored("given flow", input_flow, sample): colors(input_flow, sample),
+        scored("input flow", input_flow, sample): colors(input_flow, sample),
         "proposal: the static scene": colors(static, sample),
         "proposal: the road": colors(road, sample),
         "proposal: objects as rigid bodies": colors(near, sample),
