@@ -1,9 +1,10 @@
 """Print the tables of docs/answer.md, from the study `streets`.
 
-    python -m benchmarks.results.streets studies/streets --json docs/results/streets.json
-    python -m benchmarks.results.streets docs/results/streets.json
+    python -m benchmarks.results.streets studies/streets --json docs/results/streets-large.json
+    python -m benchmarks.results.streets docs/results/streets-large.json
 
-The file holds the rows of the tables, with each seed's difference from the base.
+The file holds the rows of the tables, with each seed's difference from the base. `streets-large.json` has
+the runs of RAFT large, and `streets.json` has those of RAFT small.
 """
 
 import argparse
@@ -19,18 +20,18 @@ SCORES = {
     "real streets": ("kitti-2012", "fl"),
     "synthetic, all pixels": ("world-val", "fl"),
     "synthetic, people and vehicles": ("world-val", "fl_objects"),
+    "synthetic, class boundaries": ("world-val", "epe_boundary"),
 }
+UNITS = {"fl": "Fl, %", "epe": "EPE, px"}
 VARIANTS = {
     "v1": "V1",
     "v1-no-labels": "V1's control",
     "objects": "`class-weight`",
     "objects-no-labels": "`class-weight`'s control",
 }
-COLUMNS = ("scored on", "network", "Fl, %", "against the base", "against its control")
-TABLES = {
-    "answer-real": ("real streets",),
-    "answer-synthetic": ("synthetic, all pixels", "synthetic, people and vehicles"),
-}
+COLUMNS = ("scored on", "network", "error", "against the base", "against its control")
+RESULTS = Path(__file__).parents[2] / "docs" / "results"
+STORED = {"answer-large": RESULTS / "streets-large.json", "answer-small": RESULTS / "streets.json"}
 Row = dict[str, Any]
 
 
@@ -45,24 +46,25 @@ def with_interval(change: Change) -> list[float]:
 
 def read_rows(summary: Summary, split: str, metric: str) -> list[Row]:
     """Return the rows of one metric on one validation set."""
-    training = find(summary["initial"]["changes"], variant="base", split=split)
-    gain = find(training["changes"], metric=metric)
-    difference, low, high = with_interval(gain)
+    initial = find(summary["initial"]["comparisons"], against="base", split=split, metric=metric)
     rows: list[Row] = [
-        {"network": "initial weights", "fl": gain["means"][0], "base": [-difference, -high, -low]},
-        {"network": "base", "fl": gain["means"][1]},
+        {"network": "initial weights", "error": initial["means"][1], "base": with_interval(initial)},
+        {"network": "base", "error": initial["means"][0]},
     ]
     for variant, name in VARIANTS.items():
         comparison = find(summary["comparisons"], variant=variant, split=split, metric=metric)
+        if comparison is None:  # The study ran without this variant.
+            continue
         row = {
             "network": name,
-            "fl": comparison["means"][1],
+            "error": comparison["means"][1],
             "base": with_interval(comparison),
             "by_seed": comparison["by_seed"],
             "detectable": comparison["smallest_visible"],
         }
         if control := find(summary["controls"], variant=variant, split=split):
-            row["control"] = with_interval(find(control["changes"], metric=metric))
+            change = find(control["changes"], metric=metric)
+            row["control"] = with_interval(change) if change else []
         rows.append(row)
     return rows
 
@@ -71,31 +73,34 @@ def format_change(change: list[float] | None) -> str:
     """Format a difference with its interval, in bold if that excludes zero."""
     if change is None:
         return ""
+    if not change:
+        return "not tested"
     difference, low, high = change
     mark = "**" if low * high > 0 else ""
     return f"{mark}{difference:+.2f}{mark} ({low:+.2f} to {high:+.2f})"
 
 
-def build_table(results: dict[str, list[Row]], titles: tuple[str, ...]) -> Table:
-    """Tabulate some of the scores. A control has no row, because the last column compares with it."""
+def build_table(results: dict[str, list[Row]]) -> Table:
+    """Tabulate the scores. A control has no row, because the last column compares with it."""
     lines = []
-    for title in titles:
-        rows = [row for row in results[title] if not row["network"].endswith("control")]
+    for title, all_rows in results.items():
+        metric = SCORES[title][1].partition("_")[0]
+        rows = [row for row in all_rows if not row["network"].endswith("control")]
         for row in rows:
             cells = (
-                title if row is rows[0] else "",
+                f"{title}: {UNITS[metric]}" if row is rows[0] else "",
                 row["network"],
-                row["fl"],
+                row["error"],
                 format_change(row.get("base")),
                 format_change(row.get("control")),
             )
             lines.append(cells)
-    first = 0 if len(titles) > 1 else 1
-    return Table(dict.fromkeys(COLUMNS[first:], ".2f"), [cells[first:] for cells in lines])
+    return Table(dict.fromkeys(COLUMNS, ".2f"), lines)
 
 
-def build_tables(results: dict[str, list[Row]]) -> dict[str, Table]:
-    return {name: build_table(results, titles) for name, titles in TABLES.items()}
+def build_tables() -> dict[str, Table]:
+    """Return the tables of the stored runs, by name."""
+    return {name: build_table(read_results(file)) for name, file in STORED.items()}
 
 
 def read_results(source: Path) -> dict[str, list[Row]]:
@@ -114,7 +119,7 @@ def main() -> None:
     results = read_results(arguments.source)
     if arguments.json:
         arguments.json.write_text(json.dumps(results, indent=1) + "\n", "utf-8")
-    print("\n\n".join(table.to_markdown() for table in build_tables(results).values()))
+    print(build_table(results).to_markdown())
 
 
 if __name__ == "__main__":

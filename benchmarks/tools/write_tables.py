@@ -43,7 +43,7 @@ def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
     stored = load_tables() | load_times()
     stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
-    study_tables = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
+    study_tables = streets.build_tables()
     divergence_tables = collapse_tables.build_tables() | mask_head_tables.build_tables()
     return stored | study_tables | divergence_tables | {"headline": build_headline(stored)}
 
