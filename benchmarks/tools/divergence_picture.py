@@ -15,6 +15,10 @@ QUICK_RUNS = {
     "float32": ("V1, float32", "#0072b2"),
     "no-v1": ("no V1, float16", "#777777"),
 }
+PUBLISHED_RUNS = {
+    "published": ("a quarter of the error", RED),
+    "published-whole-error": ("the whole error", "#e69f00"),
+}
 ROWS = {
     "1px": ("pixels within 1 px, %", 100),
     "upsampling_mean_logit": ("mean logit", 1),
@@ -35,21 +39,23 @@ def draw_run(column: Sequence[Axes], curve: Curve, label: str, color: str) -> No
 
 def main() -> None:
     runs = load_runs()
-    figure = Figure(figsize=(9.6, 5.2), layout="constrained")
-    grid = figure.subplots(3, 2, sharex="col", sharey="row", height_ratios=(2, 1, 1), width_ratios=(3, 2))
-    quick, long = grid.T
+    figure = Figure(figsize=(11, 5.4), layout="constrained")
+    grid = figure.subplots(3, 3, sharex="col", sharey="row", height_ratios=(2, 1, 1))
+    quick, published, long = grid.T
 
     curve = runs["original"]
     on_training = [100 * row["train_1px"] for row in curve]
     long[0].plot([row["step"] for row in curve], on_training, "--", color=RED, label="training scenes")
     draw_run(long, curve, "held-out scenes", RED)
-    long[0].set_title("V1 and float16 at the original's rate", loc="left", fontsize=10)
+    long[0].set_title("The stand-in with V1 and float16,\nat the original's learning rate", loc="left", fontsize=10)
 
     for name, (label, color) in QUICK_RUNS.items():
         draw_run(quick, runs[name], label, color)
-    quick[0].set_title(
-        "A mask head at 20 times the original's learning rate, held-out scenes", loc="left", fontsize=10
-    )
+    quick[0].set_title("The stand-in,\nat 20 times the original's rate", loc="left", fontsize=10)
+
+    for name, (label, color) in PUBLISHED_RUNS.items():
+        draw_run(published, runs[name], label, color)
+    published[0].set_title("The published head with V1 and float16,\nat 20 times the rate", loc="left", fontsize=10)
 
     for axes in grid[0]:
         axes.legend(frameon=False, fontsize=9, loc="lower left")

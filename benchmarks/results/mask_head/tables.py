@@ -11,6 +11,8 @@ QUICK_TITLES = {
     "factor": "with the factor 0.25",
     "half-motion": "half the motion",
     "whole-error": "rougher coarse flow",
+    "published": "the published head",
+    "published-whole-error": "the same with rougher coarse flow",
 }
 
 
