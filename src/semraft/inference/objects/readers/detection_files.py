@@ -143,7 +143,13 @@ class DetectionFiles:
                 f"{entries[0].text!r}: write a name in each line, without a title"
             )
         # A line may begin with its own number, as in `0: person`.
-        return {str(at): re.sub(rf"^{at}[\s,;:]+", "", entry.text) for at, entry in enumerate(entries)}
+        names = {str(at): re.sub(rf"^{at}[\s,;:]+", "", entry.text) for at, entry in enumerate(entries)}
+        if names and all(re.search(r"[\t,;]", name) for name in names.values()):
+            warn(
+                f"{path} has a second column, so the first class is {names['0']!r}: "
+                "write only a name in each line"
+            )
+        return names
 
     def _choose_tables(self, folder: Path, files: list[Path], frames: InputFrames) -> list[Path]:
         """Leave out the tables of other drives, whose frames may have the same names and numbers."""

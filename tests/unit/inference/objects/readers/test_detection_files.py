@@ -260,6 +260,8 @@ def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
         ("classes.txt", b"person\n", "class 1", ("person", "1")),
         ("classes.txt", b"person\ncar\n\ntruck\n", "line 3", ("person", "car")),
         ("classes.txt", b"\nperson\n  \ncar\n", "line 1.*skipped", ("person", "car")),
+        ("classes.txt", b"person;red\ncar;blue\n", "second column", ("person;red", "car;blue")),
+        ("classes.txt", b"1,person\n2,car\n", "second column", ("1,person", "2,car")),
         ("data.yaml", b"names: []", "names", ("0", "1")),
         ("data.yaml", b"names:\n\t0: person", "line 2", ("0", "1")),
     ],
