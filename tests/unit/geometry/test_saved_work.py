@@ -39,7 +39,7 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
         "video.sequence.pairs.conditions",
         "video.sequence.stream",
     ):
-        monkeypatch.setattr(f"semraft.{module}.share", lambda *_: None)
+        monkeypatch.setattr(f"semraft.{module}.enable_cache", lambda *_: None)
     np.testing.assert_array_equal(last_flow(), flow)
     assert len(calls) == 4 + 6
 
