@@ -16,8 +16,8 @@ QUICK_RUNS = {
     "no-v1": ("no V1, float16", "#777777"),
 }
 PUBLISHED_RUNS = {
-    "published": ("a quarter of the error", RED),
-    "published-whole-error": ("the whole error", "#e69f00"),
+    "published": ("accurate coarse flow", RED),
+    "published-whole-error": ("rougher coarse flow", "#e69f00"),
 }
 ROWS = {
     "1px": ("pixels within 1 px, %", 100),
@@ -47,7 +47,9 @@ def main() -> None:
     on_training = [100 * row["train_1px"] for row in curve]
     long[0].plot([row["step"] for row in curve], on_training, "--", color=RED, label="training scenes")
     draw_run(long, curve, "held-out scenes", RED)
-    long[0].set_title("The stand-in with V1 and float16,\nat the original's learning rate", loc="left", fontsize=10)
+    long[0].set_title(
+        "The stand-in with V1 and float16,\nat the original's learning rate", loc="left", fontsize=10
+    )
 
     for name, (label, color) in QUICK_RUNS.items():
         draw_run(quick, runs[name], label, color)
@@ -55,10 +57,12 @@ def main() -> None:
 
     for name, (label, color) in PUBLISHED_RUNS.items():
         draw_run(published, runs[name], label, color)
-    published[0].set_title("The published head with V1 and float16,\nat 20 times the rate", loc="left", fontsize=10)
+    published[0].set_title(
+        "The published head with V1 and float16,\nat 20 times the rate", loc="left", fontsize=10
+    )
 
     for axes in grid[0]:
-        axes.legend(frameon=False, fontsize=9, loc="lower left")
+        axes.legend(frameon=False, fontsize=9, loc="lower right" if axes is published[0] else "lower left")
     figure.savefig(STORED.parents[1] / "pictures" / "divergence.png", dpi=110)
 
 

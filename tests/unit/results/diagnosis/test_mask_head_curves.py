@@ -26,7 +26,7 @@ def test_the_warning_comes_before_the_error_has_risen_by_3_percent(name):
     pytest.fail("no warning came before the collapse")
 
 
-@pytest.mark.parametrize("name", ["float32", "no-v1"])
-def test_a_control_gets_no_warning(name):
+@pytest.mark.parametrize("name", ["float32", "no-v1", "published-whole-error"])
+def test_a_run_with_steady_logits_gets_no_warning(name):
     curve = CURVES[name]
     assert not any(warns(curve[:count]) for count in range(1, len(curve) + 1))
