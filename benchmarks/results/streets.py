@@ -4,7 +4,7 @@
     python -m benchmarks.results.streets docs/results/streets-large.json
 
 The file holds the rows of the tables, with each seed's difference from the base. `streets-large.json` has
-the runs of RAFT large, and `streets.json` has those of RAFT small.
+the runs of RAFT large, and `streets.json` has the runs of RAFT small.
 """
 
 import argparse
@@ -40,7 +40,10 @@ def find(records: list[Any], **fields: str) -> Any:
     return next((record for record in records if fields.items() <= record.items()), None)
 
 
-def with_interval(change: Change) -> list[float]:
+def with_interval(change: Change | None) -> list[float]:
+    """Return the difference and the ends of its interval, or nothing if it was not tested."""
+    if change is None or change["interval"] is None:
+        return []
     return [change["difference"], change["interval"]["low"], change["interval"]["high"]]
 
 
@@ -63,8 +66,7 @@ def read_rows(summary: Summary, split: str, metric: str) -> list[Row]:
             "detectable": comparison["smallest_visible"],
         }
         if control := find(summary["controls"], variant=variant, split=split):
-            change = find(control["changes"], metric=metric)
-            row["control"] = with_interval(change) if change else []
+            row["control"] = with_interval(find(control["changes"], metric=metric))
         rows.append(row)
     return rows
 

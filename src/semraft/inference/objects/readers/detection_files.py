@@ -146,7 +146,7 @@ class DetectionFiles:
         names = {str(at): re.sub(rf"^{at}[\s,;:]+", "", entry.text) for at, entry in enumerate(entries)}
         if names and all(re.search(r"[\t,;]", name) for name in names.values()):
             warn(
-                f"{path} has a second column, so the first class is {names['0']!r}: "
+                f"{path} seems to have a second column, so the first class is {names['0']!r}: "
                 "write only a name in each line"
             )
         return names
