@@ -132,8 +132,10 @@ def launch(
     block, warps = cells_and_warps
     grid = (triton.cdiv(cells, block), samples.shape[-1] // count)
     powers = [triton.next_power_of_2(size) for size in ((2 * radius + 2) ** 2, count)]
+    # Triton 3.9 warns unless the fusion of products and sums is stated, because its default changes.
+    options = {"num_warps": warps, "enable_fp_fusion": True}
     with torch.cuda.device(points.get_device()):  # Triton launches on the current device.
-        kernel[grid](points, samples, cells, *size, radius, *powers, block, *arguments, num_warps=warps)
+        kernel[grid](points, samples, cells, *size, radius, *powers, block, *arguments, **options)
 
 
 def compiled(function: Callable[..., Any]) -> Any:

@@ -23,6 +23,7 @@ from torch.nn import functional as F
 
 from semraft.models import correlation
 from tests.accelerators import has_cuda, showing_accelerators
+from tests.systems import run_python
 
 # importorskip would import Triton in this process, and so fix the choice of interpreter or compiler.
 NO_TRITON = importlib.util.find_spec("triton") is None
@@ -278,6 +279,22 @@ for (capability, radius), (height, width) in itertools.product(targets, ((9, 21)
 print(len({id(kernel) for kernel in compiled}), all(len(kernel.asm["cubin"]) > 0 for kernel in compiled))
 print(*sorted({kernel.metadata.target.arch for kernel in compiled}))
 """
+
+
+LAUNCH = """
+from unittest import mock
+import torch
+from semraft.ops.kernels.gpu.correlation_triton import launch
+
+kernel = mock.MagicMock()
+with mock.patch("torch.cuda.device"):
+    launch(kernel, (8, 4), torch.zeros(4, 2), torch.zeros(4, 81), (2, 2), 4)
+print(kernel.__getitem__.return_value.call_args.kwargs.get("enable_fp_fusion"))
+"""
+
+
+def test_a_launch_states_the_fusion_that_triton_warns_about() -> None:
+    assert run_python(LAUNCH) == "True\n"
 
 
 @pytest.mark.slow
