@@ -13,7 +13,7 @@ import torch
 
 from semraft.config import CorrelationKind
 from semraft.models import correlation, kernel_choice, memory
-from semraft.ops.kernels import compiled
+from semraft.ops.kernels import cache_files
 from semraft.ops.kernels.cpu import correlation_numba
 
 KERNELS = ("look_up", "look_up_backward", "correlate", "correlate_backward")
@@ -124,15 +124,15 @@ def test_plain_calls_no_kernel(kernels: ModuleType, capfd: pytest.CaptureFixture
 def test_the_cache_of_triton_moves_if_the_home_cannot_be_written(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(compiled.tempfile, "gettempdir", lambda: str(tmp_path))
+    monkeypatch.setattr(cache_files.tempfile, "gettempdir", lambda: str(tmp_path))
     monkeypatch.setenv("TRITON_CACHE_DIR", "")
     monkeypatch.setenv("TRITON_HOME", str(tmp_path))
-    compiled.require_triton_cache()
+    cache_files.require_triton_cache()
     assert os.environ["TRITON_CACHE_DIR"] == ""
     (tmp_path / "file").touch()  # Permissions would not stop root.
     monkeypatch.setenv("TRITON_HOME", str(tmp_path / "file"))
     with pytest.warns(UserWarning, match="TRITON_CACHE_DIR"):
-        compiled.require_triton_cache()
+        cache_files.require_triton_cache()
     assert Path(os.environ["TRITON_CACHE_DIR"]).parent.parent == tmp_path
 
 

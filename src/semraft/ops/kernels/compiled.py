@@ -1,18 +1,11 @@
-"""Shared support for the Numba kernels: decorators, dispatch, threading and a writable cache directory.
-
-Numba caches compiled code next to the sources or in the user's home directory. It fails if neither is
-writable, as in a container whose user owns no files. In that case the cache goes to a private folder in the
-system's temporary directory.
+"""Shared support for the Numba kernels: decorators, dispatch and threading.
 
 The kernels copy arrays element by element. For `a[:] = b`, Numba compiles the formatting of an error message,
 which adds three seconds to the first call. They loop over slices rather than from `start` to `stop` inside an
 array, where Numba's check for negative indices makes a loop eight times slower.
 """
 
-import os
-import tempfile
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import numba
@@ -21,13 +14,11 @@ from numba import njit as njit
 from numba.core import event
 from torch import Tensor
 
-from semraft.notices import inform, warn
-from semraft.ops.kernels.cache_files import KeyedCacheFile
-from semraft.ops.kernels.cache_stamps import digest_imports
+from semraft.notices import inform
+from semraft.ops.kernels.cache_files import open_cache, require_cache
+from semraft.ops.kernels.cache_files import require_triton_cache as require_triton_cache
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.ops.kernels.switch import has_own_memory, needs_plain
-from semraft.storage.paths import user_path
-from semraft.system.files import own_temporary_folder
 
 # Numba creates its settings at run time, so mypy cannot see them.
 _IS_JIT_DISABLED = numba.config.DISABLE_JIT  # type: ignore[attr-defined]
@@ -35,18 +26,15 @@ REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
 
 
-def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
-    """Return `njit` with these options, and with a cache that also depends on the imported modules."""
+def _decorator(cache: bool = False, **options: Any) -> Callable[[Callable[..., Any]], Any]:
+    """Return `njit` with these options, and optionally with the cache of `open_cache`."""
     # No kernel is called through a C pointer, and its wrapper would lengthen the compilation.
     options["no_cfunc_wrapper"] = True
 
     def decorate(func: Callable[..., Any]) -> Any:
         dispatcher: Any = njit(**options)(func)
-        # Numba has no public way to name further sources. With NUMBA_DISABLE_JIT, there is no cache.
-        if index := getattr(getattr(dispatcher, "_cache", None), "_cache_file", None):
-            stamp = index._source_stamp, digest_imports(func.__module__)
-            name = index._index_name.removesuffix(".nbi")
-            dispatcher._cache._cache_file = KeyedCacheFile(index._cache_path, name, stamp)  # type: ignore[no-untyped-call]
+        if cache and not _IS_JIT_DISABLED:
+            dispatcher._cache = open_cache(func)
         return dispatcher
 
     return decorate
@@ -67,36 +55,6 @@ inlined = _decorator(cache=True, nogil=True, error_model="numpy", forceinline=Tr
 """An `exact_kernel` that is inlined, because a call with many arrays costs as much as several points."""
 expanded = _decorator(inline="always")
 """Copy a function into each kernel that calls it, where it is compiled with that kernel's options."""
-
-
-def require_cache() -> None:
-    """If Numba has no writable cache, give it and all child processes a temporary NUMBA_CACHE_DIR."""
-    try:
-        numba.njit(cache=True)(lambda: None)  # Numba looks for a cache folder here, but compiles nothing.
-    except RuntimeError:
-        folder = own_temporary_folder()
-        os.environ["NUMBA_CACHE_DIR"] = str(folder)
-        numba.config.reload_config()  # type: ignore[no-untyped-call]
-        warn(
-            f"neither semraft's folder nor the home directory is writable, so compiled kernels are "
-            f"cached in {folder}. Set NUMBA_CACHE_DIR to a permanent folder to avoid recompiling them."
-        )
-
-
-def require_triton_cache() -> None:
-    """Set TRITON_CACHE_DIR to a temporary folder if Triton's default cache cannot be written."""
-    if os.environ.get("TRITON_CACHE_DIR"):
-        return
-    default = Path(os.environ.get("TRITON_HOME") or user_path("~"), ".triton", "cache")
-    try:
-        default.mkdir(parents=True, exist_ok=True)
-        tempfile.TemporaryFile(dir=default).close()
-    except OSError:
-        os.environ["TRITON_CACHE_DIR"] = folder = str(own_temporary_folder() / "triton")
-        warn(
-            f"{default} cannot be written: GPU kernels are cached in {folder}; set TRITON_CACHE_DIR to "
-            "keep them in a permanent folder"
-        )
 
 
 def in_threads(kernel: Callable[..., None], count: int, *arguments: Any) -> None:

@@ -8,7 +8,7 @@ import numba
 import pytest
 from numba.core import caching
 
-from semraft.ops.kernels import compiled
+from semraft.ops.kernels import cache_files, compiled
 from semraft.system import IS_WINDOWS
 
 
@@ -22,7 +22,7 @@ def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> No
         makedirs(path, exist_ok=True)
 
     monkeypatch.setattr(caching.os, "makedirs", refused)
-    monkeypatch.setattr(compiled.tempfile, "gettempdir", lambda: str(temporary))
+    monkeypatch.setattr(cache_files.tempfile, "gettempdir", lambda: str(temporary))
     monkeypatch.setenv("NUMBA_CACHE_DIR", "")
     numba.config.reload_config()
 
