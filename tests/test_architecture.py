@@ -85,7 +85,7 @@ TEXT_OF_COMMANDS = (
     "semraft.studies.exit_with_parent",
 )
 """Modules whose texts are the output of a command, so that they may name its options."""
-WRITES_RESULTS = ("score_files.py", "session.py", "runner.py", "progress.py", "job.py")
+WRITES_RESULTS = ("score_files.py", "session.py", "runner.py", "progress.py", "progress_bar.py", "job.py")
 """Files that print scores to standard output, or a command to a log."""
 FLAG = re.compile(r"(?<![\w-])--(?!shm-size|ipc|gpus|nodes|ntasks)([a-z]|$)")
 """An option that is not one of Docker or SLURM, or the dashes before a formatted name."""
@@ -203,8 +203,9 @@ def test_the_library_names_no_flags() -> None:
 
 
 def test_the_library_addresses_its_caller_through_notices() -> None:
-    for name, node in nodes_outside(("semraft.cli", "semraft.notices"), r"\bprint\(|tqdm.write|\.warn\("):
-        if isinstance(node, ast.Call) and ast.unparse(node.func) in ("print", "tqdm.write", "warnings.warn"):
+    printers = "print", "print_result", "tqdm.write", "warnings.warn"
+    for name, node in nodes_outside(("semraft.cli", "semraft.notices"), r"\bprint\w*\(|tqdm.write|\.warn\("):
+        if isinstance(node, ast.Call) and ast.unparse(node.func) in printers:
             assert name in WRITES_RESULTS
             assert not re.search("stderr|warn", ast.unparse(node)), name
 
@@ -216,6 +217,11 @@ def test_no_code_reads_variable_names_or_intercepts_every_attribute() -> None:
     found = [module for module, file in MODULES.items() if hidden.search(file.read_text("utf-8"))]
     # This module hashes a user's code to recognize stored results. No name decides how that code is called.
     assert found == ["semraft.inference.identity.user_parts"]
+
+
+def test_every_progress_bar_suits_a_log_file() -> None:
+    bars = re.compile(r"\b(tqdm|trange)\(|\(tqdm,")
+    assert [module for module, file in MODULES.items() if bars.search(file.read_text("utf-8"))] == []
 
 
 def test_only_the_system_package_knows_the_system() -> None:

@@ -109,13 +109,12 @@ def check(
         list_bad: Write the ids of unusable pairs to this file, one per line. With `-`, they go to standard
             output, and the report goes to standard error.
     """
-    from tqdm import tqdm
-
     from semraft.data import is_built_in, kind_of, open_dataset
     from semraft.data.checks.check import as_text, check_dataset
     from semraft.data.checks.own_splits import check_splits
     from semraft.data.input_files import input_files
     from semraft.outputs.opened_files import recording_opened_files
+    from semraft.system.progress_bar import ProgressBar
 
     where = Path(root) if root else None
     with recording_opened_files(Path(list_bad).is_file() and not is_built_in(dataset)) as opened:
@@ -126,7 +125,7 @@ def check(
     if list_bad and not prints_ids:
         require_writable_text(Path(list_bad), *input_files(flow_dataset), *opened)
     report = check_dataset(
-        flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair")
+        flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(ProgressBar, unit="pair")
     )
     if kind_of(dataset) == "files" and where is not None:
         report = check_splits(report, flow_dataset, where, label_table, read)
@@ -256,12 +255,11 @@ def pack(
         workers: Number of threads that read and pack pairs.
         damaged: What to do with a corrupt pair: `refuse` exits with an error, `skip` drops and reports it.
     """
-    from tqdm import tqdm
-
     from semraft.data import open_dataset
     from semraft.data.checks.requirements import refuse_doubtful_table
     from semraft.data.files.packed import pack as write
     from semraft.sample import FlowDataset
+    from semraft.system.progress_bar import ProgressBar
 
     def source(name: str) -> FlowDataset:
         flow_dataset = open_dataset(
@@ -271,6 +269,6 @@ def pack(
             refuse_doubtful_table(flow_dataset)
         return flow_dataset
 
-    bar = partial(tqdm, unit="pair")
+    bar = partial(ProgressBar, unit="pair")
     counts = write(source, root, out, split, images=images, workers=workers, damaged=damaged, progress=bar)
     print(f"pack: {out} ({', '.join(f'{count} {name} pairs' for name, count in counts.items())})")

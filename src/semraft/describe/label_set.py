@@ -4,11 +4,10 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tqdm import tqdm
-
 from semraft.data.labels.converted import converted_path
 from semraft.data.labels.label_images import ClassGuess
 from semraft.sample import Item, Labels
+from semraft.system.progress_bar import ProgressBar
 
 Conversion = Callable[[], Labels]
 """A function that computes the class ids of one image."""
@@ -56,4 +55,4 @@ def describe_second(image: Path, chosen: Path, other: Path) -> str:
 
 def with_progress(files: Collection[Item], task: str) -> Iterable[Item]:
     """Show a progress bar while iterating over many files."""
-    yield from tqdm(files, task, unit="file", disable=len(files) < MIN_FILES_FOR_BAR)
+    yield from ProgressBar(files, task, unit="file", disable=len(files) < MIN_FILES_FOR_BAR)

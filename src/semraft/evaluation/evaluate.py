@@ -11,7 +11,6 @@ from functools import partial
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
-from tqdm import tqdm
 
 from semraft.data.checks.ignored_pixels import ignored_warning
 from semraft.evaluation.background import map_in_background, readable, scorers
@@ -27,6 +26,7 @@ from semraft.sample import ClassList, Estimate, Flow, FlowDataset, FlowSample, P
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import json_ready
 from semraft.storage.pickles import accepts_old_pickles
+from semraft.system.progress_bar import ProgressBar
 
 Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
@@ -172,7 +172,7 @@ def score_pairs(
     skipped: list[Problem] = []
     predictor = as_batch_predictor(predict)
     label = f"{title}{dataset.name} {dataset.split}"
-    with tqdm(total=len(indices), desc=label, unit="pair", disable=not progress) as bar:
+    with ProgressBar(total=len(indices), desc=label, unit="pair", disable=not progress) as bar:
 
         def predictions() -> Iterator[tuple[FlowSample, Estimate]]:
             samples = readable(dataset, indices, damaged, skipped)

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Literal
 
 import numpy as np
-from tqdm import tqdm
 
 from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.data.files.formats import read_flow, write_flow
@@ -43,6 +42,7 @@ from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write
 from semraft.storage.paths import user_path
 from semraft.system.files import remove_file, remove_folder
+from semraft.system.progress_bar import ProgressBar
 from semraft.system.quoting import shell_command
 
 PACKED_BY = {
@@ -129,7 +129,7 @@ def write_submission(
     require_resumable(folder, request, pairs, model, source)
     is_recorded = False
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
-    for file, image1, image2 in tqdm(wanted, unit="pair"):
+    for file, image1, image2 in ProgressBar(wanted, unit="pair"):
         path = folder / file
         if path.exists():
             flow = None

@@ -1,10 +1,7 @@
 """Run jobs on an engine, show their progress, and collect their errors."""
 
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
-
-from tqdm import tqdm
 
 from semraft.engine.bytecode import cache_bytecode
 from semraft.engine.tasks import Engine
@@ -22,6 +19,7 @@ from semraft.studies.job_queue import NO_GPU, JobQueue
 from semraft.studies.precision import precision_warning
 from semraft.studies.preflight import check_comparable, find_versions, started_jobs
 from semraft.system.files import remove_file
+from semraft.system.progress_bar import ProgressBar, print_result
 
 WATCH_S = 1.0
 MAX_VALIDATING = 2
@@ -135,7 +133,7 @@ def _watch(
     unfinished = list(missing)
     validating = _validating(unfinished)
     state = _describe_state(f"{done} of {len(jobs)} runs done", 0, validating)
-    with tqdm(
+    with ProgressBar(
         total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study", postfix=state
     ) as bar:
         while queue.has_jobs():
@@ -163,14 +161,14 @@ def _watch(
                 unfinished.remove(job)
                 if error == NO_GPU:  # These jobs share one line at the end.
                     continue
-                tqdm.write(f"{_finished_line(job, error)} ({text})")
-                sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
+                print_result(f"{_finished_line(job, error)} ({text})")
             failures = sum(job in failed for job in jobs)
             validating_before = validating
             validating = _validating(unfinished)
             bar.set_postfix_str(_describe_state(text, failures, validating), refresh=False)
             bar.update(sum(map(last_step, jobs)) - bar.n)
-            # In a log file, do not redraw only to update the clock.
-            if sys.stderr.isatty() or not queue.has_jobs() or validating != validating_before:
+            if validating != validating_before:
+                bar.show_now()
+            else:
                 bar.refresh()
     return failed

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from tqdm import tqdm
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
@@ -36,6 +35,7 @@ from semraft.runs.study_layout import study_of
 from semraft.storage.hashes import file_sha256
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
+from semraft.system.progress_bar import ProgressBar
 from semraft.training import run_data
 from semraft.training.checks.decoder_classes import label_warnings, settle_classes
 from semraft.training.checks.gradient_checks import terms_on_frozen_encoder, try_shares
@@ -309,7 +309,9 @@ def _begin(
     timer = RunTimer(run if processes.is_main else None, prepared.feeding)
     if state.step < config.optim.steps:  # A finished run keeps its file.
         held.callback(timer.write)
-    progress = tqdm(total=config.optim.steps, initial=state.step, unit="step", disable=not processes.is_main)
+    progress = ProgressBar(
+        total=config.optim.steps, initial=state.step, unit="step", disable=not processes.is_main
+    )
     return Session(
         run=run,
         config=config,

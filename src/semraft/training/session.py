@@ -2,7 +2,6 @@
 
 import math
 import signal
-import sys
 import threading
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
@@ -11,8 +10,6 @@ from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Any
-
-from tqdm import tqdm
 
 from semraft import distributed
 from semraft.config import DECODERS, RunConfig
@@ -30,6 +27,7 @@ from semraft.storage.user_code import PluginError, plugin_options
 from semraft.system.files import remove_file, stays_open
 from semraft.system.full_memory import naming_memory_remedies
 from semraft.system.interrupts import raise_interrupt
+from semraft.system.progress_bar import print_result
 from semraft.system.quoting import shell_command
 from semraft.system.signals import STOP_SIGNALS
 from semraft.training.checks.gradient_checks import describe_failed_step
@@ -230,8 +228,7 @@ class Session:
                     self._save_validated(score)
                 remove_file(self.run / directory.SAVING)
                 if scored:
-                    tqdm.write(validation_line(read_scores(self.run), state.step))
-                    sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
+                    print_result(validation_line(read_scores(self.run), state.step))
             if self.clearml is not None:
                 self.clearml.add_flow_images(state.step)
         state.model.train()

@@ -12,7 +12,6 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 import torch
-from tqdm import tqdm
 
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import FramePair, FramePairs
@@ -27,6 +26,7 @@ from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, spread
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, validate_schema
+from semraft.system.progress_bar import ProgressBar
 from semraft.video.adaptation.held_out import Moment, Span
 from semraft.video.sequence.jobs.clips import Clip
 
@@ -202,7 +202,7 @@ def _find_moment(pair: FramePair, numbers: dict[Path, int]) -> Moment:
 def _read_stretches(drive: Drive) -> Iterator[tuple[int, FramePair]]:
     clip = drive.clip
     lost = sum(stretch.stop - stretch.start for stretch in drive.stretches)
-    with tqdm(total=lost, desc=clip.name, unit="pair") as progress:
+    with ProgressBar(total=lost, desc=clip.name, unit="pair") as progress:
         for sequence, start, stop in drive.stretches:
             for pair in pairs_at(clip.frame_pairs, clip.cut, start, stop - start):
                 lost -= 1

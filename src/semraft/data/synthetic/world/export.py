@@ -16,7 +16,6 @@ from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from jaxtyping import Int32
-from tqdm import tqdm
 
 from semraft.data.checks.alignment_errors import Sums, added
 from semraft.data.files.formats import write_flow
@@ -35,6 +34,7 @@ from semraft.outputs.checks import require_empty_folder
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, trial_folder, write_text
 from semraft.system.files import replace_file
+from semraft.system.progress_bar import ProgressBar
 
 Layout = Literal["viper", "virtual-kitti", "kitti"]
 
@@ -106,7 +106,8 @@ def _write_all(
     sums: dict[str, Sums] = defaultdict(dict)
     numbers: list[tuple[Split, int]] = [("train", number) for number in range(train)]
     numbers += [("val", number) for number in range(val)]
-    for count, (split, number) in enumerate(tqdm(numbers, desc=layout, unit="pair", disable=not progress)):
+    bar = ProgressBar(numbers, desc=layout, unit="pair", disable=not progress)
+    for count, (split, number) in enumerate(bar):
         place = count if layout == "kitti" else number
         taller, wider = _KITTI_SIZES[place % len(_KITTI_SIZES)] if layout == "kitti" else (0, 0)
         sample = scene(seed, number, (size[0] + taller, size[1] + wider), split)

@@ -1,7 +1,5 @@
 """The implementation of `semraft label`, which writes label images for a folder of frames or a video."""
 
-from tqdm import tqdm
-
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import Frames
 from semraft.data.labels.taxonomy import PALETTE
@@ -9,6 +7,7 @@ from semraft.inference.objects.labeling.label_folder import LabelFolder
 from semraft.inference.objects.labeling.labeler import Labeler
 from semraft.inference.objects.readers.label_folders import INSTANCES_FOLDER
 from semraft.notices import option, warn
+from semraft.system.progress_bar import ProgressBar
 
 
 def write_labels(labeler: Labeler, frames: Frames, folder: LabelFolder) -> int:
@@ -24,7 +23,7 @@ def write_labels(labeler: Labeler, frames: Frames, folder: LabelFolder) -> int:
     folder.check([f"{kind}/{name}.png" for name in frames.names for kind in kinds])
     count = 0
     has_objects = False
-    for name, image in tqdm(frames.frames, total=frames.count, unit="frame"):
+    for name, image in ProgressBar(frames.frames, total=frames.count, unit="frame"):
         labels = labeler(image)
         write_palette(folder.claim(f"classes/{name}.png"), labels.classes, PALETTE)
         instances = f"{INSTANCES_FOLDER}/{name}.png"

@@ -6,8 +6,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from tqdm import tqdm
-
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
 from semraft.data.files.orientation import upright_size
 from semraft.data.files.pictures import read_grid
@@ -21,6 +19,7 @@ from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, logger, option
 from semraft.sample import DamagedFile, required, spread
+from semraft.system.progress_bar import ProgressBar
 from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -167,7 +166,7 @@ def _segment(
     )
     count = 0
     is_silent = len(names) < 2 or not logger.isEnabledFor(logging.INFO)
-    for path, name in tqdm(names.items(), unit="image", disable=is_silent):
+    for path, name in ProgressBar(names.items(), unit="image", disable=is_silent):
         for image in reader.read(path) or ():
             if min(image.shape[:2]) < MIN_SIZE_PX:
                 report.left_out.append(

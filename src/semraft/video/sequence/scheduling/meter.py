@@ -9,12 +9,11 @@ import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, NoReturn, Protocol, runtime_checkable
-
-from tqdm import tqdm
+from typing import Any, Protocol, runtime_checkable
 
 from semraft.notices import SemraftWarning, inform, logger, warn
 from semraft.storage.atomic import append_line
+from semraft.system.progress_bar import ProgressBar
 
 REPORT_EVERY_S = 0.5
 """A journal gets the number of finished pairs at most this often."""
@@ -40,7 +39,7 @@ class PairBar(ExitStack):
         self._counts = dict(expected)
         self._done: dict[str, int] = {}
         self._ended = 0
-        self._bar: tqdm[NoReturn] | None = None
+        self._bar: ProgressBar | None = None
 
     def record(self, name: str, done: int, count: int) -> None:
         """Note that an input has this many pairs, of which the first `done` are finished."""
@@ -48,7 +47,9 @@ class PairBar(ExitStack):
             total = sum((self._counts | {name: count}).values())
             before = sum((self._done | {name: done}).values())
             is_silent = not logger.isEnabledFor(logging.INFO)
-            self._bar = self.enter_context(tqdm(total=total, initial=before, unit="pair", disable=is_silent))
+            self._bar = self.enter_context(
+                ProgressBar(total=total, initial=before, unit="pair", disable=is_silent)
+            )
         elif not self._bar.disable:
             self._bar.total += count - self._counts.get(name, 0)
             if name in self._done:
