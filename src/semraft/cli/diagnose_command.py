@@ -11,7 +11,8 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.options import Json
-from semraft.outputs.checks import require_writable_text
+from semraft.notices import warn
+from semraft.outputs.checks import require_writable_folder, require_writable_text
 from semraft.storage.paths import expand_home
 
 if TYPE_CHECKING:
@@ -96,15 +97,24 @@ def _print_run(run: Path, against: Path | None, out: Path | None, json: bool, ch
     if json:
         print(dumps(_as_json(diagnosis, page), indent=2))
     else:
-        print(f"{as_text(diagnosis, checks)}\n\npage: {page.resolve()}")
+        print(as_text(diagnosis, checks) + (f"\n\npage: {page.resolve()}" if page else ""))
+    if page is None:
+        warn(f"there is no page, because {run} is read-only: pass --out FILE.html to write it elsewhere")
 
 
-def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> tuple["Diagnosis", Path]:
-    """Diagnose a run, write its page, and return both."""
+def _diagnose_one(
+    run: Path, against: Path | None, out: Path | None = None
+) -> tuple["Diagnosis", Path | None]:
+    """Diagnose a run, write its page, and return both. A read-only run gets a page only with `out`."""
     from semraft.results.diagnosis import diagnose
     from semraft.results.report.diagnosis_section import write_page
 
     diagnosis, page = diagnose.diagnose(run, against), out or run / "diagnosis.html"
+    if out is None:
+        try:
+            require_writable_folder(run)
+        except ValueError:
+            return diagnosis, None
     require_writable_text(page)
     write_page(diagnosis, page)
     return diagnosis, page
@@ -146,5 +156,5 @@ def _add_checkpoints(output: _Output, targets: "Targets", images: tuple[Path, Pa
         output.blocks.append(as_text(diagnoses, images))
 
 
-def _as_json(diagnosis: "Diagnosis", page: Path) -> dict[str, Any]:
-    return diagnosis.to_json() | {"page": str(page)}
+def _as_json(diagnosis: "Diagnosis", page: Path | None) -> dict[str, Any]:
+    return diagnosis.to_json() | {"page": page and str(page)}

@@ -4,6 +4,7 @@ The report shows only numbers from this summary, and interrupting a run changes 
 describes its fields.
 """
 
+import errno
 import json
 import math
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
+from semraft.notices import warn
 from semraft.results.analysis.break_wording import (
     describe_broken,
     describe_recovered,
@@ -166,8 +168,17 @@ def summarize_study(study: Path, step: int | None = None, store: bool = True) ->
         numbers["verdict"]["answer"] += left_out
     numbers["changes"] = read_inputs(study).get("changes", [])
     if store and step is None:
-        write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
+        _store(study / SUMMARY, numbers)
     return runs, numbers
+
+
+def _store(path: Path, numbers: Summary) -> None:
+    try:
+        write_text(path, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EPERM, errno.EROFS):
+            raise
+        warn(f"{path} is not updated, because the study is read-only")
 
 
 def _choose_base(runs: Sequence[Run], study: Mapping[str, Any]) -> str | None:
