@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 install_finder()
 
-__version__ = "0.18.0"
+__version__ = "0.19.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",

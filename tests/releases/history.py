@@ -32,8 +32,9 @@ RELEASES = (
     "8d1aeec1",
     "a8932df7",
     "158e9fab",
+    "d2888c9f",
 )
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.17.0."""
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.18.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 

@@ -33,4 +33,5 @@ KINDS = {
     "streams": Kind("write_streams.py", ("8d1aeec1",)),
     "lenses": Kind("write_lenses.py", ("a8932df7",)),
     "breaks": Kind("write_breaks.py", ("158e9fab",)),
+    "tables": Kind("write_tables.py", ("d2888c9f",)),
 }

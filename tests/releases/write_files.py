@@ -46,6 +46,8 @@ HAS_CLASSES = HAS_STILLS and semraft.__version__ != "0.6.0"
 """Whether the commit has SEA-RAFT and a user's own classes, whose files `write_classes.py` writes."""
 HAS_COLLAPSE = Version(semraft.__version__) >= Version("0.12.0")
 """Whether the commit diagnoses the upsampling, and removes private names from converted weights."""
+HAS_TABLES = Version(semraft.__version__) >= Version("0.18.0")
+"""Whether the commit evaluates a whole study, and writes the tables of a report."""
 FROZEN_RUNS = {
     "segmentation": "camvid --data.root stills",
     "backbone": "camvid --data.root stills --model.backbone ./pretrained",

@@ -266,6 +266,8 @@ def json_keys() -> dict[str, Any]:
         "data check": "data check viper --dataset viper --pairs 1 --json",
         **{name: f"{name} --json" for name in ("study list", "weights", "losses")},
     }
+    if write_files.HAS_TABLES:
+        commands["evaluate study"] = "evaluate study --dataset viper --root viper --json -"
     found = {name: json.loads(write_files.run(command)) for name, command in commands.items()}
     for pattern in ("finished/*.json", "study/*.json", "pack/*.json"):
         found |= {str(file): json.loads(file.read_text()) for file in sorted(Path().glob(pattern))}
