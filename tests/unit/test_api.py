@@ -247,6 +247,14 @@ def test_reductions_of_a_flow_are_plain_numbers():
     assert type(flow / 2) is FlowArray
 
 
+@pytest.mark.parametrize("protocol", [2, pickle.HIGHEST_PROTOCOL])
+def test_a_pickled_flow_does_not_need_semraft(protocol, rng):
+    flow = rng.normal(size=(4, 6, 2)).astype(np.float32)
+    stored = pickle.dumps({"flow": flow.view(FlowArray)[::2]}, protocol)
+    assert b"semraft" not in stored
+    np.testing.assert_array_equal(pickle.loads(stored)["flow"], flow[::2], strict=True)
+
+
 @pytest.mark.parametrize("ids", [np.uint8([7, 24, 26]), np.uint16([0, 26001, 26002]), 2**40 + np.arange(3)])
 def test_labels_are_warped_without_mixing(ids, rng):
     labels, flow = rng.choice(ids, (6, 9)), np.broadcast_to(np.float32([1.4, -0.6]), (6, 9, 2))

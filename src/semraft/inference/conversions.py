@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Sequence
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol, SupportsIndex, runtime_checkable
 
 import numpy as np
 import torch
@@ -29,6 +29,10 @@ class FlowArray(np.ndarray):
             return array[()]
         is_flow = array.ndim == 3 and array.shape[2] == 2 and array.dtype.kind == "f"
         return array.view(FlowArray) if is_flow and not isinstance(array, FlowArray) else array
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> Any:
+        """Pickle a plain array, which loads without semraft."""
+        return np.asarray(self).__reduce_ex__(protocol)
 
     def _repr_png_(self) -> bytes | None:
         """Return the color-coded flow as PNG, or None if the array is only a slice, such as one component."""

@@ -14,6 +14,9 @@ from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import warp_numba
 from semraft.ops.kernels.switch import fixed_shape
 
+BORDER_TOLERANCE_PX = 1e-3
+"""A match that leaves the frame by at most this distance is a rounding error of a stationary border."""
+
 
 def warp(
     image: Float[Tensor, "B C H W"], flow: Float[Tensor, "*T B 2 H W"]
@@ -63,6 +66,15 @@ def target(flow: Float[Tensor, "*T B 2 H W"]) -> tuple[Float[Tensor, "*T B H W"]
     columns = torch.arange(width, device=flow.device, dtype=flow.dtype)
     rows = torch.arange(height, device=flow.device, dtype=flow.dtype).unsqueeze(-1)
     return flow[..., 0, :, :] + columns, flow[..., 1, :, :] + rows
+
+
+def snap_to_border(flow: Float[Tensor, "B 2 H W"]) -> Float[Tensor, "B 2 H W"]:
+    """Move the matches that leave the frame by only a rounding error onto its border."""
+    x, y = target(torch.zeros_like(flow[:1]))
+    positions = torch.stack([x, y], dim=1)
+    inside = flow.detach().clamp(-positions, positions[..., -1:, -1:] - positions)
+    overshoot = (flow.detach() - inside).abs()
+    return torch.where((overshoot > 0) & (overshoot <= BORDER_TOLERANCE_PX), inside, flow)
 
 
 def match_positions(

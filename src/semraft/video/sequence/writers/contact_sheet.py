@@ -6,11 +6,10 @@ import torch
 from jaxtyping import Integer, UInt8
 
 from semraft.data.frames import FramePair
-from semraft.ops.bounds import in_frame
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
-from semraft.ops.warp import match_positions
+from semraft.ops.warp import snap_to_border
 from semraft.sample import Estimate, Flow, Mask, required
 from semraft.video.sequence.writers.comparison import Comparison
 from semraft.video.sequence.writers.lettering import LINE_PX
@@ -36,9 +35,12 @@ _CYAN = (0, 255, 255)
 
 def untrusted(flow: Flow, backward: Flow) -> Mask:
     """Return True where a flow leaves the frame, or fails the forward-backward consistency check."""
-    flows = (np.ascontiguousarray(field) for field in (flow, backward))
-    forward, back = (torch.from_numpy(field).permute(2, 0, 1)[None] for field in flows)
-    return np.asarray((forward_backward(forward, back) | out_of_frame(forward))[0])
+    forward = snap_to_border(_to_batch(flow))
+    return np.asarray((forward_backward(forward, _to_batch(backward)) | out_of_frame(forward))[0])
+
+
+def _to_batch(flow: Flow) -> torch.Tensor:
+    return torch.from_numpy(np.ascontiguousarray(flow)).permute(2, 0, 1)[None]
 
 
 def contact_sheet(
@@ -55,7 +57,7 @@ def contact_sheet(
         objects: The objects of frame 1, which are outlined.
         moving: The independently moving pixels, which are tinted.
     """
-    leaves = ~in_frame(*match_positions(flow))
+    leaves = np.asarray(out_of_frame(snap_to_border(_to_batch(flow)))[0])
     inconsistent = doubtful & ~leaves
     first = pair.image1
     first_caption = "frame 1"
