@@ -321,22 +321,40 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
 def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarray, "H W"]:
     """Read a PNG file as a mask that is True where a pixel is not zero, or not black.
 
-    A palette stands for its colors, because Pillow and optimizers choose its order freely.
+    A palette with black or transparency stands for its colors, because Pillow and optimizers choose its order
+    freely. Any other palette stands for its indices.
     """
     path = Path(path)
     if not holds_ids(path):
         return np.asarray(read_colors(path, part).any(axis=-1))
     if is_grayscale(path) or png.has_blank_palette(chunks := png.split_png(path, read_bytes(path))):
         return np.asarray(read_ids(path, part) != 0)
+    indices = read_ids(path)
+    mask: Bool[np.ndarray, "H W"] = _find_set_entries(path, chunks, indices)[indices]
+    return mask if part is None else part.of(path, mask)
+
+
+def _find_set_entries(path: Path, chunks: png.Chunks, indices: np.ndarray) -> Bool[np.ndarray, " K"]:
+    """Decide which entries of a mask's palette are set, and report the reading if another one is possible."""
     entries = png.palette_entries(chunks)
     is_colored = entries[:, :3].any(axis=1)
     is_opaque = entries[:, 3:].all(axis=1)
     is_stencil = not is_colored.any() and not is_opaque.all()  # It is black on a transparent background.
-    indices = read_ids(path)
-    mask: Bool[np.ndarray, "H W"] = np.asarray(is_opaque & (is_colored | is_stencil))[indices]
-    if mask.all() and indices.min() == 0 < indices.max():
-        warn(f"{path} has no black pixel, so the whole mask is set: save its background as black")
-    return mask if part is None else part.of(path, mask)
+    is_visible = np.asarray(is_opaque & (is_colored | is_stencil))
+    if indices.min() > 0 or not is_visible[indices].all():
+        return is_visible
+
+    # The index 0 occurs, but no pixel is black or transparent, so the indices and the colors disagree.
+    has_background = not is_visible[: png.palette_length(chunks)].all()
+    colors = np.unique(entries[is_visible, :3], axis=0)
+    remedy = "to change that, save it as a grayscale image with 0 where it is not set"
+    if len(colors) == 1:
+        if not has_background and colors.min() < 255:
+            warn(f"{path} has only one color, which is not black, so the whole mask is set: {remedy}")
+        return is_visible
+    if has_background:  # The unused black may only fill the palette up.
+        warn(f"{path} has no black pixel, so the palette's first color counts as not set: {remedy}")
+    return np.arange(len(entries)) > 0
 
 
 def write_mask(path: Path | str, mask: Bool[np.ndarray, "H W"]) -> None:

@@ -112,9 +112,14 @@ def palette_entries(chunks: Chunks) -> UInt8[np.ndarray, "256 C"]:
     return np.column_stack([colors, np.frombuffer(bodies[b"tRNS"].ljust(256, b"\xff"), np.uint8, 256)])
 
 
+def palette_length(chunks: Chunks) -> int:
+    """Return the number of entries that a file's palette lists."""
+    return len(dict(chunks).get(b"PLTE", b"")) // 3
+
+
 def has_blank_palette(chunks: Chunks) -> bool:
     """Return whether a palette has several entries that are all alike, so that only its indices count."""
-    count = len(dict(chunks).get(b"PLTE", b"")) // 3
+    count = palette_length(chunks)
     return count != 1 and len(np.unique(palette_entries(chunks)[:count], axis=0)) <= 1
 
 

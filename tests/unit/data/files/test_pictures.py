@@ -211,10 +211,29 @@ def test_a_palette_of_a_mask_means_its_colors(tmp_path, mask, background, foregr
         np.testing.assert_array_equal(read_mask(tmp_path / "a.png"), truth)
 
 
-def test_a_palette_mask_without_black_is_reported(tmp_path: Path, mask: np.ndarray) -> None:
-    write_palette(tmp_path / "a.png", np.uint8(mask), np.uint8([[255, 255, 255], [255, 0, 0]]))
-    with pytest.warns(SemraftWarning, match=r"a\.png.*black"):
+VIRIDIS = [[68, 1, 84], [253, 231, 37]]
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("palette", [VIRIDIS, [[255, 255, 255], [255, 0, 0], [0, 0, 255]]])
+def test_a_palette_without_black_means_its_indices(palette, tmp_path: Path, mask: np.ndarray) -> None:
+    for truth in (mask, np.ones_like(mask), np.zeros_like(mask)):
+        write_palette(tmp_path / "a.png", np.uint8(truth), np.uint8(palette))
+        np.testing.assert_array_equal(read_mask(tmp_path / "a.png"), truth)
+
+
+def test_a_palette_whose_black_is_unused_means_its_indices_and_is_reported(tmp_path, mask) -> None:
+    for truth in (mask, np.zeros_like(mask)):
+        write_palette(tmp_path / "a.png", np.uint8(truth), np.uint8(VIRIDIS + 254 * [[0, 0, 0]]))
+        with pytest.warns(SemraftWarning, match=r"a\.png.*first color"):
+            np.testing.assert_array_equal(read_mask(tmp_path / "a.png"), truth)
+
+
+def test_a_palette_of_one_color_sets_the_mask_and_is_reported_unless_it_is_white(tmp_path, recwarn) -> None:
+    for color, notices in (([255, 255, 255], 0), (VIRIDIS[0], 1)):
+        write_palette(tmp_path / "a.png", np.zeros((HEIGHT, WIDTH), np.uint8), np.uint8([color]))
         assert read_mask(tmp_path / "a.png").all()
+        assert len(recwarn) == notices
 
 
 # --- invalid arguments
