@@ -49,6 +49,7 @@ from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskMo
 from semraft.engine.worker import start_early
 from semraft.notices import inform, join_some
 from semraft.runs.find import is_run, spell_weights
+from semraft.runs.request import WEIGHTS_SUFFIXES
 from semraft.system.limits import usable_cores, usable_memory
 
 if TYPE_CHECKING:
@@ -157,7 +158,7 @@ def predict(
             from semraft.video.sequence.options import convert_camera
             from semraft.video.sequence.predict_files import run_jobs
 
-        if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
+        if inputs and (inputs[0].suffix.lower() in WEIGHTS_SUFFIXES or is_run(inputs[0])):
             if weights:
                 raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
             weights, inputs = spell_weights(inputs[0]), inputs[1:]

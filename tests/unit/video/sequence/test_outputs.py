@@ -158,6 +158,16 @@ def test_the_command_writes_a_pair(tmp_path: Path, weights: Path, rng: np.random
 
 
 @pytest.mark.extended
+def test_a_ckpt_file_may_come_first(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
+    frames = tmp_path / "f1.png", tmp_path / "f2.png"
+    for frame in frames:
+        write_image(frame, picture(rng))
+    assert run("predict", weights.rename(tmp_path / "tiny.ckpt"), *frames, "--out", tmp_path / "out") == 0
+    expected = semraft.predict(semraft.load(tmp_path / "tiny.ckpt"), *frames)
+    np.testing.assert_array_equal(read_flow(tmp_path / "out" / "f1.flo")[0], expected)
+
+
+@pytest.mark.extended
 def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
     images = picture(rng), picture(rng)
     for name, image in zip(("f1.png", "f2.png"), images, strict=True):
