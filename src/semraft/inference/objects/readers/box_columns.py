@@ -72,7 +72,8 @@ def find_points(titles: tuple[str, ...]) -> dict[int, tuple[str, str]]:
     """Return the titles of x and y for each numbered point, unless there are only a box's corners 1 and 2."""
     axes: dict[str, dict[int, str]] = {"x": {}, "y": {}}
     for title in titles:
-        if numbered := re.fullmatch(r"([xy])(\d{1,9})", keyword(title.strip("<>"))):
+        numbered = re.fullmatch(r"([xy])(\d{1,9})", keyword(title.strip("<>")))
+        if numbered and len(re.findall(r"\d+", title)) == 1:  # `x1_2` belongs to a second box.
             axes[numbered[1]].setdefault(int(numbered[2]), title)
     xs, ys = axes.values()
     points = {number: (xs[number], ys[number]) for number in sorted(xs.keys() & ys.keys())}

@@ -4,7 +4,7 @@ A column whose values do not fit that meaning is ignored. Among the others, the 
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import product
+from itertools import product, takewhile
 
 import numpy as np
 
@@ -90,7 +90,7 @@ class Columns:
         """Use the first family of titles that gives boxes in pixels, and return its titles."""
         options = list(_list_boxes(self._cells, without_points(self._cells)))
         if not any(option.are_pixels for option in options):
-            options = list(_list_boxes(self._cells, _find_corners(self._cells, bool(options)))) or options
+            options = list(_list_boxes(self._cells, self._find_corners(bool(options)))) or options
         options.sort(key=lambda option: option.rank)
         if not options:
             return []
@@ -103,6 +103,42 @@ class Columns:
                 if taken != other:
                     self._doubts.append(f"{taken!r} in place of {other!r}")
         return list(best.titles.values())
+
+    def _find_corners(self, has_other_box: bool) -> list[str]:
+        """Return the titles of the numbered points if they are the two or four corners of a box.
+
+        Only the points before the first gap in the numbers count.
+
+        Raises:
+            ValueError: The table has other points, and no box.
+        """
+        points = find_points(tuple(self._cells))
+        filled = {
+            number: (self._cells[x], self._cells[y])
+            for number, (x, y) in points.items()
+            if any(self._cells[x])
+        }
+        consecutive = takewhile(lambda number: number == min(points) or number - 1 in points, points)
+        numbers = [number for number in consecutive if number in filled]
+        ignored = list(filled)[len(numbers) :]
+        if 5 in numbers and filled[5] == filled.get(1):  # A closed outline repeats its first corner.
+            numbers.remove(5)
+        if numbers == [0, 1, 2] and _lies_between(filled[0], filled[1], filled[2]):  # This is its center.
+            numbers.remove(0)
+        if numbers in ([1, 2], [1, 2, 3, 4]):
+            if ignored:
+                self.notices.append(
+                    f"the columns {points[1][0]!r} to {points[numbers[-1]][1]!r} are read as a box, without "
+                    f"{points[ignored[0]][0]!r}: if they are keypoints, add xmin, ymin, xmax and ymax"
+                )
+            return [*points[1], *points[2]]
+        if filled and not has_other_box:
+            first, last = points[min(filled)][0], points[max(filled)][1]
+            raise ValueError(
+                f"the columns {first!r} to {last!r} hold {len(filled)} points, which are not a box: add the "
+                "columns xmin, ymin, xmax and ymax"
+            )
+        return []
 
 
 class _Boxes:
@@ -131,25 +167,10 @@ class _Boxes:
         self.rank = not self.are_pixels, np.sum(~is_filled), self.family, within_family, size.mean()
 
 
-def _find_corners(cells: Cells, has_other_box: bool) -> list[str]:
-    """Return the titles of the numbered points if they are the two or four corners of a box.
-
-    Raises:
-        ValueError: The table has other points, and no box.
-    """
-    points = find_points(tuple(cells))
-    filled = {number: (cells[x], cells[y]) for number, (x, y) in points.items() if any(cells[x])}
-    if 5 in filled and filled[5] == filled.get(1):  # A closed outline repeats its first corner.
-        del filled[5]
-    if list(filled) in ([1, 2], [1, 2, 3, 4]):
-        return [*points[1], *points[2]]
-    if filled and not has_other_box:
-        first, last = points[min(filled)][0], points[max(filled)][1]
-        raise ValueError(
-            f"the columns {first!r} to {last!r} hold {len(filled)} points, which are not a box: add the "
-            "columns xmin, ymin, xmax and ymax"
-        )
-    return []
+def _lies_between(*points: tuple[list[str], list[str]]) -> bool:
+    """Check that the first of three points lies in the box from the second to the third, in every row."""
+    point, start, end = (np.array([_to_numbers(x), _to_numbers(y)]) for x, y in points)
+    return not ((point < start - ROUNDING_PX) | (point > end + ROUNDING_PX)).any()
 
 
 def _list_boxes(cells: Cells, candidates: Sequence[str]) -> Iterator[_Boxes]:

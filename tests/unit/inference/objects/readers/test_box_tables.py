@@ -2,6 +2,7 @@
 
 import json
 
+import numpy as np
 import pytest
 
 from semraft import SemraftWarning
@@ -12,6 +13,7 @@ from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_
 from tests.unit.inference.objects.readers.detection_forms import MOT, SIZED, YOLO, lines, write
 
 CORNERS = "frame,x1,y1,x2,y2"
+CENTERS = (BOXES[:, :2] + BOXES[:, 2:]) / 2
 TABLES = {
     "tabs and an index": f",{CORNERS}\n{lines('{id},0,{},{},{},{}', BOXES)}".replace(",", "\t"),
     "a comment above blanks": f"# {CORNERS}\n# more\n" + lines("0 {} {} {} {}", BOXES),
@@ -25,6 +27,8 @@ TABLES = {
     "another resolution": "filename,width,height,xmin,ymin,xmax,ymax\n"
     + lines("0.jpg,80,48,{},{},{},{}", BOXES // 2),
     "a file for each object": f"{CORNERS},id,file\n" + lines("0,{},{},{},{},{id},masks/{id}.npy", BOXES),
+    "a second box": f"{CORNERS},x1_2,y1_2,x2_2,y2_2\n" + lines("0,{},{},{},{},1,2,30,40", BOXES),
+    "a center": f"{CORNERS},x0,y0\n" + lines("0,{},{},{},{},{},{}", np.c_[BOXES, CENTERS]),
     "a hyphen in a class": f"{CORNERS},class\n" + lines("0,{},{},{},{},road-user", BOXES),
 }
 
@@ -32,6 +36,17 @@ TABLES = {
 @pytest.mark.parametrize("form", TABLES)
 def test_the_tables_of_scripts_give_the_two_cars(form, tmp_path):
     assert_two_cars(open_for_video(write(tmp_path, "0.txt", TABLES[form])).instances(0, FRAME))
+
+
+def test_a_box_beside_points_with_other_numbers_is_read_and_reported(tmp_path):
+    text = f"{CORNERS},x12,y12,x22,y22\n" + lines("0,{},{},{},{},1,2,30,40", BOXES)
+    with pytest.warns(SemraftWarning, match="'x1' to 'y2' are read as a box"):
+        assert_two_cars(open_for_video(write(tmp_path, "a.csv", text)).instances(0, FRAME))
+
+
+def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
+    with pytest.raises(DamagedFile, match="3 points"):
+        open_for_video(write(tmp_path, "a.csv", f"{CORNERS},x0,y0\n0,20,30,50,60,5,40"))
 
 
 @pytest.mark.parametrize(
