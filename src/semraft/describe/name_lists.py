@@ -9,7 +9,8 @@ from typing import NamedTuple
 from semraft.data.labels.class_table import color_text, read_color, read_id
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL
-from semraft.storage.table_rows import Row, find_header, read_class_lines, read_lines, rows_below
+from semraft.storage.class_names import read_class_names
+from semraft.storage.table_rows import Row, find_header, read_lines, rows_below
 
 FILE_NAMES = (
     "labelmap.txt",  # CVAT
@@ -20,13 +21,6 @@ FILE_NAMES = (
     "label_colors.txt",  # CamVid and CVAT
 )
 """The names of the lists. If a folder has several, the first one counts."""
-_RGB = r"(?P<color>\d+[\s,]+\d+[\s,]+\d+)"
-_COLORED_LINES = (
-    rf"(?P<name>.+?)\s*:\s*{_RGB}\s*(:.*)?",  # car:250,50,83::
-    r"(?P<name>.+?):(?P<color>[^:]*):[^:]*:[^:]*",  # car:::
-    rf"{_RGB}\s+(?P<name>.+)",  # 64 0 128 Car
-)
-_NUMBERED_LINE = r"(?P<id>\d+)[\s,:]+(?P<name>.+)"
 _NAME_TITLES = ("name", "class", "class name", "class names")
 _ID_TITLES = ("pixel value", "id")
 
@@ -91,11 +85,8 @@ def _table_rows(path: Path) -> Iterator[Row]:
 
 
 def _text_rows(path: Path) -> Iterator[Row]:
-    lines = {
-        number: line for number, line in read_class_lines(path) if line and not line.startswith("#label")
-    }
-    is_numbered = all(re.fullmatch(_NUMBERED_LINE, line) for line in lines.values())
-    patterns = (*_COLORED_LINES, _NUMBERED_LINE if is_numbered else r"(?P<name>.+)")
-    for number, line in lines.items():
-        parts = next(filter(None, (re.fullmatch(pattern, line) for pattern in patterns)))
-        yield Row(f"{path} line {number}", parts.groupdict())
+    entries = read_class_names(path)
+    has_numbers = any(entry.is_numbered for entry in entries)
+    for entry in entries:
+        values = {"name": entry.name, "color": entry.color, "id": str(entry.number) if has_numbers else ""}
+        yield Row(f"{path} line {entry.line}", values)

@@ -28,7 +28,6 @@ _NO_VALUE = {"na", "n/a", "#n/a", "nan", "null", "none", "<na>", "-"}
 """Placeholders for a missing value, as R, pandas, databases and users write them."""
 _TRUE = ("yes", "y", "true", "1", "1.0", "1,0", "x", "ja", "wahr", "vrai", "verdadero")
 _FALSE = ("no", "n", "false", "0", "0.0", "0,0", "nein", "falsch", "faux", "falso")
-_CLASS_HEADERS = "name", "names", "class", "classes", "classname", "classnames"
 _SYNONYMS = {"colour": "color", "r": "red", "g": "green", "b": "blue"}
 """Other spellings of column names."""
 
@@ -160,13 +159,6 @@ def read_list(path: Path) -> list[ListEntry]:
     while entries and not entries[-1].text:
         entries.pop()
     return entries
-
-
-def read_class_lines(path: Path) -> list[ListEntry]:
-    """Read a list with a class in each line, without a header such as `name`."""
-    entries = read_list(path)
-    has_header = bool(entries) and keyword(entries[0].text).rstrip(":") in _CLASS_HEADERS
-    return entries[has_header:]
 
 
 def read_rows(path: Path, columns: Collection[str], needed: Collection[str]) -> list[Row]:

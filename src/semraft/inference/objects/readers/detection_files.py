@@ -1,6 +1,5 @@
 """A set of text or JSON files of detections, and the decisions that need all of them."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -29,8 +28,9 @@ from semraft.inference.objects.readers.matching import FrameKey, InputFrames, La
 from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
+from semraft.storage.class_names import read_class_names
 from semraft.storage.paths import absolute_path, find_in_any_case
-from semraft.storage.table_rows import as_damaged, read_class_lines, report_unknown
+from semraft.storage.table_rows import as_damaged, report_unknown
 
 CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
 SAMPLED_FRAMES = 8
@@ -48,6 +48,7 @@ class DetectionFiles:
         self.class_list = _find_class_list(folder, files)
         self.yolo = find_yolo_layout(files, options.objects_format)
         self.classes: dict[str, str] = {}
+        self.has_numbered_list = False
         if self.class_list:
             self.classes = self._read_classes(self.class_list, files)
         files = self._choose_tables(folder, files, frames)
@@ -128,28 +129,13 @@ class DetectionFiles:
         """Return the name of each class number in a list."""
         if path.suffix.lower() == ".yaml":
             return _read_yaml_classes(path)
+        frames = (frame for file in files for frame in self._read(file).frames.values())
         with as_damaged(path):
-            entries = read_class_lines(path)
+            entries = read_class_names(path, (detection.name for frame in frames for detection in frame))
         if not entries:
             warn(f"{path} names no class, so the classes stay numbers: write one name in each line")
-        if blanks := {str(at): entry.line for at, entry in enumerate(entries) if not entry.text}:
-            # A blank line may stand for an unused number, unless a detection has that number.
-            frames = (frame for file in files for frame in self._read(file).frames.values())
-            are_skipped = any(detection.name in blanks for frame in frames for detection in frame)
-            entries = [entry for entry in entries if entry.text or not are_skipped]
-            reading = "is skipped" if are_skipped else "counts as a class"
-            warn(
-                f"{path} line {min(blanks.values())} is blank and {reading}, and the first class is "
-                f"{entries[0].text!r}: write a name in each line, without a title"
-            )
-        # A line may begin with its own number, as in `0: person`.
-        names = {str(at): re.sub(rf"^{at}[\s,;:]+", "", entry.text) for at, entry in enumerate(entries)}
-        if names and all(re.search(r"[\t,;]", name) for name in names.values()):
-            warn(
-                f"{path} seems to have a second column, so the first class is {names['0']!r}: "
-                "write only a name in each line"
-            )
-        return names
+        self.has_numbered_list = any(entry.is_numbered for entry in entries)
+        return {str(entry.number): entry.name for entry in entries}
 
     def _choose_tables(self, folder: Path, files: list[Path], frames: InputFrames) -> list[Path]:
         """Leave out the tables of other drives, whose frames may have the same names and numbers."""
@@ -170,7 +156,9 @@ class DetectionFiles:
         if file.suffix.lower() == ".json":
             return read_json_file(file)
         content, names = read_text_file(file, self.options.objects_format, self.yolo), dict[str, str]()
-        if content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
+        if content.format in MOT_TRUTHS and self.has_numbered_list:
+            names = self.classes
+        elif content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
             listed = self.classes.values() or MOT_TRUTHS[content.format]
             has_zero = any(
                 detection.name == "0" for detections in content.frames.values() for detection in detections

@@ -231,6 +231,12 @@ def test_a_minimum_score_for_labels_without_scores_is_reported(tmp_path):
             assert_two_cars(open_for_video(path, min_score=0.5).instances(0, FRAME))
 
 
+def test_a_numbered_list_keeps_its_numbers_beside_the_truth_of_mot(tmp_path):
+    write(tmp_path, "labels.txt", "3: car\n7: bus\n")
+    path = write(tmp_path, "gt.txt", "1,1,10,20,30,40,1,7,1\n1,2,60,20,30,40,1,3,1\n")
+    assert open_for_video(path).instances(0, FRAME).classes == ("bus", "car")
+
+
 def read_two_classes(folder, name, content):
     (folder / "0.txt").write_text("0 0.2 0.5 0.1 0.2\n1 0.6 0.5 0.1 0.2\n", "utf-8")
     (folder / name).write_bytes(content)
@@ -244,9 +250,10 @@ def read_two_classes(folder, name, content):
         ("Classes.TXT", b"person\ncar\n"),
         ("OBJ.NAMES", "person\r\ncar".encode("utf-16")),
         ("data.YAML", b"names: [person, car]"),
-        ("classes.txt", b'# Classes\nName\n"person";\n"car";\n'),
+        ("classes.txt", b'# Classes\n"person";\n"car";\n'),
         ("classes.txt", b"person\r\r\ncar\r\r\n"),
         ("classes.txt", b"0: person\n1: car\n"),
+        ("classes.txt", b"5: bus\n1: car\n0: person\n"),
     ],
 )
 def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
@@ -261,7 +268,9 @@ def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
         ("classes.txt", b"person\ncar\n\ntruck\n", "line 3", ("person", "car")),
         ("classes.txt", b"\nperson\n  \ncar\n", "line 1.*skipped", ("person", "car")),
         ("classes.txt", b"person;red\ncar;blue\n", "second column", ("person;red", "car;blue")),
-        ("classes.txt", b"1,person\n2,car\n", "second column", ("1,person", "2,car")),
+        ("classes.txt", b"1,person\n2,car\n", "has no name", ("0", "person")),
+        ("classes.txt", b"label\nperson\ncar\n", "header.*Class 0 is 'person'", ("person", "car")),
+        ("classes.txt", b"name\ndate\n", "title.*Class 0 is 'name'", ("name", "date")),
         ("data.yaml", b"names: []", "names", ("0", "1")),
         ("data.yaml", b"names:\n\t0: person", "line 2", ("0", "1")),
     ],
