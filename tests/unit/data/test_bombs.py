@@ -3,6 +3,7 @@
 import io
 import re
 import struct
+import tracemalloc
 import zipfile
 import zlib
 from collections.abc import Callable
@@ -12,6 +13,7 @@ import cv2
 import numpy as np
 import pytest
 import torch
+from PIL import ImageFile
 
 from semraft.data.files import png
 from semraft.data.files.formats import read_flow
@@ -91,7 +93,7 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
     "npz": ("a.npz", npz_of((768000, 1024), 9, zipfile.ZIP_DEFLATED), read_flow, "but the limit is"),
     "npz of more": (
         "a.npz",
-        npz_of((3, 4), 9999, zipfile.ZIP_DEFLATED),
+        npz_of((3, 4), 5_000_000, zipfile.ZIP_DEFLATED),
         read_flow,
         "longer or",
     ),
@@ -101,10 +103,29 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
 }
 
 
+MAX_PEAK_BYTES = 1_000_000
+"""The smallest bomb inflates to 5 MB."""
+
+
+def forbid_decoding(*arguments: object, **options: object) -> None:
+    pytest.fail("the file has reached a decoder")
+
+
 @pytest.mark.parametrize("name", BOMBS)
-def test_a_bomb_is_refused_by_its_header(name: str, tmp_path: Path) -> None:
-    """A file of 3 MB can decode to 15 GB."""
+def test_a_bomb_is_refused_by_its_header(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A file of 3 MB can decode to 15 GB. tracemalloc sees Python and NumPy, but not the other libraries."""
     file, content, read, reason = BOMBS[name]
     (tmp_path / file).write_bytes(content)
+    for owner, decoder in ((cv2, "imdecode"), (ImageFile.ImageFile, "load"), (torch, "load")):
+        monkeypatch.setattr(owner, decoder, forbid_decoding)
     with pytest.raises(DamagedFile, match=f"{re.escape(str(file))}: .*{reason}"):
-        read(tmp_path / file)
+        read(tmp_path / file)  # The first call may import modules, which allocates memory too.
+
+    tracemalloc.start()
+    try:
+        with pytest.raises(DamagedFile):
+            read(tmp_path / file)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < MAX_PEAK_BYTES
