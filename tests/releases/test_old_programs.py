@@ -4,9 +4,11 @@ import importlib.resources
 import pickle
 import subprocess
 import sys
+from dataclasses import replace
 from importlib import import_module
 from inspect import ismodule
 
+import numpy as np
 import pytest
 
 from semraft.cli.options import run_config
@@ -15,6 +17,7 @@ from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 from semraft.config.recipes import RECIPES
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from tests.e2e.commands import semraft
+from tests.helpers import collate, make_sample
 from tests.patience import PATIENCE_S
 
 
@@ -70,6 +73,24 @@ def test_old_names_are_attributes_and_are_imported_by_a_star(path):
     for name in OLD_NAMES[path]:
         assert ismodule(value := getattr(module, name)) or imported[name] is value
     assert not hasattr(module, "never_there")
+
+
+@pytest.mark.extended
+def test_the_method_and_the_keyword_of_the_first_release():
+    import torch
+
+    from semraft.config.recipes import RECIPES
+    from semraft.distributed import StopReason
+    from semraft.training.state import initial_state
+    from semraft.training.step import training_step
+
+    config = replace(RECIPES["world-base"].config, precision="float32", num_updates=1)
+    state = initial_state(config, torch.device("cpu"))
+    batch = collate([make_sample(np.random.default_rng(0), 64, 72)])
+    reason = StopReason.NOT_FINITE
+    assert training_step(state, batch, config, own_ending=lambda: reason).ending is reason
+    assert training_step(state, batch, config, local_stop_reason=lambda: reason).ending is reason
+    assert state.model.head_parameters() == state.model.optional_parameters()
 
 
 def test_a_moved_submodule_is_an_attribute_of_its_old_package():

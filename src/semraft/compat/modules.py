@@ -15,6 +15,7 @@ from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any, cast
 
+from semraft.compat.aliases import OLD_KEYWORDS, OLD_METHODS, add_aliases
 from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 
 
@@ -33,7 +34,7 @@ def current_path(path: str) -> str:
 @cache
 def _old_names() -> dict[str, dict[str, str]]:
     """Return the old names by the current path of their module. A moved submodule is one of its package's."""
-    names: dict[str, dict[str, str]] = {}
+    names: dict[str, dict[str, str]] = {path: {} for path in (*OLD_METHODS, *OLD_KEYWORDS)}
     for path in MOVED_MODULES:
         package, _, name = path.rpartition(".")
         names.setdefault(current_path(package), {})[name] = path
@@ -75,6 +76,7 @@ class _CompatibleLoader(Loader):
         if self.loader is not None:
             cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
             self.loader.exec_module(module)
+        add_aliases(module)
         if "__all__" in vars(module):
             module.__all__.extend(_star_names(module))
         vars(module).setdefault("__getattr__", partial(_old_attribute, module))

@@ -163,8 +163,6 @@ class RAFT(IterativeNetwork):
     def _state_channels(self) -> tuple[int, int]:
         return self.update_block.channels
 
-    head_parameters = IterativeNetwork.optional_parameters  # Release 0.1.0 has this name.
-
 
 _features_of_raft = RAFT.features
 _refine_as_raft = RAFT.refine  # torch.compile cannot trace this access inside a method.

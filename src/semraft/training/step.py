@@ -52,7 +52,7 @@ def training_step(
     batch: FlowBatch,
     config: RunConfig,
     separate_terms: bool = False,
-    own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
+    local_stop_reason: Callable[[], StopReason] = lambda: StopReason.NONE,
     loss_function: LossFunction | None = None,
 ) -> StepResult:
     """Train on one batch. No weights are updated if the loss or gradient of any process is not finite.
@@ -62,8 +62,7 @@ def training_step(
         batch: This process's part of the batch.
         config: The run's configuration, with every `auto` resolved.
         separate_terms: Also compute the gradient of each term, with one backward pass per term.
-        own_ending: Called just before the update. Returns this process's reason to stop, if any, as
-            `Session.local_stop_reason` does. Release 0.1.0 has this keyword.
+        local_stop_reason: Called just before the update. It returns this process's reason to stop, if any.
         loss_function: A replacement for `objective`.
     """
     term_weights = state.term_weights.at(state.step + 1, config)
@@ -110,7 +109,7 @@ def training_step(
     gradients = sums.components(gradient_norm)
 
     # 5. Update the weights, if the loss and the gradient are finite in every process.
-    stop_reason = agree_on_stop_reason(own_ending(), is_finite(losses, gradients, state))
+    stop_reason = agree_on_stop_reason(local_stop_reason(), is_finite(losses, gradients, state))
     result = StepResult(
         step=state.step + 1,
         prediction=prediction,
