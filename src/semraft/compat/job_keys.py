@@ -157,7 +157,9 @@ def has_options_of_0_4(
         return False
     if source is None:
         return stored.get("objects") is None
-    fingerprints = (_fingerprint("0.4.0", source, variant) for variant in _object_options("0.4.0", options))
+    fingerprints = (
+        _fingerprint("0.4.0", source, object_options) for object_options in _object_options("0.4.0", options)
+    )
     return stored.get("objects", "") in map(digest, fingerprints)
 
 

@@ -5,7 +5,7 @@ A report compares two records. A resumed run and a study compare a record with t
 
 from typing import Literal, NamedTuple
 
-from semraft.runs.schema import ReadFiles, RunData, TruthChecksums, changed_truth
+from semraft.runs.schema import ReadFiles, RunData, TruthChecksums, changed_checksums
 from semraft.storage.checksums import FRAME_ROLES
 
 FLOW_ROLES = ("flow", "valid", "invalid")
@@ -23,20 +23,20 @@ class DataRecord(NamedTuple):
     """A digest of all files, read or not. It decides only if a record has no `files`."""
     files: ReadFiles | None
     """It is None for a dataset without files, and in the runs of releases up to 0.10.0."""
-    truth: TruthChecksums
+    checksums: TruthChecksums
 
     @property
     def roles(self) -> dict[str, bool]:
         """The `roles` of the ground truth's files. Without `files`, the checksums cover every role."""
         if self.files:
             return {role: has for role, has in self.files["roles"].items() if role not in FRAME_ROLES}
-        pairs = self.truth.values()
+        pairs = self.checksums.values()
         return {role: all(role in pair for pair in pairs) for role in self.checked_roles}
 
     @property
     def checked_roles(self) -> set[str]:
         """The roles that have checksums."""
-        return {role for pair in self.truth.values() for role in pair}
+        return {role for pair in self.checksums.values() for role in pair}
 
 
 class Difference(NamedTuple):
@@ -56,9 +56,9 @@ def training_records(data: RunData) -> dict[str, DataRecord]:
     records = {}
     for entry in data.get("train", []):
         name = entry.get("name", "")
-        truth = data.get("training_truth", {}).get(name, {})
+        checksums = data.get("training_truth", {}).get(name, {})
         records[name] = DataRecord(
-            entry.get("pairs"), None, entry.get("fingerprint"), entry.get("files"), truth
+            entry.get("pairs"), None, entry.get("fingerprint"), entry.get("files"), checksums
         )
     return records
 
@@ -67,8 +67,8 @@ def validation_record(data: RunData, split: str) -> DataRecord:
     """Return the record of a validation set. It is empty if the run has none."""
     entry = data.get("validation", {}).get(split, {})
     ids = entry.get("ids")
-    truth = data.get("validation_truth", {}).get(split, {})
-    return DataRecord(len(ids) if ids else None, ids, entry.get("fingerprint"), entry.get("files"), truth)
+    checksums = data.get("validation_truth", {}).get(split, {})
+    return DataRecord(len(ids) if ids else None, ids, entry.get("fingerprint"), entry.get("files"), checksums)
 
 
 def find_difference(record: DataRecord, other_record: DataRecord) -> Difference | None:
@@ -77,7 +77,7 @@ def find_difference(record: DataRecord, other_record: DataRecord) -> Difference 
         return None
     if (record.pairs, record.ids) != (other_record.pairs, other_record.ids):
         return Difference("pairs")
-    for pair, role in changed_truth(record.truth, other_record.truth):
+    for pair, role in changed_checksums(record.checksums, other_record.checksums):
         return Difference("ground truth", role, pair)
     if record.files and other_record.files:
         return _compare_files(record.files, other_record.files)
@@ -89,7 +89,8 @@ def find_difference(record: DataRecord, other_record: DataRecord) -> Difference 
 def has_other_roles(record: DataRecord, other_record: DataRecord) -> bool:
     """Return whether optional files were added or removed, which explains different fingerprints."""
     are_known = bool(
-        record.checked_roles & other_record.checked_roles and record.truth.keys() & other_record.truth.keys()
+        record.checked_roles & other_record.checked_roles
+        and record.checksums.keys() & other_record.checksums.keys()
     )
     changed_roles = {role for role, _ in record.roles.items() ^ other_record.roles.items()}
     return are_known and bool(changed_roles) and changed_roles.isdisjoint(FLOW_ROLES)
@@ -98,7 +99,7 @@ def has_other_roles(record: DataRecord, other_record: DataRecord) -> bool:
 def _compare_files(files: ReadFiles, other_files: ReadFiles) -> Difference | None:
     if files["ids"] != other_files["ids"]:
         return Difference("pairs")
-    for pair, role in changed_truth(files["frames"], other_files["frames"]):
+    for pair, role in changed_checksums(files["frames"], other_files["frames"]):
         return Difference("files", role.removesuffix(SHA256), pair)
     for role, digest in files["sizes"].items():
         if other_files["sizes"].get(role, digest) != digest:

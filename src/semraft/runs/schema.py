@@ -148,13 +148,13 @@ class Stage(TypedDict, total=False):
     """The run's alterations, if it has any."""
 
 
-def changed_truth(truth: TruthChecksums, other_truth: TruthChecksums) -> list[tuple[str, str]]:
+def changed_checksums(recorded: TruthChecksums, other: TruthChecksums) -> list[tuple[str, str]]:
     """Return the pair and the role of each checksum that both records have with different values."""
     return [
         (pair, role)
-        for pair, checksums in truth.items()
+        for pair, checksums in recorded.items()
         for role, checksum in checksums.items()
-        if other_truth.get(pair, {}).get(role, checksum) != checksum
+        if other.get(pair, {}).get(role, checksum) != checksum
     ]
 
 

@@ -109,10 +109,10 @@ class ActivationRanges:
 
     def take(self) -> dict[str, Tensor]:
         """Return the values collected since the last call, on the model's device, and reset them."""
-        ranges, self._largest = self._largest, {}
-        if "context" in ranges:
-            ranges["inactive_context_pct"] = inactive_pct(ranges.pop("context"), self._channels)
-        return ranges
+        maxima, self._largest = self._largest, {}
+        if "context" in maxima:
+            maxima["inactive_context_pct"] = inactive_pct(maxima.pop("context"), self._channels)
+        return maxima
 
     def close(self) -> None:
         """Remove the forward hooks."""

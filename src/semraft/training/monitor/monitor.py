@@ -96,10 +96,10 @@ class Monitor:
     def observe(self, result: StepResult, batch: FlowBatch) -> None:
         """Record the statistics of the step that has just finished, and periodically update the verdict."""
         started = time.perf_counter()
-        is_done, ranges = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
-        self._record_step(result, batch, ranges | self._masks.take())
+        is_done, maxima = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
+        self._record_step(result, batch, maxima | self._masks.take())
         if is_done and has_statistics(self.config, result.step):
-            self._record_gradients(result, batch, ranges)
+            self._record_gradients(result, batch, maxima)
         if not is_done or result.step % line_every(self.config) == 0:
             self._write_line(result.step)
         if not is_done or is_judged(result.step, self.config):
@@ -174,7 +174,7 @@ class Monitor:
         """The reader of updates. It is built late, because distributed training first replaces batch norm."""
         return UpdateReader(self.model, self.optimizer)
 
-    def _record_step(self, result: StepResult, batch: FlowBatch, ranges: StepStatistics) -> None:
+    def _record_step(self, result: StepResult, batch: FlowBatch, statistics: StepStatistics) -> None:
         """Add the statistics of a step to those of the next line of pulse.jsonl."""
         config = self.config
         if config.model.has_frozen_flow:
@@ -192,11 +192,11 @@ class Monitor:
         self.statistics.append(values)
 
         def fill() -> None:
-            values.update(ranges | batch_statistics(batch, config) | of_flow() | of_update())
+            values.update(statistics | batch_statistics(batch, config) | of_flow() | of_update())
 
         self.backlog.add(result.step, fill)
 
-    def _record_gradients(self, result: StepResult, batch: FlowBatch, ranges: StepStatistics) -> None:
+    def _record_gradients(self, result: StepResult, batch: FlowBatch, statistics: StepStatistics) -> None:
         """Compute the gradient statistics of a step and append them to health.jsonl."""
         loss, prediction = self.config.loss, result.prediction
         # A user's term may have state, or draw from the generators that the next step seeds.
@@ -214,7 +214,7 @@ class Monitor:
         of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
 
         def write() -> None:
-            numbers = ranges | gradient_stats.refinement_statistics(prediction, batch, loss) | floors()
+            numbers = statistics | gradient_stats.refinement_statistics(prediction, batch, loss) | floors()
             if result.gradients.loss_scale is not None:
                 numbers |= gradient_stats.gradient_statistics(result.gradients, names)
                 for name in gradient_stats.terms_of_frozen_features(self.config):

@@ -17,7 +17,7 @@ from semraft.runs.data_records import (
     validation_record,
 )
 from semraft.runs.directory import ENVIRONMENT, write_text
-from semraft.runs.schema import Environment, RunData, changed_truth
+from semraft.runs.schema import Environment, RunData, changed_checksums
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, OwnTable
 from semraft.storage.checksums import FRAME_ROLES
 from semraft.storage.records import read_json
@@ -100,13 +100,13 @@ def _present_record(subset: _Set, refused: Mapping[str, RefusedFile]) -> DataRec
     if files and classes and files.get("classes", classes) != classes:
         has_gained_rows = classes in map(classes_digest, dataset.earlier_readings())
         files["classes"] = classes if has_gained_rows else files["classes"]
-    checked = [index for index, pair in enumerate(dataset.pairs) if pair.id in recorded.truth]
+    checked = [index for index, pair in enumerate(dataset.pairs) if pair.id in recorded.checksums]
     return DataRecord(
         pairs=recorded.pairs and len(subset.indices),
         ids=recorded.ids and [dataset.pairs[index].id for index in subset.indices],
         fingerprint=None,
         files=files,
-        truth=truth_checksums(dataset, checked, subset.use.unread, refused),
+        checksums=truth_checksums(dataset, checked, subset.use.unread, refused),
     )
 
 
@@ -134,18 +134,18 @@ def _compare_fingerprint(
 
 
 def _removed_roles(subset: _Set) -> set[str]:
-    truth = subset.recorded.truth
+    checksums = subset.recorded.checksums
     removed = (
-        truth[pair.id].keys() - subset.dataset.roles_of(pair)
+        checksums[pair.id].keys() - subset.dataset.roles_of(pair)
         for pair in subset.dataset.pairs
-        if pair.id in truth
+        if pair.id in checksums
     )
     return set().union(*removed) - {"decoded"}
 
 
 def _find_readable_change(subset: _Set, present: DataRecord) -> Difference | None:
     indices = {pair.id: index for index, pair in enumerate(subset.dataset.pairs)}
-    for pair, role in changed_truth(subset.recorded.truth, present.truth):
+    for pair, role in changed_checksums(subset.recorded.checksums, present.checksums):
         try:
             subset.dataset[indices[pair]]
         except DamagedFile:
@@ -208,11 +208,11 @@ def record_changes(run: Path, changes: Sequence[str], validation: Validation, co
     if changes:
         environment["warnings"] = list(dict.fromkeys([*environment.get("warnings", []), *changes]))
     for subset in _sets(environment.get("data", {}), [], validation, config):
-        truth = subset.recorded.truth
+        checksums = subset.recorded.checksums
         for index in subset.indices if subset.recorded.files else ():
             pair = subset.dataset.pairs[index]
-            known = {*FRAME_ROLES, *subset.use.unread, *truth.get(pair.id, ())}
-            if pair.id in truth and subset.dataset.roles_of(pair) - known:
-                truth[pair.id] |= truth_checksums(subset.dataset, [index], known)[pair.id]
+            known = {*FRAME_ROLES, *subset.use.unread, *checksums.get(pair.id, ())}
+            if pair.id in checksums and subset.dataset.roles_of(pair) - known:
+                checksums[pair.id] |= truth_checksums(subset.dataset, [index], known)[pair.id]
     if (text := json.dumps(environment, indent=2)) != before:
         write_text(run / ENVIRONMENT, text)

@@ -61,7 +61,7 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
         return DetectionFile("", {None: []})
     delimiter = next((_delimiter(line) for _, line in rows if _is_row(line)), SPACES)
     sample = _sample_rows(rows, SAMPLED_ROWS)
-    frames: FrameDetections = {}
+    detections_by_frame: FrameDetections = {}
     with as_damaged(path):
         with located(f"line {rows[0][0]}", (ValueError, IndexError)):
             _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
@@ -72,8 +72,8 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
                 if kind != "MOTS" and "YOLO" not in kind and len(cells) != len(sample[0]):
                     raise ValueError(f"has {len(cells)} values, but the first row has {len(sample[0])}")
                 frame, detection = parse(list(map(with_point, cells)))
-            frames.setdefault(frame, []).append(detection)
-    return DetectionFile(kind, frames, first_number)
+            detections_by_frame.setdefault(frame, []).append(detection)
+    return DetectionFile(kind, detections_by_frame, first_number)
 
 
 def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
