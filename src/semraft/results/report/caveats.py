@@ -195,7 +195,7 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
             why = "The runs used other labels, or were scored by different releases."
             yield Caveat("warning", f"{text}, so their scores are not compared. {why}")
         records = [validation_record(run.environment.get("data", {}), split) for run in scored]
-        roles_by_run = [record.checked_roles | record.roles.keys() for record in records if record.truth]
+        roles_by_run = [record.checked_roles | record.roles.keys() for record in records if record.checksums]
         read_roles = {role for record in records if record.files for role in record.checked_roles}
         if not differs and (
             roles := sorted(
