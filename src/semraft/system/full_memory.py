@@ -10,7 +10,9 @@ _OF_CPU = re.compile(r"CPUAllocator")
 _OF_GPU = re.compile(
     r"\b(CUDA|HIP|XPU|MPS)\b.{0,12} out of memory"
     r"|Invalid buffer size"  # A single tensor exceeds the limit of a Mac's GPU.
-    r"|\bCU[A-Z]+_\w*ALLOC(ATION)?_FAILED"
+    r"|\b(CU|HIP|MIOPEN)[A-Z]*_\w*ALLOC(ATION)?_FAILED"
+    r"|\b(hipErrorOutOfMemory|miopenStatusAllocFailed|rocblas_status_memory_error)\b"
+    r"|_ERROR_OUT_OF_DEVICE_MEMORY\b"  # Intel's runtimes.
 )
 """torch raises OutOfMemoryError only from its own allocator on a GPU, and otherwise a plain RuntimeError."""
 FREE_THE_GPU = "close other programs that use the GPU"

@@ -33,11 +33,12 @@ def usable_memory() -> float:
     limits: list[int] = [psutil.virtual_memory().total]
     for group in _groups("memory"):
         limits += _read_numbers(group, "memory.max", "memory.high", "memory.limit_in_bytes")
-    per_node, per_cpu, cpus = (
+    per_node, per_cpu, cpus, per_gpu, gpus = (
         int(text) if (text := os.environ.get(f"SLURM_{name}", "")).isdecimal() else 0
-        for name in ("MEM_PER_NODE", "MEM_PER_CPU", "CPUS_ON_NODE")
+        for name in ("MEM_PER_NODE", "MEM_PER_CPU", "CPUS_ON_NODE", "MEM_PER_GPU", "GPUS_ON_NODE")
     )
-    if megabytes := per_node or per_cpu * cpus:  # For SLURM, 0 means all memory.
+    # SLURM may also set its default per core or node for a job that asks for memory per GPU.
+    if megabytes := per_gpu * gpus or per_node or per_cpu * cpus:  # For SLURM, 0 means all memory.
         limits.append(megabytes * 2**20)
     return min(limits) / _tasks_on_node()
 

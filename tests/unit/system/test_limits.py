@@ -61,6 +61,7 @@ def test_control_groups_limit_cores_and_memory(machine, tmp_path):
         ({"MEM_PER_NODE": "0"}, 16, 15),
         ({"MEM_PER_NODE": "4096"}, 1, 4),
         ({"MEM_PER_CPU": "512", "CPUS_ON_NODE": "16"}, 2, 8),
+        ({"MEM_PER_GPU": "2048", "GPUS_ON_NODE": "2"}, 1, 4),
     ],
 )
 def test_workers_fit_into_the_memory_of_a_slurm_job(variables, workers, loaders, monkeypatch):
