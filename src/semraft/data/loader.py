@@ -6,18 +6,16 @@ workers or processes, or on resuming, and no random state needs to be saved.
 """
 
 import dataclasses
-import gc
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypedDict
+from typing import NamedTuple, TypedDict
 
-import cv2
 import numpy as np
 import torch
-from torch.utils.data import DataLoader, Dataset, get_worker_info
+from torch.utils.data import Dataset, get_worker_info
 
 from semraft.config import DataConfig, OptimConfig
 from semraft.data import shared_memory
@@ -26,6 +24,7 @@ from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.chosen_fields import drop_unread
 from semraft.data.derived_occlusion import read_with_occlusion
 from semraft.data.labels.native_classes import convert_labels
+from semraft.data.loader_processes import load_items, make_loader
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
 from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.still_motion import move_still
@@ -44,8 +43,7 @@ from semraft.sample import (
 from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
 from semraft.system.clocks import Cost, read_clocks
-from semraft.system.signals import ignore_stop_signals, keeping_child_handler
-from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked, worker_context
+from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked
 
 CPU = torch.device("cpu")
 ATTEMPTS = 20
@@ -177,7 +175,7 @@ def training_batches(
         ValueError: The batch size is not a multiple of the number of processes, a dataset is empty, or a
             mixture weight is too small.
         DamagedFile: See `training_sample`. The error is the same with and without workers.
-        ChildProcessError: A worker was killed.
+        ChildProcessError: A worker was killed, hangs, or cannot send its batch.
     """
     assert config.workers != "auto"
     if optim.batch % processes:
@@ -288,7 +286,7 @@ class _Steps(Dataset[_Result]):
         block = block_of([sample for sample, _ in loaded], self.optional)
         if get_worker_info() is not None:
             try:
-                # The queue's own thread would do this otherwise, and drop the batch if it fails.
+                # The queue's own thread would do this otherwise, and would not know the remedy.
                 block.content.share_memory_()  # type: ignore[no-untyped-call]
             except RuntimeError as error:
                 reason = str(error).partition("\n")[0]
@@ -325,17 +323,7 @@ def _load_batches(
     steps: _Steps, numbers: range, workers: int, device: torch.device, classes: ClassList
 ) -> Generator[TrainingBatch, None, None]:
     """Return the batches of some steps. The workers start when the first batch is requested."""
-    loader = DataLoader(
-        steps,
-        batch_size=None,
-        sampler=numbers,
-        num_workers=workers,
-        multiprocessing_context=worker_context() if workers else None,
-        worker_init_fn=_start_worker,
-        pin_memory=is_pinned_for(device),
-        # Keeps DataLoader from drawing its workers' seed from the global generator.
-        generator=torch.Generator(),
-    )
+    loader = make_loader(steps, numbers, workers, is_pinned_for(device))
     return _batches_on_device(loader, device, classes)
 
 
@@ -343,59 +331,11 @@ def _batches_on_device(
     loader: Iterable[_Result], device: torch.device, classes: ClassList
 ) -> Generator[TrainingBatch, None, None]:
     """Copy a loader's batches to a device and raise its errors. Closing the generator stops the workers."""
-    # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
-    with keeping_child_handler():
-        batches: Any = _start_loader(loader)
-    try:
-        while (loaded := _next_loaded(batches)) is not None:
+    with closing(load_items(loader)) as results:
+        for loaded in results:
             if isinstance(loaded, DamagedFile | PluginError | OSError):
                 raise loaded
             batch = dataclasses.replace(loaded.block.on(device), classes=classes)
             timed = TimedBatch(batch, tuple(loaded.skipped))
             timed.cost = loaded.cost
             yield timed
-    finally:
-        if hasattr(batches, "_shutdown_workers"):
-            # Shut down explicitly. A traceback can keep the iterator alive, and Python would then wait
-            # forever at exit for workers that ignore SIGTERM.
-            batches._shutdown_workers()
-            for worker in batches._workers:
-                worker.kill()
-                worker.join()
-
-
-def _start_loader(loader: Iterable[_Result]) -> Iterator[_Result]:
-    """Start the workers with the garbage collector off, until each has frozen the objects it inherits."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return iter(loader)
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-def _next_loaded(batches: Iterator[_Result]) -> _Result | None:
-    """Return the next batch or its error, or None after the last batch. A dead worker is also an error."""
-    try:
-        return next(batches, None)
-    except (RuntimeError, OSError, EOFError) as error:
-        # This error comes from DataLoader or from its socket, because read errors are returned as values.
-        workers = getattr(batches, "_workers", ())
-        if isinstance(error, RuntimeError) and all(worker.is_alive() for worker in workers):
-            raise
-        return ChildProcessError(
-            f"a loader process was killed ({error}), perhaps for lack of memory or of shared memory "
-            f"({shared_memory.REMEDY})"
-        )
-
-
-def _start_worker(worker: int) -> None:
-    # The parent's garbage may hold a video decoder, whose destructor would wait for its threads forever.
-    gc.freeze()
-    gc.enable()
-    # Use one core per worker. With the value 1, a forked OpenCV would wait forever for its parent's threads.
-    cv2.setNumThreads(0)
-    # Ctrl-C, torchrun and SLURM also signal the workers. The training process saves first and then stops
-    # them.
-    ignore_stop_signals()

@@ -1,7 +1,6 @@
 """The shared memory through which loader workers send their batches.
 
-Docker limits /dev/shm to 64 MB by default, which cannot hold two batches of the VIPER recipes. When /dev/shm
-is full, torch's DataLoader drops the batch and then waits for it forever.
+Docker limits /dev/shm to 64 MB by default, which cannot hold two batches of the VIPER recipes.
 """
 
 import math

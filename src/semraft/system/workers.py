@@ -6,11 +6,15 @@ would not be found. These workers get the user's functions by value instead.
 """
 
 import multiprocessing
+import os
 import pickle
 import sys
+import tempfile
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from importlib.machinery import ModuleSpec
+from multiprocessing import queues, util
 from multiprocessing.context import BaseContext, SpawnContext, SpawnProcess
 from typing import Any, Generic, TypeVar
 
@@ -19,6 +23,9 @@ from semraft.system.shared_state import process_lock
 from semraft.system.signals import ignore_stop_signals
 
 Result = TypeVar("Result")
+MAX_SOCKET_FOLDER_BYTES = 64
+"""A socket's path may have 103 bytes on macOS and 107 on Linux, and `multiprocessing` adds up to 39."""
+SHORT_FOLDERS = ("/tmp", "/var/tmp", "/dev/shm")
 _STARTING = process_lock()
 
 
@@ -34,7 +41,22 @@ def are_forked() -> bool:
 
 def worker_context() -> BaseContext:
     """Return the context that starts workers. Unless they are forked, pass functions as `PackedFunction`."""
-    return multiprocessing.get_context("fork") if are_forked() else _Context()
+    return _ForkContext() if are_forked() else _Context()
+
+
+def use_short_socket_folder() -> None:
+    """Let a worker hand over shared memory even if TMPDIR is too long for the socket that it needs."""
+    temporary = tempfile.gettempdir()
+    if sys.platform == "win32" or len(os.fsencode(temporary)) <= MAX_SOCKET_FOLDER_BYTES:
+        return
+    # multiprocessing has no option for this. It creates its folder once, and removes it at exit.
+    multiprocessing.current_process()._config.pop("tempdir", None)  # type: ignore[attr-defined]
+    for folder in SHORT_FOLDERS:
+        tempfile.tempdir = folder
+        with suppress(OSError):
+            util.get_temp_dir()
+            break
+    tempfile.tempdir = temporary
 
 
 def is_spawned_worker() -> bool:
@@ -44,6 +66,10 @@ def is_spawned_worker() -> bool:
 
 class UnpackingFailed(OSError):
     """A worker cannot load a `PackedFunction`, for example because it cannot import one of its modules."""
+
+
+class SendingFailed(OSError):
+    """A worker cannot send its result. The parent receives this error in the place of that result."""
 
 
 class PackedFunction(Generic[Result]):
@@ -110,5 +136,27 @@ def _arrive() -> _Process:
     return object.__new__(_Process)
 
 
-class _Context(SpawnContext):
+class _ReportingQueue(queues.Queue):  # type: ignore[type-arg]
+    """A queue of numbered results. A plain queue drops what it cannot pickle, and its reader waits on."""
+
+    def _on_queue_feeder_error(self, error: Exception, item: tuple[int, object]) -> None:
+        number, result = item
+        if not isinstance(result, SendingFailed):
+            self.put((number, SendingFailed(f"{type(error).__name__}: {error}".partition("\n")[0])))
+
+
+class _ReportingContext(BaseContext):
+    def Queue(self, maxsize: int = 0) -> _ReportingQueue:
+        return _ReportingQueue(maxsize, ctx=self)
+
+
+class _Context(_ReportingContext, SpawnContext):
     Process = _Process
+
+
+class _ForkContext(_ReportingContext):
+    _name = "fork"
+
+    @property
+    def Process(self) -> Any:
+        return multiprocessing.get_context("fork").Process  # type: ignore[attr-defined]

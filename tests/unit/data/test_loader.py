@@ -5,6 +5,7 @@ import multiprocessing
 import os
 import random
 import signal
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from functools import partial
@@ -21,14 +22,14 @@ from torch.utils.data._utils.pin_memory import pin_memory
 
 from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.config.per_dataset import parse_mixture, parse_roots
-from semraft.data import open_dataset
+from semraft.data import loader_processes, open_dataset
 from semraft.data.loader import (
     _batches_on_device,
-    _next_loaded,
     _Steps,
     training_batches,
     training_sample,
 )
+from semraft.data.loader_processes import load_items
 from semraft.data.mixture import BLOCK, block_shares, sample_address
 from semraft.data.sample_cache import keep_in_memory
 from semraft.data.subsets import limit_pairs, validation_draw
@@ -379,9 +380,7 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
 
 @pytest.mark.extended
 def test_the_death_of_a_worker_is_an_error_of_the_next_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    # By default, torch looks for dead workers only every five seconds.
-    fetch = torch.utils.data.dataloader._MultiProcessingDataLoaderIter._try_get_data
-    monkeypatch.setattr(fetch, "__defaults__", (0.1,))
+    monkeypatch.setattr(loader_processes, "POLL_S", 0.1)
     child_ended = signal.SIGINT if IS_WINDOWS else signal.SIGCHLD  # Windows has no SIGCHLD.
     before = signal.getsignal(child_ended)
     optim = dataclasses.replace(OPTIM, steps=50)
@@ -396,15 +395,48 @@ def test_the_death_of_a_worker_is_an_error_of_the_next_batch(monkeypatch: pytest
     assert not any(worker.is_alive() for worker in workers)
 
 
+def test_workers_deliver_under_a_long_temporary_folder(tmp_path, monkeypatch):
+    folder = tmp_path / ("job" * 30)
+    folder.mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(folder))
+    monkeypatch.setitem(multiprocessing.current_process()._config, "tempdir", str(folder))
+    with_workers, without = (
+        training_batches([make_dataset()], [1.0], dataclasses.replace(CONFIG, workers=workers), 42, OPTIM)
+        for workers in (1, 0)
+    )
+    for batch, expected in zip(with_workers, without, strict=True):
+        assert_same(batch, expected)
+
+
+def test_a_result_that_a_worker_cannot_send_is_an_error():
+    def failing(pair):
+        raise OSError(errno.EMFILE, threading.Lock())
+
+    dataset = dataclasses.replace(make_dataset(), read=failing)
+    batches = training_batches([dataset], [1.0], dataclasses.replace(CONFIG, workers=1), 42, OPTIM)
+    with pytest.raises(ChildProcessError, match=r"cannot pickle.*data\.workers"):
+        next(batches)
+
+
+def test_a_worker_that_delivers_nothing_is_an_error(monkeypatch):
+    monkeypatch.setattr(loader_processes, "POLL_S", 0.05)
+    monkeypatch.setattr(loader_processes, "MAX_WAIT_S", 0.2)
+    dataset = dataclasses.replace(make_dataset(), read=lambda pair: threading.Event().wait())
+    batches = training_batches([dataset], [1.0], dataclasses.replace(CONFIG, workers=1), 42, OPTIM)
+    with pytest.raises(ChildProcessError, match=r"no batch.*data\.root"):
+        next(batches)
+
+
 def test_a_socket_that_a_dead_worker_leaves_is_its_death() -> None:
     def failing(error: Exception) -> Iterator[Any]:
         raise error
         yield
 
     for lost in (ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"), EOFError()):
-        assert isinstance(_next_loaded(failing(lost)), ChildProcessError)
+        with pytest.raises(ChildProcessError, match="killed"):
+            next(load_items(failing(lost)))
     with pytest.raises(RuntimeError, match="shapes"):
-        _next_loaded(failing(RuntimeError("shapes do not fit")))
+        next(load_items(failing(RuntimeError("shapes do not fit"))))
 
 
 def test_a_data_set_that_is_damaged_throughout_stops_the_run() -> None:
