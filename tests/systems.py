@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import pytest
 
@@ -20,6 +21,22 @@ needs_symlinks = pytest.mark.skipif(
     IS_WINDOWS, reason="needs POSIX symbolic links, which Wine lacks and Windows reserves for administrators"
 )
 needs_shell = pytest.mark.skipif(IS_WINDOWS, reason="runs a script for a POSIX shell")
+POLITE_SIGNALS = [
+    getattr(signal, name)
+    for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGXCPU", "SIGBREAK")
+    if hasattr(signal, name)
+]
+polite_signals = pytest.mark.parametrize("number", POLITE_SIGNALS, ids=lambda number: number.name)
+
+
+@contextmanager
+def handling(number: int, handler: Any) -> Iterator[None]:
+    """Set a signal's handler in a `with` block. The tests may run under `nohup`, or in the background."""
+    before = signal.signal(number, handler)
+    try:
+        yield
+    finally:
+        signal.signal(number, before)
 
 
 def native(text: str) -> str:

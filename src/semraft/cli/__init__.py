@@ -6,12 +6,13 @@ a traceback from another package or be swallowed by it, as happens in torch.
 
 import os
 import signal
-import threading
+from contextlib import suppress
 from traceback import walk_stack
 from types import FrameType
 
 from semraft.engine.imports import fast_imports
 from semraft.system.interrupts import raise_interrupt
+from semraft.system.signals import absorb_repeated_requests, free_signals
 
 __all__ = ["fast_imports", "stop"]
 
@@ -20,13 +21,12 @@ def stop(number: int, frame: FrameType | None) -> None:
     """Handle a signal by ending the command as Ctrl-C does."""
     callers = () if frame is None else walk_stack(frame)
     if any(caller.f_code.co_filename.startswith("<frozen importlib") for caller, _ in callers):
-        os.write(2, b"semraft: stopped\n")
+        with suppress(OSError):  # The terminal may be lost.
+            os.write(2, b"semraft: stopped\n")
         os._exit(1)
+    absorb_repeated_requests()
     raise_interrupt(frame)
 
 
-if (
-    threading.current_thread() is threading.main_thread()
-    and signal.getsignal(signal.SIGINT) is signal.default_int_handler
-):
+if free_signals([signal.SIGINT]):
     signal.signal(signal.SIGINT, stop)

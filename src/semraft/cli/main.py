@@ -31,14 +31,15 @@ from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
 from semraft.cli.predict_help import predict_help
 from semraft.cli.spellings import translate_spellings
-from semraft.cli.streams import accept_any_text, is_output_closed
+from semraft.cli.streams import accept_any_text
 from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
 from semraft.outputs.checks import require_writable_text
 from semraft.system.full_memory import is_out_of_memory
-from semraft.system.signals import TERMINATING_SIGNALS, listen_for_stop
+from semraft.system.lost_output import NO_READER, tolerating_lost_output
+from semraft.system.signals import TERMINATING_SIGNALS, free_signals, listen_for_stop
 
 OUT_OF_TIME = 75
 """The exit code of a run that --max-minutes stopped. It is EX_TEMPFAIL in sysexits.h."""
@@ -145,31 +146,44 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
 """The function of each command. If it returns a number, that is the exit code."""
 GROUPS = tuple(GROUP_PURPOSES)
 """The first words of the two-word commands."""
+WRITING_COMMANDS = (
+    *("demo", "train", "adapt", "study run", "predict", "calibrate", "label", "convert", "export", "submit"),
+    *("report", "data synthesize", "data describe", "data pack"),
+)
+"""The commands whose results are files. They succeed even if nobody reads what they print."""
 
 
 def main() -> None:
     """Run the command in `sys.argv` and exit with its exit code."""
     accept_any_text()
-    if not sys.stderr.isatty():
-        os.environ.setdefault("TQDM_MININTERVAL", "10")  # Keep progress bars from flooding a log file.
+    if not os.isatty(2):
+        os.environ.setdefault("TQDM_MININTERVAL", "10")  # Keep the bars of plugins from flooding a log file.
     # Small training steps are faster with spinning threads.
     if sys.argv[1:2] not in (["train"], ["adapt"], ["study"]):
         # Let idle threads sleep. On a busy machine, spinning threads slow a prediction down many times.
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.
-        for number in TERMINATING_SIGNALS:
+        for number in free_signals(TERMINATING_SIGNALS):
             signal.signal(number, stop)
     listen_for_stop()
-    try:
-        code = run(sys.argv[1:])
-        sys.stdout.flush()
-    except OSError as error:
-        if not is_output_closed(error):
-            raise
-        # Python flushes the output again at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        code = 1
-    sys.exit(code)
+    sys.exit(_run_without_needing_output(sys.argv[1:]))
+
+
+def _run_without_needing_output(arguments: Sequence[str]) -> int:
+    """Run a command to its end, whatever becomes of its terminal, its pipe or its log file."""
+    with tolerating_lost_output() as output:
+        try:
+            code = run(arguments)
+        except BrokenPipeError:  # The pipe was named as an output file.
+            return 1
+        output.flush()
+        if output.error is None:
+            return code
+        if output.error.errno not in NO_READER:
+            print(f"semraft: the standard output is incomplete: {output.error.strerror}", file=sys.stderr)
+        elif any(" ".join(arguments[:words]) in WRITING_COMMANDS for words in (1, 2)):
+            return code
+        return code or 1
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -201,7 +215,7 @@ def run(arguments: Sequence[str]) -> int:
         print("semraft: stopped", file=sys.stderr)
         return 1
     except (ValueError, OSError, RuntimeError, MemoryError) as error:
-        if isinstance(error, OSError) and is_output_closed(error):
+        if isinstance(error, BrokenPipeError):
             raise
         code = _exit_code(error)
         if code is None or os.environ.get("SEMRAFT_TRACEBACK"):

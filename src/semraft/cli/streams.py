@@ -1,6 +1,5 @@
 """The standard output and the standard error of a command."""
 
-import errno
 import io
 import os
 import sys
@@ -21,14 +20,3 @@ def accept_any_text() -> None:
             stream.reconfigure(
                 encoding=encoding, errors="surrogateescape" if restores_names else "backslashreplace"
             )
-
-
-def is_output_closed(error: OSError) -> bool:
-    """Return whether an error arose because a reader such as `head` has closed the standard output."""
-    if error.errno != errno.EINVAL or error.filename:
-        return isinstance(error, BrokenPipeError)
-    try:  # Windows reports a closed pipe as an invalid argument, which has other causes too.
-        print(flush=True)  # An unbuffered output has nothing left to flush, so this writes a line.
-    except OSError:
-        return True
-    return False

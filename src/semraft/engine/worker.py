@@ -21,7 +21,8 @@ from typing import IO, Any, TypeVar
 
 from semraft.engine.imports import fast_imports
 from semraft.system.interrupts import raise_interrupt
-from semraft.system.signals import TERMINATING_SIGNALS
+from semraft.system.lost_output import tolerating_lost_output
+from semraft.system.signals import absorb_repeated_requests, ignore_stop_signals
 
 Result = TypeVar("Result")
 
@@ -187,8 +188,7 @@ def serve() -> None:
     def interrupt(number: int, frame: FrameType | None) -> None:
         if not is_busy.is_set():
             os._exit(1)
-        for later in TERMINATING_SIGNALS:  # A second signal would interrupt the saving.
-            signal.signal(later, lambda *_: None)
+        absorb_repeated_requests()
         raise_interrupt(frame)
 
     def read() -> None:
@@ -200,13 +200,13 @@ def serve() -> None:
             threading.Event().wait(GRACE_S)
         os._exit(0)
 
-    for number in TERMINATING_SIGNALS:
-        signal.signal(number, interrupt)
+    ignore_stop_signals()  # The parent gets them too. It decides, and then closes the pipe.
+    signal.signal(signal.SIGTERM, interrupt)
     threading.Thread(target=read, daemon=True).start()
     with fast_imports():
         for module in sys.argv[1:]:
             import_module(module)
-    with suppress(KeyboardInterrupt, BrokenPipeError):
+    with suppress(KeyboardInterrupt, BrokenPipeError), tolerating_lost_output():
         while True:
             with fast_imports():
                 call: tuple[Any, ...] = pickle.loads(calls.get())

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from semraft.system.members import Members
-from semraft.system.signals import STOP_EVENT, listen_for_stop
+from semraft.system.signals import STOP_EVENT, TERMINATING_SIGNALS, free_signals, listen_for_stop
 
 if sys.platform == "win32":
     import psutil
@@ -92,7 +92,7 @@ class ProcessGroup:
 def lead_group(
     command: Sequence[str], parent: int, grace_s: float, stop_otherwise: Callable[[], bool]
 ) -> int:
-    """Run a command, and ask it to stop when the process `parent` has ended or SIGTERM has arrived.
+    """Run a command, and ask it to stop when the process `parent` has ended or a stop signal has arrived.
 
     The function returns when the processes that the command has started have ended too.
 
@@ -115,7 +115,8 @@ def lead_group(
     is_orphan = _watch_parent(parent)
     if is_orphan():
         return 1
-    signal.signal(signal.SIGTERM, ask)
+    for number in {signal.SIGTERM, *free_signals(TERMINATING_SIGNALS)}:  # The parent asks with SIGTERM.
+        signal.signal(number, ask)
     listen_for_stop()
     child = _start_member(command)
     while child.poll() is None and not is_asked and not is_orphan():

@@ -8,17 +8,56 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 if sys.platform == "win32":
     TERMINATING_SIGNALS = (signal.SIGTERM, signal.SIGBREAK)
 else:
-    TERMINATING_SIGNALS = (signal.SIGTERM,)
-"""The requests that end a process at once, unless it has a handler. SIGBREAK is Ctrl-Break."""
+    TERMINATING_SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGXCPU)
+"""The requests that end a process at once, unless it has a handler. SIGBREAK is Ctrl-Break, SIGHUP is a lost
+connection, and the others are the warnings of schedulers."""
 STOP_SIGNALS = (signal.SIGINT, *TERMINATING_SIGNALS)
 STOP_EVENT = "SEMRAFT_STOP_EVENT"
 """The environment variable that names the event of a process's group."""
+REPLACEABLE_HANDLERS = ("semraft.", "clearml.")
+"""The packages whose handlers are not the caller's choice. ClearML's would exit before a run has saved."""
+
+
+def free_signals(numbers: Iterable[signal.Signals]) -> list[signal.Signals]:
+    """Return the signals that semraft may catch, because its caller neither ignores nor handles them.
+
+    `nohup` ignores SIGHUP, for example, and submitit handles SIGUSR2. Only the main thread may catch any.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        return []
+    return [number for number in numbers if _is_replaceable(signal.getsignal(number))]
+
+
+def _is_replaceable(handler: object) -> bool:
+    is_default = handler in (signal.SIG_DFL, signal.default_int_handler)
+    return is_default or str(getattr(handler, "__module__", "")).startswith(REPLACEABLE_HANDLERS)
+
+
+def absorb_repeated_requests() -> None:
+    """Keep further requests other than Ctrl-C from interrupting a process that saves its work.
+
+    A hangup comes from both the terminal and the shell, and SIGXCPU comes every second.
+    """
+    for number in free_signals(TERMINATING_SIGNALS):
+        signal.signal(number, _absorb)
+
+
+def _absorb(number: int, frame: object) -> None:
+    """Do nothing. Unlike SIG_IGN, a handler is not inherited by the programs that this process starts."""
+
+
+def signal_main_thread(number: int) -> None:
+    """Send a signal to the main thread. Except on Windows, this interrupts its blocked system call."""
+    if sys.platform == "win32":
+        signal.raise_signal(number)
+    else:
+        signal.pthread_kill(threading.main_thread().ident or 0, number)
 
 
 def listen_for_stop() -> None:

@@ -1,14 +1,11 @@
 """A training session: the state and the open files of one process while it trains a run."""
 
 import math
-import signal
-import threading
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from types import FrameType
 from typing import Any
 
 from semraft import distributed
@@ -26,10 +23,9 @@ from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.system.files import remove_file, stays_open
 from semraft.system.full_memory import naming_memory_remedies
-from semraft.system.interrupts import raise_interrupt
 from semraft.system.progress_bar import print_result
 from semraft.system.quoting import shell_command
-from semraft.system.signals import STOP_SIGNALS
+from semraft.system.stop_requests import catching_stop_signals, interruptible_wait
 from semraft.training.checks.gradient_checks import describe_failed_step
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.backlog import postponed
@@ -207,8 +203,8 @@ class Session:
     def _validate(self, keep_pairs: bool) -> None:
         state, config = self.state, self.config
         keep_pairs |= state.step == config.optim.steps or config.tracker == "clearml"
-        remedy = f"start a new run with smaller frames in {option('data.validation')}"
-        with naming_memory_remedies(str(reference_tensor(state.model).device), "a validation", remedy):
+        device = str(reference_tensor(state.model).device)
+        with naming_memory_remedies(device, "a validation", _validation_remedy(config)):
             scored = validate(
                 state.scored,
                 self.validation,
@@ -321,6 +317,15 @@ class Session:
     save_on_the_way_out = save_on_exit
 
 
+def _validation_remedy(config: RunConfig) -> str:
+    """Say how a validation needs less memory. The correlation volume of a 1080p pair takes 5.6 GB."""
+    changes = [option("model.correlation", "auto")] if config.model.correlation == "all-pairs" else []
+    changes += [option("kernels", "auto")] if config.kernels == "plain" else []
+    if changes:
+        return f"resume with {' and '.join(changes)} to avoid storing the correlation volume"
+    return f"start a new run whose {option('data.validation')} names datasets with smaller frames"
+
+
 def _frozen_parts(config: RunConfig) -> tuple[str, ...]:
     """Return the flags for the parts of the network whose scores are constant and cannot select best.pt."""
     if not config.model.has_frozen_flow:
@@ -333,7 +338,8 @@ def _frozen_parts(config: RunConfig) -> tuple[str, ...]:
 def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | None:
     """Return the next batch, None after the last one, or the error if the batch cannot be read."""
     try:
-        return next(batches, None)
+        with interruptible_wait("the next batch"):
+            return next(batches, None)
     except (DamagedFile, PluginError, OSError, RuntimeError) as error:
         return error
 
@@ -345,19 +351,5 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
     In a single process, a second SIGINT raises KeyboardInterrupt. In distributed training it does not,
     because each process gets every signal twice: once from SLURM or the terminal, and once from torchrun.
     """
-    asked = False
-
-    def ask(number: int, frame: FrameType | None) -> None:
-        nonlocal asked
-        if asked and number == signal.SIGINT and processes.count == 1:
-            raise_interrupt(frame)
-        asked = True
-
-    # Only the main thread may install handlers. In another thread, the caller's handlers stay.
-    caught = STOP_SIGNALS if threading.current_thread() is threading.main_thread() else ()
-    before = {number: signal.signal(number, ask) for number in caught}
-    try:
-        yield lambda: asked
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+    with catching_stop_signals(is_impatient=processes.count == 1) as request:
+        yield request.has_arrived

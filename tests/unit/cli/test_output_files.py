@@ -11,6 +11,7 @@ import pytest
 from semraft.cli.main import main, run
 from semraft.data.synthetic.world import export
 from semraft.outputs.checks import require_writable
+from semraft.system.signals import TERMINATING_SIGNALS
 from tests.e2e.small_study import write_inputs
 
 
@@ -66,35 +67,53 @@ def test_a_dash_lists_the_bad_pairs_on_standard_output(tmp_path, monkeypatch, ca
 
 @pytest.fixture
 def unhandled() -> Iterator[None]:
-    """Make SIGTERM fail the test instead of ending its process."""
+    """Make the terminating signals fail the test instead of ending its process."""
 
     def fail(*arguments: Any) -> None:
         raise AssertionError("it would have ended at once")
 
-    before = signal.signal(signal.SIGTERM, fail)
+    fail.__module__ = "semraft.test"  # A command would leave the handler of another package in place.
+    before = {number: signal.signal(number, fail) for number in TERMINATING_SIGNALS}
     yield
-    signal.signal(signal.SIGTERM, before)
+    for number, handler in before.items():
+        signal.signal(number, handler)
 
 
 @pytest.mark.usefixtures("unhandled")
+@pytest.mark.parametrize("sent", TERMINATING_SIGNALS, ids=lambda sent: sent.name)
 def test_a_terminated_command_removes_its_partial_output(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    sent: signal.Signals, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     scene: Callable[..., Any] = export.scene
 
     def interrupted(seed: int, number: int, *arguments: Any) -> Any:
         if number == 1:
-            signal.raise_signal(signal.SIGTERM)
+            try:
+                signal.raise_signal(sent)
+            finally:  # A repeated signal must not interrupt what the first one has started.
+                signal.raise_signal(sent)
+                (tmp_path / "saved").touch()
         return scene(seed, number, *arguments)
 
     monkeypatch.setattr(export, "scene", interrupted)
-    command = ["data", "synthesize", str(tmp_path), "--layout", "kitti", "--train", "2", "--size", "64", "72"]
+    command = [
+        "data",
+        "synthesize",
+        str(tmp_path / "data"),
+        "--layout",
+        "kitti",
+        "--train",
+        "2",
+        "--size",
+        "64",
+        "72",
+    ]
     monkeypatch.setattr(sys, "argv", ["semraft", *command])
     with pytest.raises(SystemExit) as ended:
         main()
     assert ended.value.code == 1
     assert capsys.readouterr().err.endswith("semraft: stopped\n")
-    assert not list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == [tmp_path / "saved"]
 
 
 def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""A command prints any text, whatever the encoding that its streams start with."""
+"""A command prints any text, whatever the encoding of its streams, and does not depend on their readers."""
 
 import errno
 import io
@@ -8,7 +8,6 @@ from unittest.mock import Mock
 import pytest
 
 from semraft.cli import main
-from semraft.cli.streams import is_output_closed
 
 NAME = "żółw"
 
@@ -36,10 +35,32 @@ def test_a_name_outside_the_code_page_is_printed(monkeypatch, is_terminal, varia
 
 
 @pytest.mark.parametrize("failing", ["write", "flush"])
-def test_an_invalid_argument_means_a_closed_pipe_only_if_the_output_fails(monkeypatch, failing):
-    invalid = OSError(errno.EINVAL, "Invalid argument")
-    assert is_output_closed(BrokenPipeError())
-    assert not is_output_closed(invalid)
-    monkeypatch.setattr(sys, "stdout", Mock(**{failing: Mock(side_effect=invalid)}))
-    assert is_output_closed(invalid)
-    assert not is_output_closed(OSError(errno.ENOSPC, "No space left on device"))
+@pytest.mark.parametrize(
+    ("command", "number", "code"),
+    [
+        ("predict", errno.EPIPE, 0),
+        ("study run", errno.EIO, 0),
+        ("adapt", errno.EINVAL, 0),  # This is a closed pipe on Windows.
+        ("evaluate", errno.EPIPE, 1),
+        ("predict", errno.ENOSPC, 1),
+    ],
+)
+def test_a_command_finishes_without_its_output(command, number, code, failing, monkeypatch):
+    finished = []
+
+    def run(arguments):
+        print("first", flush=True)
+        print("second", file=sys.stderr, flush=True)
+        finished.append(True)
+        return 0
+
+    lost = Mock(**{failing: Mock(side_effect=OSError(number, "lost"))}, fileno=Mock(side_effect=OSError))
+    monkeypatch.setattr(main.os, "environ", {})
+    monkeypatch.setattr(main.signal, "signal", Mock())
+    monkeypatch.setattr(main, "run", run)
+    monkeypatch.setattr(sys, "argv", ["semraft", *command.split()])
+    monkeypatch.setattr(sys, "stdout", lost)
+    monkeypatch.setattr(sys, "stderr", lost)
+    with pytest.raises(SystemExit, match=str(code)):
+        main.main()
+    assert finished

@@ -20,6 +20,9 @@ OF_GPU = [
     RuntimeError("Invalid buffer size: 17.60 GiB"),
     RuntimeError("CUDA error: out of memory\nFor debugging consider passing CUDA_LAUNCH_BLOCKING=1"),
     RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling `cublasCreate(handle)`"),
+    RuntimeError("CUDA error: HIPBLAS_STATUS_ALLOC_FAILED when calling `hipblasCreate(handle)`"),
+    RuntimeError("miopenStatusAllocFailed"),
+    RuntimeError("Native API failed. Native API returns: 39 (UR_RESULT_ERROR_OUT_OF_DEVICE_MEMORY)"),
     RuntimeError("Triton Error [CUDA]: out of memory"),
 ]
 OF_CPU = [MemoryError(), RuntimeError("DefaultCPUAllocator: can't allocate memory")]
@@ -66,6 +69,8 @@ def test_other_errors_pass(error):
         (TRAIN, "models.raft.make_lookup", "--optim.micro-batch 1"),
         (TRAIN, "training.step.update_weights", "--device cpu"),
         (f"{TRAIN} --data.validation-pairs 1", "inference.network.shared_features", "--data.validation"),
+        (f"{TRAIN} --model.correlation all-pairs", "training.session.validate", "--model.correlation auto"),
+        (f"{TRAIN} --kernels plain", "training.session.validate", "--kernels auto"),
     ],
 )
 def test_a_command_names_its_own_remedy(command, failing, remedy, error, tmp_path, monkeypatch, capsys):

@@ -23,6 +23,7 @@ from semraft.models.weights import build_model
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
+from tests.systems import handling
 from tests.unit.training.tiny_run import CONFIG, Killed, last, validated_at
 
 
@@ -221,12 +222,12 @@ def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Pa
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_request_to_stop_that_comes_twice_is_one(number: signal.Signals) -> None:
     """A terminal or SLURM signals every process, and torchrun forwards the same signal again."""
-    with session.asked_to_stop(Processes(rank=1, count=2)) as asked:
+    with handling(number, signal.SIG_DFL), session.asked_to_stop(Processes(rank=1, count=2)) as asked:
         assert not asked()
         for _ in range(2):
             signal.raise_signal(number)
         assert asked()
-    with session.asked_to_stop(Processes()) as asked:
+    with handling(number, signal.SIG_DFL), session.asked_to_stop(Processes()) as asked:
         signal.raise_signal(number)
         assert asked()
         with pytest.raises(KeyboardInterrupt) if number == signal.SIGINT else nullcontext():

@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Generator
 from dataclasses import replace
 from pathlib import Path
@@ -28,7 +29,7 @@ from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
 from tests.patience import PATIENCE_S
-from tests.systems import limit_files
+from tests.systems import limit_files, needs_signals
 from tests.unit.training.tiny_run import CONFIG as ONE_CHECKPOINT_A_STEP
 from tests.unit.training.tiny_run import last
 
@@ -117,6 +118,20 @@ def lost_worker(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     return {"open_batches": batches}
 
 
+def stuck_reading(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """Request a stop while the fourth batch never arrives."""
+
+    def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+        for number, batch in enumerate(training_batches(*arguments), start=1):
+            if number == 4:
+                monkeypatch.setattr("semraft.system.stop_requests.STUCK_S", 0.1)
+                ask()
+                threading.Event().wait(PATIENCE_S)
+            yield batch
+
+    return {"open_batches": batches}
+
+
 def asked_in_validation(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """Request a stop during the validation after the second step."""
     validate = session.validate
@@ -134,6 +149,7 @@ def asked_in_validation(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     [
         (in_step(3, ask, "predict"), 3, "step 3: .*`semraft train --resume"),
         (asked_in_validation, 2, "step 2.*validation.*--resume"),
+        pytest.param(stuck_reading, 3, "next batch.*step 3.*--resume", marks=needs_signals),
         (in_step(4, raising(RuntimeError(GLOO)), "add_losses"), 3, "has lost another"),
         pytest.param(
             lost_worker,
@@ -148,7 +164,7 @@ def asked_in_validation(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
             marks=pytest.mark.slow,
         ),
     ],
-    ids=["asked", "asked in validation", "lost process", "lost worker", "interrupted"],
+    ids=["asked", "asked in validation", "stuck", "lost process", "lost worker", "interrupted"],
 )
 def test_the_last_whole_step_is_saved_whatever_ends_the_training(
     tmp_path: Path,
