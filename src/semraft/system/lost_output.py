@@ -59,6 +59,6 @@ def tolerating_lost_output() -> Iterator[TolerantStream]:
         )
         held.callback(errors.finish)
         held.callback(output.finish)
-        held.enter_context(redirect_stdout(output))  # type: ignore[type-var]
-        held.enter_context(redirect_stderr(errors))  # type: ignore[type-var]
+        held.enter_context(redirect_stdout(output))
+        held.enter_context(redirect_stderr(errors))
         yield output

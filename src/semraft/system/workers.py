@@ -159,4 +159,4 @@ class _ForkContext(_ReportingContext):
 
     @property
     def Process(self) -> Any:
-        return multiprocessing.get_context("fork").Process  # type: ignore[attr-defined]
+        return multiprocessing.get_context("fork").Process
