@@ -57,7 +57,7 @@ def build_quick_table(runs: dict[str, Curve]) -> Table:
         "run": "",
         "change": "",
         "summed rate at the collapse": ".1f",
-        "at the end": ".1f",
+        "summed rate at the end": ".1f",
         "best EPE, px": ".2f",
         "final EPE, px": ".2f",
         "final mean logit": ".1f",
