@@ -123,7 +123,7 @@ def check(
         )
     prints_ids = list_bad == STANDARD_OUTPUT
     if list_bad and not prints_ids:
-        require_writable_text(Path(list_bad), *input_files(flow_dataset), *opened)
+        require_writable_text(Path(list_bad), *input_files(flow_dataset), *opened, argument="list_bad")
     report = check_dataset(
         flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(ProgressBar, unit="pair")
     )

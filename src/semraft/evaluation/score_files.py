@@ -29,7 +29,7 @@ class ScoreFiles(NamedTuple):
         require_distinct(paths)
         for name, path in paths.items():
             if getattr(self, name) != STANDARD_OUTPUT:
-                require_writable_text(path, *inputs)
+                require_writable_text(path, *inputs, argument=name)
 
     def write(self, evaluations: dict[str, Evaluation], comparison: Mapping[str, Any] | None = None) -> None:
         """Write the files. The `comparison` of some runs replaces the usual content of the JSON file."""

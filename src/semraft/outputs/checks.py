@@ -18,7 +18,9 @@ LOST_AND_FOUND = "lost+found"
 START_BYTES = 4096
 
 
-def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_folder: bool = False) -> None:
+def require_writable(
+    path: Path, *read: object, own_start: bytes = b"", creates_folder: bool = False, argument: str = "out"
+) -> None:
     """Check that an output file can be written, and that it replaces neither an input nor a record.
 
     Args:
@@ -26,6 +28,7 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
         read: The inputs of the request. Values that name no file or folder are ignored.
         own_start: It has no effect, and is accepted for the programs that pass it.
         creates_folder: Whether the writer creates the folder of the file.
+        argument: The argument that chooses the file, which the refusal of a read-only place names.
 
     Raises:
         ValueError: The file cannot or must not be written.
@@ -35,13 +38,13 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
     if is_device(path):
         return
     if creates_folder:
-        require_output_folder(path.parent)
+        require_output_folder(path.parent, argument)
     else:
-        require_writable_folder(path.parent)
+        require_writable_folder(path.parent, argument)
     if not path.exists():
         return
     if not os.access(path, os.W_OK):
-        raise ValueError(f"{path} cannot be overwritten: it is read-only")
+        raise ValueError(f"{path} is read-only: {_elsewhere(argument)}")
     if _is_input(path, read):
         raise ValueError(f"{path} is also an input of this command: choose another output name")
     for place in _places(path):
@@ -49,9 +52,9 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
             raise ValueError(f"{path} is {description}: choose another output name")
 
 
-def require_writable_text(path: Path, *read: object) -> None:
+def require_writable_text(path: Path, *read: object, argument: str = "out") -> None:
     """Apply `require_writable` to a page or a table, which must not replace weights, images or arrays."""
-    require_writable(path, *read)
+    require_writable(path, *read, argument=argument)
     start = b"" if is_device(path) else _read_start(path)
     # A crash can leave only zeros in a file.
     if b"\0" in start.strip(b"\0") and not start.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
@@ -102,13 +105,13 @@ def require_empty_folder(folder: Path) -> None:
     require_output_folder(folder)
 
 
-def require_output_folder(folder: Path) -> None:
+def require_output_folder(folder: Path, argument: str = "out") -> None:
     """Raise a ValueError if an output folder cannot be created or written to."""
     candidates = (folder, *folder.absolute().parents)
-    require_writable_folder(next(filter(os.path.lexists, candidates), folder))
+    require_writable_folder(next(filter(os.path.lexists, candidates), folder), argument)
 
 
-def require_writable_folder(folder: Path) -> None:
+def require_writable_folder(folder: Path, argument: str = "out") -> None:
     """Raise a ValueError unless `folder` is an existing folder in which files can be created."""
     if not folder.is_dir():
         problem = "is not a folder" if os.path.lexists(folder) else "does not exist: create it first"
@@ -116,4 +119,8 @@ def require_writable_folder(folder: Path) -> None:
     try:
         TemporaryFile(dir=folder).close()
     except OSError as error:
-        raise ValueError(f"cannot write to {folder}: {error.strerror}") from error
+        raise ValueError(f"cannot write to {folder} ({error.strerror}): {_elsewhere(argument)}") from error
+
+
+def _elsewhere(argument: str) -> str:
+    return f"choose a writable place with {option(argument)}"

@@ -25,6 +25,7 @@ from semraft.models.sea_raft import SeaRAFT
 from semraft.models.training_history import history_of, history_of_run
 from semraft.notices import collect_warnings, inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
+from semraft.outputs.checks import require_output_folder
 from semraft.plugins.records import recorded_plugins, require_parts, used_plugins
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
@@ -343,6 +344,8 @@ def _checked_config(
     config = resolve_config(apply_rollbacks(asked, read_rollbacks(run)), device)
     if not resume:
         directory.require_new_run(run, to_json(config))
+        if is_main:
+            require_output_folder(run, "output")
     if config.tracker == "clearml" and find_spec("clearml") is None:
         raise ValueError(f"{option('tracker', 'clearml')} needs ClearML: {install_command('clearml')}")
     if config.tracker == "clearml" and is_main:

@@ -1,10 +1,12 @@
 """An unwritable output is rejected before the work starts, and an interrupted one is removed."""
 
+import errno
 import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -114,6 +116,25 @@ def test_a_terminated_command_removes_its_partial_output(
     assert ended.value.code == 1
     assert capsys.readouterr().err.endswith("semraft: stopped\n")
     assert list(tmp_path.iterdir()) == [tmp_path / "saved"]
+
+
+@pytest.mark.parametrize(
+    ("command", "flag"),
+    [
+        ("data describe .", "--out"),
+        ("report run", "--out"),
+        ("diagnose run --out page.html", "--out"),
+        ("evaluate zero --dataset world --json scores.json", "--json"),
+        ("evaluate zero --dataset world --per-sample rows.csv", "--per-sample"),
+        ("train world-base", "--output"),
+    ],
+)
+def test_a_read_only_folder_leads_to_the_option(command, flag, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    refusal = PermissionError(errno.EACCES, "Permission denied")  # Permissions would not stop root.
+    monkeypatch.setattr("semraft.outputs.checks.TemporaryFile", Mock(side_effect=refusal))
+    assert run(command.split()) == 2
+    assert capsys.readouterr().err.endswith(f"{flag}\n")
 
 
 def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:

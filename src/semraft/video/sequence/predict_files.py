@@ -250,7 +250,7 @@ def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
         require_output_folder(options.out)
     if options.overlay is not None:
         is_created = options.home.resolve().is_relative_to(options.overlay.parent.resolve())
-        require_writable(options.overlay, *inputs, creates_folder=is_created)
+        require_writable(options.overlay, *inputs, creates_folder=is_created, argument="overlay")
 
 
 def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
