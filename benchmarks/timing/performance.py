@@ -14,7 +14,7 @@ from pathlib import Path
 
 import torch
 from benchmarks.results.tables import STORED_TIMES, Table, add_store_option
-from benchmarks.timing.data_loading import measure_loading
+from benchmarks.timing.data_loading import measure_compression, measure_loading
 from benchmarks.timing.drive_cost import measure_drive
 from benchmarks.timing.peers import measure_memory, measure_networks
 
@@ -54,6 +54,7 @@ def main() -> None:
         "times-memory": lambda: measure_memory(options.data),
         "times-drive": lambda: measure_drive(options.data, options.pairs, options.large_weights),
         "times-loading": measure_loading,
+        "times-compression": measure_compression,
     }
     tables = {}
     for name, measure in parts.items():

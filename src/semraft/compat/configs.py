@@ -34,7 +34,16 @@ OWN_OPTIONS: dict[str, str | int | float] = {
 ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 """Fields that earlier versions did not write, with the values that describe their runs."""
 ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
-    "data": {"augment_by_dataset": [], "augment": {"still_motion_px": 0.0}, "classes": "auto"},
+    "data": {
+        "augment_by_dataset": [],
+        "augment": {
+            "still_motion_px": 0.0,
+            "compression_probability": 0.0,
+            "min_compression_crf": 24.0,
+            "max_compression_crf": 36.0,
+        },
+        "classes": "auto",
+    },
     "loss": {"flow": "auto"},
     "model": {"freeze": [], "backbone": ""},
     "optim": {"micro_batch": 0, "head_lr": 0.0, "head_optimizer": "adamw"},

@@ -78,6 +78,13 @@ class AugmentConfig:
     still_motion_px: float = 0.0
     """Maximum motion of a simulated camera, in pixels, which gives each still image a second frame for the
     temporal loss. It needs --model.freeze flow."""
+    compression_probability: float = 0.0
+    """Probability of passing both frames through a video encoder, which prepares a network for compressed
+    videos."""
+    min_compression_crf: float = 24.0
+    """Minimum constant rate factor of that encoder, from 1 (best quality) to 51 (worst)."""
+    max_compression_crf: float = 36.0
+    """Maximum constant rate factor of that encoder."""
 
     def __post_init__(self) -> None:
         store_plain_values(self)
@@ -87,7 +94,10 @@ class AugmentConfig:
         require_range(self, "data.augment.", 0, math.inf, "still_motion_px")
         require_range(self, "data.augment.", 1, math.inf, "eraser_size_px")
         require_range(self, "data.augment.", -4, 4, "min_log2_scale", "max_log2_scale", "max_log2_stretch")
-        for least, most in ((self.min_log2_scale, self.max_log2_scale), self.eraser_size_px):
+        require_range(self, "data.augment.", 1, 51, "min_compression_crf", "max_compression_crf")
+        scales = self.min_log2_scale, self.max_log2_scale
+        rate_factors = self.min_compression_crf, self.max_compression_crf
+        for least, most in (scales, self.eraser_size_px, rate_factors):
             require(least <= most, "data.augment", f"from {least} to {most}", "the smaller number first")
 
 

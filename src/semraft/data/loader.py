@@ -22,6 +22,7 @@ from semraft.data import shared_memory
 from semraft.data.augment import Resize, augment, draw_window, hide_outside, resize
 from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.chosen_fields import drop_unread
+from semraft.data.compression import compress_randomly
 from semraft.data.derived_occlusion import read_with_occlusion
 from semraft.data.labels.native_classes import convert_labels
 from semraft.data.loader_processes import load_items, make_loader
@@ -144,6 +145,7 @@ def _augmented(
     sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized, dataset.mirrored_ids)
     if changes.still_motion_px and (dataset.stills or pair.is_still):
         sample = hide_outside(move_still(sample, changes.still_motion_px, generator))
+    sample = compress_randomly(sample, changes, generator)
     if dataset.hide is not None:
         sample = dataset.hide(sample)
     if dataset.target_classes:

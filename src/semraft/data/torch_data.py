@@ -12,6 +12,7 @@ from semraft.config import AugmentConfig
 from semraft.data.augment import augment, draw_window, is_mirrored, resize
 from semraft.data.block import block_of
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.data.compression import check_compression, compress_randomly
 from semraft.data.labels.native_classes import count_id_pairs
 from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
 from semraft.data.labels.stale_ids import has_stale_ids
@@ -100,6 +101,8 @@ class Augment:
     Flow, masks and labels are transformed consistently with the images. As in torchvision, the random numbers
     come from PyTorch's global generator, which a DataLoader seeds for each worker and epoch.
 
+    With `AugmentConfig(compression_probability=0.7)`, seven in ten crops also pass through a video encoder.
+
     Classes such as `left lane` and `right lane` are exchanged in a mirrored crop only if this is the
     `transform` of `open_dataset`, because a sample does not hold the names of its classes.
 
@@ -117,6 +120,7 @@ class Augment:
     def __post_init__(self) -> None:
         if np.shape(self.crop) != (2,) or min(self.crop) < 1:
             raise ValueError(f"crop is {self.crop}: expected (height, width) in pixels")
+        check_compression(self.config)
 
     def __call__(self, sample: FlowSample) -> FlowSample:
         return self._augment_all_fields(_with_fitting_ids(sample))
@@ -125,7 +129,8 @@ class Augment:
         rng = np.random.default_rng(int(torch.randint(2**62, (), device="cpu")))
         frame, crop = sample.valid.shape, (self.crop[0], self.crop[1])
         window = draw_window(frame, crop, self.config, rng)
-        return augment(sample.part(window), frame, window, self.config, crop, rng, resize, mirrored)
+        cropped = augment(sample.part(window), frame, window, self.config, crop, rng, resize, mirrored)
+        return compress_randomly(cropped, self.config, rng)
 
 
 def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:

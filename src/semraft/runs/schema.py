@@ -195,6 +195,13 @@ class CodeEdits(TypedDict):
     """The result of `find_edits`."""
 
 
+class VideoEncoder(TypedDict):
+    """The encoder that has compressed a run's training pairs since a step."""
+
+    after_step: int
+    name: str
+
+
 class Environment(TypedDict, total=False):
     """The parts of environment.json that semraft reads back."""
 
@@ -217,6 +224,7 @@ class Environment(TypedDict, total=False):
     terms_without_gradient: list[str]
     """The terms that had a value, but no gradient, in the trial before the first step."""
     threads: int
+    video_encoders: list[VideoEncoder]
 
 
 def edits_of(environment: Mapping[str, Any]) -> list[CodeEdits]:

@@ -62,6 +62,7 @@ from semraft.training.records.refused_files import read_refused_files
 from semraft.training.records.release import rules_of_run
 from semraft.training.records.resuming import restore_last_checkpoint
 from semraft.training.records.start_warnings import record_warnings
+from semraft.training.records.video_encoders import record_video_encoder
 from semraft.training.recovery import keep_start
 from semraft.training.required_roles import roles_of_run
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
@@ -286,6 +287,8 @@ def _begin(
             record_extension(run, asked, device, processes)
         else:
             _write_run(run, config, prepared.record | _describe_code(state, prepared.without_gradient))
+        if state.step < config.optim.steps:
+            record_video_encoder(run, config.data, state.step)
         state._history = json.dumps(history_of_run(run))
         if prepared.record is not None:
             keep_start(state, run, config)

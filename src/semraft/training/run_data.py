@@ -19,6 +19,7 @@ from semraft.data.checks.requirements import (
     refuse_problems,
     require_labels,
 )
+from semraft.data.compression import check_compression
 from semraft.data.held_out import explaining_validation_names, part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.identity import Identities
@@ -170,6 +171,8 @@ def check_training_data(config: RunConfig, training: list[FlowDataset]) -> list[
     require_labels(config.model.conditioning, training)
     check_head_training(config, training)
     check_weighted_classes(config, training)
+    for name in config.data.training_sets:
+        check_compression(config.data.augment_of(name))
     return completed
 
 

@@ -1,0 +1,31 @@
+"""The record of the video encoder that compresses a run's training pairs."""
+
+import json
+from pathlib import Path
+
+from semraft.config import DataConfig
+from semraft.data.compression import describe_encoder
+from semraft.notices import warn
+from semraft.runs.directory import ENVIRONMENT, write_text
+from semraft.runs.schema import Environment, VideoEncoder
+from semraft.storage.records import read_json
+
+
+def record_video_encoder(run: Path, config: DataConfig, step: int) -> None:
+    """Add the encoder of the steps after `step` to environment.json, and warn if it has changed."""
+    path = run / ENVIRONMENT
+    compresses = any(config.augment_of(name).compression_probability for name in config.training_sets)
+    if not compresses or not path.exists():
+        return
+    encoder = describe_encoder()
+    environment = read_json(path, Environment)
+    recorded = environment.get("video_encoders", [])
+    if recorded and recorded[-1]["name"] == encoder:
+        return
+    if recorded:
+        warn(
+            f"the video encoder has changed from {recorded[-1]['name']} to {encoder} after step {step}, so "
+            "the compressed pairs may differ from those of an uninterrupted run"
+        )
+    environment["video_encoders"] = [*recorded, VideoEncoder(after_step=step, name=encoder)]
+    write_text(path, json.dumps(environment, indent=2))
