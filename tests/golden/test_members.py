@@ -9,7 +9,11 @@ from tests.releases.history import RELEASES
 from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
-NEW_MEMBERS = {}
+NEW_MEMBERS = {
+    "AugmentConfig.compression_probability": "an option of training",
+    "AugmentConfig.min_compression_crf": "an option of training",
+    "AugmentConfig.max_compression_crf": "an option of training",
+}
 """`Class.member` -> why it is public, for each member that the last release lacks."""
 ADVICE = """\
 These members of stable classes are new: {names}.

@@ -39,8 +39,8 @@ def choose_encoder() -> str:
             return encoder
     raise ValueError(
         f"{option('data.augment.compression_probability')} needs one of the video encoders "
-        f"{', '.join(DECODERS)}, and this build of PyAV has none: install its wheel with "
-        "`pip install --force-reinstall --only-binary av av`, or set the probability to 0"
+        f"{', '.join(DECODERS)}, and this build of PyAV has none: install PyAV's binary wheel from PyPI, "
+        "or set the probability to 0"
     )
 
 
