@@ -268,6 +268,11 @@ class DataConfig:
             self.augment_of(parse_augment_entry(entry)[0])  # This checks the ranges of the values.
 
 
+def uses_compression(config: DataConfig) -> bool:
+    """Return whether any training pair passes through a video encoder."""
+    return any(config.augment_of(name).compression_probability for name in config.training_sets)
+
+
 def parse_augment_entry(text: str) -> tuple[str, dict[str, Any]]:
     """Parse `DATASET:OPTION=NUMBER,...` into the dataset's name and the fields of `AugmentConfig` to change.
 

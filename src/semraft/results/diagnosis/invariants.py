@@ -12,6 +12,7 @@ import numpy as np
 from jaxtyping import Bool, Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
+from semraft.config.data import uses_compression
 from semraft.config.per_dataset import parse_mixture
 from semraft.results.diagnosis.record import Record, Values, lines_with_floor, lines_with_truth, with_truth
 from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
@@ -182,6 +183,8 @@ def swapped_flow(record: Record) -> Check | None:
 
 def flow_scale(record: Record) -> Check | None:
     """Check that the ground truth aligns the images better at its given scale than at another scale."""
+    if uses_compression(record.config.data):  # An encoder copies faint texture, which then moves too little.
+        return Check("the scale of the flow cannot be checked on compressed pairs", is_conclusive=False)
     how = "align their images better with rescaled flow"
     why = "the flow does not have the scale of the images"
     return _samples(record, "scaled_samples", SCALED_FRACS, SCALED_ALARM, how, why)

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from semraft.config import DataConfig
+from semraft.config.data import DataConfig, uses_compression
 from semraft.data.compression import describe_encoder
 from semraft.notices import warn
 from semraft.runs.directory import ENVIRONMENT, write_text
@@ -14,8 +14,7 @@ from semraft.storage.records import read_json
 def record_video_encoder(run: Path, config: DataConfig, step: int) -> None:
     """Add the encoder of the steps after `step` to environment.json, and warn if it has changed."""
     path = run / ENVIRONMENT
-    compresses = any(config.augment_of(name).compression_probability for name in config.training_sets)
-    if not compresses or not path.exists():
+    if not uses_compression(config) or not path.exists():
         return
     encoder = describe_encoder()
     environment = read_json(path, Environment)

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from semraft.config import ModelConfig
+from semraft.config import ModelConfig, changed
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.invariants import flow_truth
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.verdict import judge
-from tests.unit.results.diagnosis.made_runs import CONFIG, STEPS, made
+from tests.unit.results.diagnosis.made_runs import CONFIG, STEPS, made, pulse, set_from
 
 LINE = {
     "rate_ratio": 1.0,
@@ -73,6 +73,13 @@ def test_the_sentence_of_an_invariant_that_holds(name: str) -> None:
     assert found is not None
     assert (re.findall(r"\b\d[\d.]*%?", found.text), found.first_step) == (NUMBERS[name], None)
     assert check(made([{"step": 1}], config=FROZEN)) is None
+
+
+@pytest.mark.parametrize(("probability", "causes"), [(0.0, ["flow-scale"]), (0.7, [])])
+def test_compressed_pairs_may_align_better_with_rescaled_flow(probability: float, causes: list[str]) -> None:
+    config = changed(CONFIG, data={"augment": {"compression_probability": probability}})
+    record = made(set_from(pulse(), scaled_samples=1.0), config=config)
+    assert [cause.name for cause in judge(record).causes] == causes
 
 
 def test_batch_norm_may_learn_where_nothing_is_frozen() -> None:
