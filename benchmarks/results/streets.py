@@ -26,8 +26,8 @@ UNITS = {"fl": "Fl, %", "epe": "EPE, px"}
 VARIANTS = {
     "v1": "V1",
     "v1-no-labels": "V1's control",
-    "objects": "`class-weight`",
-    "objects-no-labels": "`class-weight`'s control",
+    "objects": "`objects`",
+    "objects-no-labels": "`objects`'s control",
 }
 COLUMNS = ("scored on", "network", "error", "against the base", "against its control")
 RESULTS = Path(__file__).parents[2] / "docs" / "results"
