@@ -7,8 +7,9 @@ holds a `files` dataset with the split `val` and the class `road`. docs/answer.m
 """
 
 from semraft.config import RunConfig, changed, with_terms
-from semraft.config.recipes import ORIGINAL_V1
 from semraft.studies import Study
+
+V1 = "semantic-v1:1,normalize=valid"  # This is its strength in the original study.
 
 clean = changed(
     RunConfig(),
@@ -48,8 +49,8 @@ study = Study(
     variants={
         "base": base,
         "clean": clean,
-        "v1": with_terms(base, ORIGINAL_V1),
-        "v1-no-labels": with_terms(base, f"{ORIGINAL_V1},labels=none"),
+        "v1": with_terms(base, V1),
+        "v1-no-labels": with_terms(base, f"{V1},labels=none"),
     },
     base="base",
     seeds=(0, 1, 2),
