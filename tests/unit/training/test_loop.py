@@ -24,7 +24,7 @@ from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
 from tests.systems import handling
-from tests.unit.training.tiny_run import CONFIG, Killed, last, validated_at
+from tests.unit.training.tiny_run import CONFIG, Killed, last, two_batches, validated_at
 
 
 @pytest.mark.usefixtures("scaled")
@@ -34,12 +34,6 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
     monkeypatch.setattr(step_stats, "LINES", 1)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
     loop.train(CONFIG, whole)
-
-    def two_batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
-        for number, batch in enumerate(training_batches(*arguments)):
-            if number == 3:  # This batch is read before the third step.
-                raise Killed
-            yield batch
 
     with pytest.raises(Killed):
         loop.train(CONFIG, cut_short, open_batches=two_batches)

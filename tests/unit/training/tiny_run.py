@@ -1,6 +1,7 @@
 """The configuration of a tiny run, and readers of its files."""
 
 import json
+from collections.abc import Generator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from semraft.config import (
     WorldConfig,
     parse_term,
 )
+from semraft.data.loader import TrainingBatch, training_batches
 
 CONFIG = RunConfig(
     data=DataConfig(crop=(64, 64), workers=0, validation_pairs=1, world=WorldConfig(size=(64, 72), scenes=4)),
@@ -33,6 +35,13 @@ CONFIG = RunConfig(
 
 class Killed(Exception):
     pass
+
+
+def two_batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+    for number, batch in enumerate(training_batches(*arguments)):
+        if number == 3:  # This batch is read before the third step.
+            raise Killed
+        yield batch
 
 
 def last(run: Path) -> dict[str, Any]:

@@ -9,24 +9,17 @@ import torch
 
 from semraft.config import changed
 from semraft.data.compression import choose_encoder
-from semraft.data.loader import training_batches
 from semraft.notices import SemraftWarning
 from semraft.training import loop
-from tests.unit.training.tiny_run import CONFIG, Killed, last
+from tests.unit.training.tiny_run import CONFIG, Killed, last, two_batches
 
 pytestmark = pytest.mark.extended
 COMPRESSED = changed(CONFIG, data={"augment": {"compression_probability": 1.0}})
 
 
 def train_two_steps(run: Path) -> None:
-    def open_batches(*arguments):
-        for number, batch in enumerate(training_batches(*arguments)):
-            if number == 3:  # This batch is read before the third step.
-                raise Killed
-            yield batch
-
     with pytest.raises(Killed):
-        loop.train(COMPRESSED, run, open_batches=open_batches)
+        loop.train(COMPRESSED, run, open_batches=two_batches)
 
 
 def read_environment(run: Path) -> dict:
