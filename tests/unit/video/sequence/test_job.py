@@ -312,6 +312,20 @@ def test_a_call_says_once_that_traffic_needs_labels(tmp_path, capsys, options, c
     assert capsys.readouterr().err.count("add --objects detect") == count
 
 
+@pytest.mark.parametrize(
+    ("options", "count"), [("", 1), ("--finish none", 0), ("--finish rigid", 0), ("--independent", 0)]
+)
+def test_a_call_says_once_that_a_bare_network_needs_the_geometry_for_a_drive(
+    tmp_path, capsys, options, count
+):
+    torch.save(semraft.raft_tiny().state_dict(), tmp_path / "bare.pt")
+    for name in ("a.mp4", "b.mp4"):
+        (tmp_path / name).touch()
+    run(f"predict {tmp_path} --out {tmp_path}/out --weights {tmp_path}/bare.pt {options}".split())
+    lines = capsys.readouterr().err.splitlines()
+    assert sum("--finish rigid" in line and "a drive" in line for line in lines) == count
+
+
 def run_beside(monkeypatch, first, second):
     """Run a second job while the first has published two pairs."""
     publish, waiting = Publisher.publish, [second]
