@@ -15,7 +15,8 @@ from semraft.inference.optics.bending import with_bending
 from semraft.inference.optics.frames import FrameShape, assume_camera
 from semraft.video.drive.camera import fixed_parts
 from semraft.video.drive.camera.depth_alignment import align_depth
-from semraft.video.drive.camera.fixed_parts import FixedParts, expose, find_fixed_parts
+from semraft.video.drive.camera.exposure import expose
+from semraft.video.drive.camera.fixed_parts import FixedParts, find_fixed_parts
 from tests.unit.inference.corridor import corridor
 
 

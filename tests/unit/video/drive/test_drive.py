@@ -12,7 +12,8 @@ from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.video.drive.camera.agreement import adopt_travel
 from semraft.video.drive.camera.depth import _carry_forward, use_known_depth
-from semraft.video.drive.camera.fixed_parts import KEPT_SEARCHES, FixedParts, expose, find_fixed_parts
+from semraft.video.drive.camera.exposure import expose
+from semraft.video.drive.camera.fixed_parts import KEPT_SEARCHES, FixedParts, find_fixed_parts
 from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.camera.travel import Travel, metric_depth
@@ -126,7 +127,8 @@ def test_an_outline_is_no_hood_if_a_solid_lane_mark_continues_below_it(width_px,
 @pytest.mark.extended
 def test_a_hood_outlasts_a_few_searches_that_miss_it():
     state = warm_up(film("flat")[1]).state
-    blank, parts, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.parts, []
+    gray = np.full_like(state.exposure.gray, 99)
+    blank, parts, found = replace(state.exposure, gray=gray, recent=gray), state.parts, []
     for _ in range(KEPT_SEARCHES):
         parts = find_fixed_parts(
             blank, CameraMotion(film("flat")[0][0].intrinsics, np.eye(3), -state.heading.direction), parts

@@ -122,15 +122,18 @@ class CameraFollower:
             belief = state.belief
         if self.state is None:
             return
-        backward_state = replace(self.state, belief=belief, odometry=None, cadence=Cadence())
+        cadence = Cadence()
+        if self.state.cadence.is_resampled:  # A new filter would miss the first uneven steps again.
+            belief = self.state.belief
+            cadence = self.state.cadence.rewind(len(tracked_pairs))
+        backward_state = replace(self.state, belief=belief, odometry=None, cadence=cadence)
         for pair, frozen_s in reversed(tracked_pairs):
             backward_state = replace(backward_state, repeats=Repeats(frozen_s=frozen_s))
             backward_state, _ = find_road(*update_speed(backward_state, pair, is_backward=True))
         # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
         change = measure_change(*tracked_pairs[0][0].grays) if tracked_pairs else 0.0
         repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
-        # The clip shows the same pairs again, so a few dropped frames would be counted twice.
-        cadence = backward_state.cadence if backward_state.cadence.unevenness > 0.5 else Cadence()
+        cadence = backward_state.cadence.rewind(len(tracked_pairs))
         self.state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence)
 
     def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:

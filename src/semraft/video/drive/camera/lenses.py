@@ -8,7 +8,8 @@ from semraft.geometry.types import Hints
 from semraft.imaging.sizes import interpolate, scaling
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.scene.correspondence.matching import Positions, sample, transform
-from semraft.video.drive.camera.fixed_parts import FixedParts, warp_exposure
+from semraft.video.drive.camera.exposure import warp_exposure
+from semraft.video.drive.camera.fixed_parts import FixedParts
 from semraft.video.drive.camera.state import DriveState, Step
 
 

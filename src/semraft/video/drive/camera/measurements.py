@@ -9,7 +9,7 @@ from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.correspondence.corners import GrayPair, Values
 from semraft.inference.scene.correspondence.matching import Map
 from semraft.video.drive.camera import speed
-from semraft.video.drive.camera.fixed_parts import Exposure
+from semraft.video.drive.camera.exposure import Exposure
 from semraft.video.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry
 from semraft.video.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
 from semraft.video.drive.camera.stationary import (

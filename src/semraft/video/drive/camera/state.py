@@ -9,7 +9,8 @@ from semraft.geometry.types import Hints, RoadMotion
 from semraft.inference.scene.correspondence.corners import GrayPair
 from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.cadence import Cadence
-from semraft.video.drive.camera.fixed_parts import Exposure, FixedParts, find_veiled_road, learn_fixed_parts
+from semraft.video.drive.camera.exposure import Exposure
+from semraft.video.drive.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
 from semraft.video.drive.camera.heading import Heading, observe_heading
 from semraft.video.drive.camera.measurements import Measurements, measure_pair
 from semraft.video.drive.camera.mounting import Fault, Mounting, check_mounting
@@ -43,6 +44,8 @@ class Step(NamedTuple):
     travel: Travel = Travel()
     fault: Fault | None = None
     """The mounting fault that prevents a speed estimate."""
+    is_resampled: bool = False
+    """Whether the pair's duration is based on a changed frame rate."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,7 +66,7 @@ class DriveState:
     @property
     def duration_s(self) -> float:
         """The time between the last pair's exposures, allowing for a padded or resampled video."""
-        return self.belief.duration_s * self.repeats.stretch / self.cadence.mean_span
+        return self.belief.duration_s * self.repeats.stretch / self.cadence.interval_span
 
     @property
     def is_stationary(self) -> bool:
@@ -120,7 +123,7 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
 
     only_rocks = bool(np.trace(measured.stationary.rotation) > 3 - ROCKING**2)
     hints = Hints(road=road, veiled=veiled, is_stationary=state.is_stationary and only_rocks)
-    return state, Step(hints, travel=_travel(state, measured))
+    return state, Step(hints, travel=_travel(state, measured), is_resampled=state.cadence.is_resampled)
 
 
 def update_speed(

@@ -19,7 +19,7 @@ from semraft.inference.scene.correspondence.corners import (
 from semraft.inference.scene.ego_motion.camera import is_across
 from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.inference.scene.ego_motion.stationary import CLEAR_CORNER, count_stationary_regions
-from semraft.video.drive.camera.fixed_parts import MIN_FRAMES, Exposure
+from semraft.video.drive.camera.exposure import MIN_FRAMES, Exposure
 from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
 
 SHRINK = 4

@@ -1,4 +1,4 @@
-"""The warning that says why the pairs of a drive have no speed."""
+"""The warnings that say why the pairs of a drive have no speed, or that it assumes a changed frame rate."""
 
 from dataclasses import dataclass
 
@@ -13,6 +13,10 @@ COMPRESSED = (
     "the video's compression seems to have erased the road's texture: use the camera's original file, or "
     "encode it at a higher quality"
 )
+RESAMPLED = (
+    "uneven steps recur regularly, so the speed assumes that the video's frame rate was changed: if its "
+    "frames were lost instead, the speed is too high and needs their true time stamps"
+)
 MIN_COPIED_TEXTURE = 0.5
 LEARNING_PAIRS = 10
 """A drive may take this many pairs to find its speed."""
@@ -20,16 +24,20 @@ LEARNING_PAIRS = 10
 
 @dataclass
 class SpeedNotice:
-    """Warns once for each input."""
+    """Gives each warning once for each input."""
 
     is_given: bool = False
     unknown_pairs: int = 0
     """The number of pairs since the last one with a speed."""
     roadless_pairs: int = 0
     """The number of those pairs in which the corners show a drive along the camera's axis."""
+    has_reported_resampling: bool = False
 
     def observe(self, name: str, step: Step, levels: Levels) -> None:
-        """Count a pair, and warn if its mounting, its noise or its compression prevents a speed."""
+        """Count a pair, and warn of resampling, or if the mounting, noise or compression prevents a speed."""
+        if step.is_resampled and not self.has_reported_resampling:
+            self.has_reported_resampling = True
+            warn(f"from pair {name} on, {RESAMPLED}")
         if self.is_given or step.is_repeated:
             return
         self.unknown_pairs = self.unknown_pairs + 1 if step.travel.distance_m is None else 0
