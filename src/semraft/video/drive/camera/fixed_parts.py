@@ -29,7 +29,7 @@ from semraft.video.drive.camera.hood import find_hood, shows_road
 
 FIXED_EVERY = 8
 """The fixed parts are searched for in one of this many pairs."""
-FIRST_SEARCHES = 3, 4, 6, 12
+FIRST_SEARCHES = 3, 4
 """They are also searched for at these numbers of frames, and when the road is first known."""
 KEPT_SEARCHES = 4
 """A fixed part is forgotten when this many searches in a row have missed it."""
@@ -114,8 +114,10 @@ def find_fixed_parts(
         is_found_again = fixed[support > 0].mean() > FOUND_AGAIN_FRAC
         if is_found_again or shows_road(support > 0, exposure.agreement):
             support[:] = 0
-    # In a few frames, the shadow under a bridge is as constant as a dark part.
-    support[fixed if exposure.frames >= MIN_FRAMES else hood] = 1
+    # In a few frames, the shadow under a bridge is as constant as a dark part. The first search has seen
+    # too little of the road to recognize a reflection.
+    if exposure.frames > FIRST_SEARCHES[0]:
+        support[fixed if exposure.frames >= MIN_FRAMES else hood] = 1
     return FixedParts(dilate(fixed | (support > 0), 3), reflection, support)
 
 

@@ -22,8 +22,8 @@ HOOD_FRAC = 0.45
 """The hood lies within this fraction of the image's height."""
 EARLY_HOOD_FRAC = 1 / 3
 """The same limit for a mean of few frames. No lane mark may have passed behind a reflection yet."""
-MIN_SPANNING_FRAC = 0.9
-"""An outline that spans this fraction of the image's width may have gaps and corners. No road has one."""
+SPANNING_FRAC = 0.9
+"""An outline spans the image if it covers this fraction of its width."""
 ROAD_AGREEMENT = 0.04
 """The minimum `Exposure.agreement` of pixels in which the road is clearly visible."""
 SALIENCE = 2.0
@@ -36,8 +36,8 @@ MARK_DEPTH_PX = 8
 """An outline is also a reflection's if such a region continues this far below it."""
 MAX_LEAK_FRAC = 0.15
 """Glossy paint continues this fraction of the road that reaches it, by chance."""
-MAIN_FRAC = 0.6
-"""An outline is a main one if it spans this fraction of the image's width."""
+MIN_SEEN_FRAC = 0.6
+"""An outline with gaps is visible along this fraction of its length."""
 
 
 class SeenRoad(NamedTuple):
@@ -53,15 +53,6 @@ class SeenRoad(NamedTuple):
     """The tall regions that clearly move with the road."""
 
 
-class Limits(NamedTuple):
-    """The outlines that a search accepts, in fractions of the image's size."""
-
-    height_frac: float
-    stacked_height_frac: float
-    """The height's limit above a main outline that was found already, where reflections are common."""
-    min_width_frac: float = 0.0
-
-
 def find_hood(
     exposure: Exposure, along: tuple[Map, Map], looks_ahead: bool, rectifier: Rectifier | None
 ) -> Region:
@@ -73,18 +64,18 @@ def find_hood(
 
     road = SeenRoad(*map(to_frame, _see_road(exposure.agreement, along)))
     # Only the road behind it distinguishes a tall reflection from a hood. A side camera has no such road.
-    limits = Limits(HOOD_FRAC, HOOD_FRAC)
-    if looks_ahead and not exposure.agreement.any():
-        limits = Limits(HOOD_FRAC / 2, HOOD_FRAC / 2)
-    elif exposure.frames < MIN_FRAMES:
-        limits = Limits(EARLY_HOOD_FRAC, HOOD_FRAC / 2)
-    edges = _rate_edges(exposure.gray, exposure.gradients, exposure.frames, along)
-    hood = _fill_outlines(to_frame(edges), road, limits)
+    has_road = bool(exposure.agreement.any())
+    is_early = exposure.frames < MIN_FRAMES
+    height_frac = HOOD_FRAC / 2 if is_early or (looks_ahead and not has_road) else HOOD_FRAC
+    edges = to_frame(_rate_edges(exposure.gray, exposure.gradients, exposure.frames, along))
+    hood = _fill_outlines(edges, road, height_frac, is_spanning=False)
+    if has_road and hood[-1].mean() < SPANNING_FRAC:
+        hood |= _fill_outlines(edges, road, EARLY_HOOD_FRAC if is_early else HOOD_FRAC, is_spanning=True)
     # In changing light, the paint is sometimes brighter than the road and sometimes darker, which erases its
-    # outline from the long mean. The short mean is noisier, so its outline must span the image.
-    if exposure.frames > RECENT_FRAMES and exposure.agreement.any() and hood[-1].mean() < MAIN_FRAC:
-        edges = _rate_edges(exposure.recent, exposure.recent_gradients, RECENT_FRAMES, along)
-        hood |= _fill_outlines(to_frame(edges), road, Limits(EARLY_HOOD_FRAC, 0, MIN_SPANNING_FRAC))
+    # outline from the long mean.
+    if has_road and hood[-1].mean() < SPANNING_FRAC and exposure.frames > RECENT_FRAMES:
+        edges = to_frame(_rate_edges(exposure.recent, exposure.recent_gradients, RECENT_FRAMES, along))
+        hood |= _fill_outlines(edges, road, EARLY_HOOD_FRAC, is_spanning=True)
     return hood if rectifier is None else rectifier.reduced_to_pinhole(hood)
 
 
@@ -94,7 +85,7 @@ def shows_road(fixed: Region, agreement: Map) -> bool:
     outline, lowest_road = (
         np.where(mask[:, ::2], rows, 0).max(axis=0) for mask in (~fixed, _find_marks(agreement))
     )
-    return _is_crossed(outline, lowest_road)
+    return _is_crossed(outline, lowest_road, MAX_LEAK_FRAC)
 
 
 def _rate_edges(mean: Map, gradients: Map, frames: int, along: tuple[Map, Map]) -> Map:
@@ -124,22 +115,24 @@ def _find_marks(agreement: Map) -> Region:
     return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts])
 
 
-def _fill_outlines(edges: Map, road: SeenRoad, limits: Limits) -> Region:
-    """Find the area below the long persistent edges at the bottom, unless the road shows through it."""
+def _fill_outlines(edges: Map, road: SeenRoad, height_frac: float, is_spanning: bool) -> Region:
+    """Find the area below the long persistent edges at the bottom, unless the road shows through it.
+
+    With `is_spanning`, only one outline across the whole image counts. No road has such an outline, so it may
+    have gaps and corners, and a little of the road may seem to continue in the paint.
+    """
     height, width = edges.shape
     top = height - int(HOOD_FRAC * height)
     edges = edges[top:, ::2].copy()
     road_above, road_below, far_below, marks = (values[top:, ::2] for values in road)
+    edges[: max(int((1 - height_frac) * height) - top, 0)] = 0
     edges[-4:] = 0  # Encoders leave lines along the border.
     penalty = 2 * np.maximum(cv2.blur(road_above * road_below, (7, 3)) - 0.1, 0)
-    through = road_above * (road_below + far_below) / 2
+    through = road_above * ((road_below + far_below) / 2 if is_spanning else road_below)
     rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
     floor = np.full(len(columns), len(edges))
     lowest_road = np.where(marks, rows, 0).max(axis=0)
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        has_main = np.mean(floor < len(edges)) > MAIN_FRAC
-        height_frac = limits.stacked_height_frac if has_main else limits.height_frac
-        edges[: max(int((1 - height_frac) * height) - top, 0)] = 0
         gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty)
         path = np.empty_like(columns)
         trace_path(gains.astype(np.float32), np.array([0, 0.3, 0.9], np.float32), path)
@@ -151,26 +144,27 @@ def _fill_outlines(edges: Map, road: SeenRoad, limits: Limits) -> Region:
             line = (path[start:stop], columns[start:stop])
             seen = on_edge[start:stop].mean()
             width_frac = (stop - start) / len(path)
-            is_long = width_frac > max(0.1 if start == 0 or stop == len(path) else 0.3, limits.min_width_frac)
             is_opaque = through[line].sum() < 0.3 + MAX_TRANSMISSION * np.square(road_above[line]).sum()
-            is_opaque &= not _is_crossed(line[0], lowest_road[start:stop])
-            # A chain of reflections has gaps and corners.
-            is_main = floor[start:stop].min() == len(edges) or width_frac > MAIN_FRAC
-            is_unbroken = seen > 1 - 0.12 * width_frac
-            is_spanning = width_frac > MIN_SPANNING_FRAC and not has_main
-            is_outline = (is_main and is_unbroken) or (
-                seen > 0.6 and (is_spanning or _is_arc(line[0], len(path)))
-            )
-            if is_long and is_outline and is_opaque:
+            is_opaque &= not _is_crossed(line[0], lowest_road[start:stop], MAX_LEAK_FRAC * is_spanning)
+            if is_spanning:
+                is_outline = width_frac > SPANNING_FRAC and seen > MIN_SEEN_FRAC and floor.min() == len(edges)
+            else:  # A chain of reflections has gaps and corners.
+                is_long = width_frac > (0.1 if start == 0 or stop == len(path) else 0.3)
+                is_main = floor[start:stop].min() == len(edges) or width_frac > 0.6
+                is_unbroken = is_main and seen > 1 - 0.12 * width_frac
+                is_outline = is_long and (
+                    is_unbroken or (seen > MIN_SEEN_FRAC and _is_arc(line[0], len(path)))
+                )
+            if is_outline and is_opaque:
                 floor[start:stop] = line[0]
         edges[np.abs(rows - path) <= 2] = 0
     return np.asarray(np.arange(height)[:, None] >= top + np.repeat(floor, 2)[:width])
 
 
-def _is_crossed(rows: np.ndarray, lowest_road: np.ndarray) -> bool:
+def _is_crossed(rows: np.ndarray, lowest_road: np.ndarray, leak_frac: float) -> bool:
     """Return whether the road's marks continue below a path, given their lowest row in each column."""
     reaching = np.count_nonzero(lowest_road > rows - MARK_DEPTH_PX)
-    return bool(np.count_nonzero(lowest_road > rows + MARK_DEPTH_PX) >= max(4, MAX_LEAK_FRAC * reaching))
+    return bool(np.count_nonzero(lowest_road > rows + MARK_DEPTH_PX) >= max(4, leak_frac * reaching))
 
 
 def _is_arc(rows: np.ndarray, width: int) -> bool:
