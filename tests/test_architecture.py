@@ -77,7 +77,7 @@ TEXT_OF_COMMANDS = (
     *("semraft.describe", "semraft.data.labels.label_images"),
     *(
         "semraft.results.diagnosis",
-        "semraft.results.report.caveats",
+        "semraft.results.analysis.caveats",
         "semraft.results.report.diagnosis_section",
     ),
     "semraft.evaluation.evaluate_command",

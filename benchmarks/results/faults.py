@@ -11,6 +11,7 @@ the procedural world, and `--draws` selects one of four independent samples of s
 
 Finished runs are not repeated, so the same command resumes an interrupted measurement. `--minutes 0` only
 applies the current rules to the stored runs. The command writes FOLDER/faults.json and prints the rates.
+`fault_outcomes.py` checks whether a study would count such runs as broken.
 """
 
 import json
@@ -31,6 +32,8 @@ from benchmarks.results.fault_data import Layout, data_root
 from semraft.config import ModelConfig, RunConfig, load_config, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.distributed import TrainingStopped
+from semraft.results.analysis.broken_runs import find_break, read_error_curves
+from semraft.results.analysis.runs import load_without_pairs
 from semraft.results.diagnosis.ranking import ranked_causes
 from semraft.results.diagnosis.record import Record, read_record
 from semraft.results.diagnosis.verdict import judge
@@ -280,9 +283,6 @@ def one_run(task: tuple[int, Fault, Options, str, float]) -> None:
     run = options.out / f"{fault}-{number:02d}"
     if (run / "done").exists() or time.time() > until_s:
         return
-    torch.set_num_threads(1)
-    shutil.rmtree(run, ignore_errors=True)
-    began_s = time.process_time()
     if fault == RUINED:
         config = drawn_ruined(number, options.out, weights, options.arch)
     elif fault == LONGER:
@@ -291,6 +291,14 @@ def one_run(task: tuple[int, Fault, Options, str, float]) -> None:
         config = drawn_wide(number, fault, options.out, weights, options.arch)
     else:
         config = drawn(number, options.draws, fault)
+    train_once(config, run)
+
+
+def train_once(config: RunConfig, run: Path) -> None:
+    """Train a run from its start on one thread, and keep only its records."""
+    torch.set_num_threads(1)
+    shutil.rmtree(run, ignore_errors=True)
+    began_s = time.process_time()
     try:
         train(config, run)
     except TrainingStopped as error:
@@ -310,6 +318,13 @@ def as_trained(record: Record) -> Record:
         values = {name: curve for name, curve in series.values.items() if not last < name < "epe_iter_999"}
         validation[split] = replace(series, values=values | {"epe": series.get(last)})
     return replace(record, validation=validation)
+
+
+def outcome_of(folder: Path) -> str:
+    """Return the outcome that a study would give a run."""
+    run = load_without_pairs(folder)
+    run_break = find_break(run, read_error_curves(run))
+    return run_break.kind if run_break else "sound"
 
 
 def judged(run: Path, fault: Fault) -> dict[str, Any]:
@@ -340,6 +355,7 @@ def judged(run: Path, fault: Fault) -> dict[str, Any]:
         "named": likely[:1] == ["rate-too-high"] if fault == RUINED else cause in NAMED.get(fault, (fault,)),
         "near": verdict.first_step is not None and abs(verdict.first_step - planted) <= NEAR_FRAC * planted,
         "watching_pct": read_lines(run / HEALTH, StepLine).records[-1]["watching_pct"],
+        "outcome": outcome_of(run),
     }
 
 

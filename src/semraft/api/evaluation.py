@@ -28,7 +28,7 @@ from semraft.plugins.registry import use_plugins
 from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
 from semraft.sample import FlowDataset
 from semraft.storage.paths import PathName, expand_home, optional_path
-from semraft.studies.scoring import compare_evaluations, describe_removed, expand_folders
+from semraft.studies.scoring import compare_evaluations, expand_folders, warn_of_runs
 
 Method = nn.Module | PathName
 
@@ -169,10 +169,8 @@ def evaluate(
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
-    if runs and runs.unfinished:
-        warn(f"Unfinished runs, which are left out: {', '.join(runs.unfinished)}.")
-    if runs and runs.without_checkpoint:
-        warn(describe_removed(runs))
+    if runs:
+        warn_of_runs(runs)
     files.write(results, compare_evaluations(runs, results).to_json() if runs and files.json else None)
     return results if is_several or runs or len(results) > 1 else first
 

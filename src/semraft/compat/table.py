@@ -72,6 +72,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.ops.kernels.cpu.scene_numba": "semraft.inference.scene.kernels.scene_numba",
     "semraft.ops.kernels.cpu.sweep_numba": "semraft.inference.scene.kernels.sweep_numba",
     "semraft.ops.kernels.cpu.drive_numba": "semraft.video.drive.drive_numba",
+    "semraft.results.report.caveats": "semraft.results.analysis.caveats",
     "semraft.results.report.drive_map": "semraft.video.sequence.writers.drive_map",
     "semraft.results.report.drive_page": "semraft.video.sequence.writers.drive_page",
     "semraft.data.frames.chapters": "semraft.video.sequence.chapters",
@@ -286,12 +287,13 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     },
     "semraft.results.diagnosis.invariants": {"MOST_PULLS": "MAX_PULLS"},
     "semraft.results.diagnosis.record": {"LEAST_TRUTH_FRAC": "MIN_TRUTH_FRAC"},
-    "semraft.results.diagnosis.symptoms": {"LEAST_MOTION_PX": "MIN_MOTION_PX"},
+    "semraft.results.diagnosis.symptoms": {"LEAST_MOTION_PX": "MIN_MOTION_PX", "WORSE_FRAC": "SLIGHT_RISE"},
     "semraft.results.diagnosis.validation_symptoms": {
         "LEAST_CHANGE": "MIN_CHANGE",
         "MOST_AVERAGED": "MAX_AVERAGED",
         "MOST_LUCK": "MAX_LUCK",
         "LEAST_RISE_PX": "MIN_RISE_PX",
+        "WORSE_THAN_START_FRAC": "CLEAR_RISE",
     },
     "semraft.distributed": {
         "Ending": "StopReason",
@@ -444,7 +446,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.ops.labels": {"present": "unique_labels"},
     "semraft.ops.occlusion": {"predicted": "occlusion_mask", "same_label": "label_mismatch"},
     "semraft.ops.warp": {"Positions": "semraft.ops.bounds:Positions"},
-    "semraft.results.report.caveats": {"MOST_NAMED": "MAX_NAMED"},
+    "semraft.results.analysis.caveats": {"MOST_NAMED": "MAX_NAMED"},
     "semraft.results.report.diagnosis_section": {"MOST_DIFFERENCES": "MAX_DIFFERENCES"},
     "semraft.results.report.viewer": {
         "MOST": "semraft.results.report.gallery:MAX_FILES",

@@ -12,13 +12,19 @@ from semraft.evaluation.score_table import remarks_on_runs
 from semraft.models.custom_weights import names_plugin_network
 from semraft.notices import warn
 from semraft.results.analysis.break_wording import describe_broken
-from semraft.results.analysis.breakdown import Breakdown
-from semraft.results.analysis.other_data import ChosenRuns, NewScores, choose_runs, compare_on
+from semraft.results.analysis.caveats import warning_texts
+from semraft.results.analysis.other_data import (
+    ChosenRuns,
+    NewScores,
+    choose_runs,
+    compare_on,
+    describe_removed,
+)
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run
-from semraft.results.report.caveats import caveats
 from semraft.results.report.score_grids import difference_grids, score_grids
 from semraft.results.report.tables import Row, tables
+from semraft.results.report.text_layout import wrap
 from semraft.runs.find import holds_runs, is_built_in_name
 
 SUMMARY_KEYS = (
@@ -35,7 +41,6 @@ class ComparedRuns(NamedTuple):
     chosen: ChosenRuns
     runs: list[Run]
     numbers: Summary
-    breakdown: Breakdown
 
     def to_json(self) -> dict[str, Any]:
         """Return the statistics under the keys of summary.json, followed by each evaluation."""
@@ -45,6 +50,9 @@ class ComparedRuns(NamedTuple):
             **{key: numbers[key] for key in SUMMARY_KEYS},
             "without_checkpoint": self.chosen.without_checkpoint,
             "evaluations": describe_evaluations(self.evaluations),
+            "run_outcomes": numbers["run_outcomes"],
+            "warnings": numbers["warnings"],
+            "answer": self.numbers["verdict"]["headline"],
         }
 
     def table(self) -> str:
@@ -57,16 +65,10 @@ class ComparedRuns(NamedTuple):
             if name not in names
         ]
         means = score_grids(table._replace(rows=[*table.rows, *others]))
-        differences = list(difference_grids(self.numbers, table.split))
-        blocks = [grid.to_text() for grid in (*means, *differences)]
+        blocks = [grid.to_text() for grid in (*means, *difference_grids(self.numbers, table.split))]
         lines = remarks_on_runs(self.evaluations, names)
-        if differences or len(self.numbers["variants"]) == 1:
-            lines += [f"! {text}" for text in describe_broken(self.breakdown, {})]
-        else:  # This text names the broken runs too, and says why nothing is compared.
-            lines.append(f"! {self.numbers['verdict']['text']}")
-        lines += [f"! {caveat.text}" for caveat in caveats(self.runs, self.numbers) if caveat.level != "note"]
-        if self.chosen.without_checkpoint:
-            lines.append(f"! {describe_removed(self.chosen)}")
+        lines += [f"! {text}" for text in warning_texts(self.runs, self.numbers)]
+        lines.append(wrap(self.numbers["verdict"]["headline"], "Answer: "))
         return "\n\n".join([*blocks, "\n".join(lines)])
 
 
@@ -108,11 +110,14 @@ def compare_evaluations(chosen: ChosenRuns, evaluations: dict[str, Evaluation]) 
     return ComparedRuns(evaluations, chosen, *compare_on(f"{first.dataset} {first.split}", chosen, scores))
 
 
-def describe_removed(chosen: ChosenRuns) -> str:
-    """Name the finished runs that cannot be scored."""
-    return (
-        f"Runs whose checkpoint has been removed, which are left out: {', '.join(chosen.without_checkpoint)}."
-    )
+def warn_of_runs(chosen: ChosenRuns) -> None:
+    """Warn of the runs that broke or are left out, for a caller who gets only the evaluations."""
+    for sentence in describe_broken(chosen.breakdown, {}):
+        warn(sentence)
+    if chosen.unfinished:
+        warn(f"Failed or unfinished runs, which are left out: {', '.join(chosen.unfinished)}.")
+    if chosen.without_checkpoint:
+        warn(describe_removed(chosen))
 
 
 def _finite(metrics: Mapping[str, float]) -> dict[str, float]:

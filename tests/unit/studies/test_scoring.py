@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -97,7 +98,7 @@ def test_runs_that_cannot_be_scored_are_named(capsys):
     shutil.rmtree("st/runs/weighted-seed1")
     shutil.rmtree("st/runs/base-seed1/checkpoints")
     assert run(["evaluate", "st", *DATA]) == 0
-    left_out = [line for line in capsys.readouterr().out.splitlines() if "left out" in line]
+    left_out = re.findall("(?m)^! .*left out.*", capsys.readouterr().out)
     assert ["weighted-seed1" in line for line in left_out] == [True, False]
     assert "base-seed1" in left_out[1]
     with pytest.warns(SemraftWarning, match="seed1") as notices:

@@ -12,13 +12,14 @@ PREDICATES: dict[BreakKind, str] = {
     "stopped": "had to be stopped for a finding{first} at step {step}",
     "worse": "got worse{where}{first} from step {step} on",
     "suspected": "may have diverged{where}{first} by step {step}, judging by the validation alone",
+    "collapsed": "collapsed{where}{first} by step {step}",
     "recovered": "had a finding in the diagnosis{first} at step {step}, but no clear harm remains",
 }
 
 
 def describe_broken(breakdown: Breakdown, titles: Mapping[str, str]) -> list[str]:
     """Return a sentence for each variant with broken runs. Variants with the same fate share one."""
-    return list(_describe(breakdown.broken.values(), breakdown.seeds, titles))
+    return list(_describe(breakdown.broken, breakdown.seeds, titles))
 
 
 def describe_recovered(breakdown: Breakdown) -> list[str]:

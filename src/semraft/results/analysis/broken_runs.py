@@ -1,20 +1,30 @@
 """Decide whether a run broke during its training, and since which step.
 
-`diagnosis.divergence` defines a divergence. The stored diagnosis adds the runs that were stopped, and the
-faults that did less harm. Each run is judged only by its own records, and never by other runs.
+Each run is judged only by its own records and its initial weights, and never by other runs. The first row
+that holds gives its `kind`. The manual has the same table, and `diagnosis.rises` has the sizes.
+
+| kind      | training                                  | validation                                   |
+| --------- | ----------------------------------------- | -------------------------------------------- |
+| stopped   | `when_worse` has ended it                 |                                              |
+| diverged  | a value is not finite, or its error rose  | an error rose too                            |
+| suspected | its error is unknown                      | a large rise; with a fault, it has diverged  |
+| worse     | a large rise, or a slight one and a fault | does not rule out harm                       |
+| collapsed | no fit, or a fault (see `collapse`)       | a large rise from the start, or at zero flow |
+| recovered | a fault                                   | no error rose; this run has not broken       |
 """
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.records import BreakKind, BrokenRun, WorseValidation
+from semraft.results.analysis.collapse import find_collapse
+from semraft.results.analysis.initial import initial_of
+from semraft.results.analysis.records import BreakKind, WorseValidation
 from semraft.results.analysis.runs import Run, health_of
 from semraft.results.diagnosis.divergence import (
     DIVERGENCE,
-    LARGE_RISE_FACTOR,
-    RISE_FACTOR,
     Curve,
     Rise,
     RunErrors,
@@ -24,11 +34,12 @@ from semraft.results.diagnosis.divergence import (
     find_settled_step,
 )
 from semraft.results.diagnosis.record import read_whole_lines, series, train_log_from_metrics
-from semraft.results.diagnosis.symptoms import WORSE_FRAC
+from semraft.results.diagnosis.rises import CLEAR_RISE, LARGE_RISE, SLIGHT_RISE
 from semraft.results.diagnosis.upsampling import INITIAL_WEIGHTS
+from semraft.results.diagnosis.zero_flow import find_fair_step
 from semraft.runs.directory import PULSE
 from semraft.runs.schema import TRAIN_SUFFIX, StepLine
-from semraft.runs.scores import EPE, PHOTOMETRIC
+from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.storage.records import DamagedFile
 
 BENIGN_FINDINGS = (
@@ -46,6 +57,14 @@ VALIDATION_FINDINGS = (*POOR_SCORE_FINDINGS, "validation-worsening")
 """The findings that say nothing about the training, and that successful overfitting has too."""
 
 
+class Break(NamedTuple):
+    """What happened to a run, since when, and the validation sets that show it."""
+
+    kind: BreakKind
+    first_step: int
+    splits: Sequence[str] = ()
+
+
 def read_error_curves(run: Run) -> RunErrors:
     """Return a run's errors up to its result, as the diagnosis reads them."""
     if run.is_flow_frozen:
@@ -59,7 +78,7 @@ def read_error_curves(run: Run) -> RunErrors:
         train_log = train_log_from_metrics(
             {**row, "step": step} for step, row in run.logged.get("train", {}).items()
         )
-    metrics = (EPE, PHOTOMETRIC, "valid", "non_finite")
+    metrics = (EPE, PHOTOMETRIC, zero_flow_name(EPE), zero_flow_name(PHOTOMETRIC), "valid", "non_finite")
     validation = {
         split: series(
             {"step": step} | {name: row[name] for name in metrics if name in row}
@@ -67,52 +86,51 @@ def read_error_curves(run: Run) -> RunErrors:
         ).between(0, run.final(split)[0])
         for split in run.splits
     }
-    cycle_ends = [*(step for step, _ in run.config.get("optim.restarts", ())), run.steps]
-    settled_step = find_settled_step(
-        min(run.last_step, end_step), cycle_ends, run.config.get("optim.warm_up_frac", 0.0)
-    )
+    settled_step = find_settled_step(min(run.last_step, end_step), *_schedule_of(run))
     return collect_errors(train_log.between(0, end_step), validation, settled_step)
 
 
-def find_break(variant: str, run: Run, errors: RunErrors) -> BrokenRun | None:
-    """Return the record of a run that broke or has recovered, or None."""
+def _schedule_of(run: Run) -> tuple[list[int], float]:
+    """Return the last step of each cycle of the learning rate, and the fraction of its warm-up."""
+    cycle_ends = [*(step for step, _ in run.config.get("optim.restarts", ())), run.steps]
+    return cycle_ends, run.config.get("optim.warm_up_frac", 0.0)
 
-    def broken_run(kind: BreakKind, first_step: int, splits: list[str]) -> BrokenRun:
-        affected = splits if len(splits) < len(errors.validation) else []
-        return BrokenRun(variant=variant, seed=run.seed, kind=kind, first_step=first_step, splits=affected)
 
-    state, faults = health_of(run).state, _find_faults(run, errors)
-    divergence = find_divergence(errors)
-    train_rise = _find_training_rise(errors, faults)
-    val_rises = errors.validation_rises()
-    if state in ("diverged", "stopped") or divergence:
-        kind: BreakKind = "stopped" if state == "stopped" else "diverged"
-        if divergence is None:
-            return broken_run(
-                kind, train_rise.first_step if train_rise else _find_onset_step(run, faults, errors), []
-            )
-        # A run that had to end is broken on every set, whichever of them had shown the harm.
-        affects_all_splits = (
-            state == "stopped" or (state == "diverged" and DIVERGENCE not in faults) or "non-finite" in faults
-        )
-        return broken_run(kind, divergence.first_step, [] if affects_all_splits else divergence.splits)
+def find_break(run: Run, errors: RunErrors, scored: Sequence[Run] = ()) -> Break | None:
+    """Apply the module's table to a run. `scored` holds the runs that have only scored initial weights."""
+    state, findings = health_of(run).state, _find_findings(run, errors)
+    faults = {name: step for name, step in findings.items() if name not in VALIDATION_FINDINGS}
+    divergence, rises = find_divergence(errors), list(errors.validation_rises())
+    training_rise = errors.training_rise(1 + (SLIGHT_RISE if faults else LARGE_RISE))
+    if training_rise and not (faults or training_rise.is_clear):
+        training_rise = None
+    onset_step = training_rise.first_step if training_rise else _find_onset_step(run, findings, errors)
+    if divergence:
+        onset_step = divergence.first_step
+
+    if state == "stopped":
+        return Break("stopped", onset_step)
+    if "non-finite" in findings or (state == "diverged" and not (divergence and DIVERGENCE in findings)):
+        return Break("diverged", onset_step)
+    if divergence:
+        return Break("diverged", onset_step, divergence.splits)
     if errors.training is None and (large_rises := _find_large_rises(errors)):
-        return broken_run(
-            "diverged" if faults else "suspected",
-            _find_onset_step(run, faults, errors),
-            list(val_rises | large_rises),
-        )
-    if train_rise and (val_rises or not _is_validated_since(errors, train_rise.first_step)):
-        return broken_run("worse", train_rise.first_step, list(val_rises))
-    if not faults:
-        return None
-    if not val_rises and _is_validated_since(errors, min(faults.values())):
-        return broken_run("recovered", min(faults.values()), [])
-    return (
-        None
-        if errors.training
-        else broken_run("worse", _find_onset_step(run, faults, errors), list(val_rises))
-    )
+        return Break("diverged" if findings else "suspected", onset_step, [*rises, *large_rises])
+    if training_rise:
+        harm_step: int | None = training_rise.first_step
+    else:  # The findings stand in for an unknown training error.
+        harm_step = min(findings.values(), default=None) if errors.training is None else None
+    if harm_step is not None and (rises or not _is_validated_since(errors, harm_step)):
+        return Break("worse", onset_step, rises)
+    cycle_ends, warm_up_frac = _schedule_of(run)
+    scored_step = max((run.final(split)[0] for split in run.splits), default=0) or run.last_step
+    is_due = scored_step >= find_fair_step(cycle_ends[0], warm_up_frac)
+    is_pretrained = bool(run.config.get("model.weights"))
+    if collapse := find_collapse(errors, _initial_errors(run, scored), faults, is_due, is_pretrained):
+        return Break("collapsed", *collapse)
+    if findings and not rises and _is_validated_since(errors, min(findings.values())):
+        return Break("recovered", min(findings.values()))
+    return None
 
 
 def find_worse_validations(variant: str, run: Run, errors: RunErrors) -> Iterator[WorseValidation]:
@@ -130,31 +148,30 @@ def find_worse_validations(variant: str, run: Run, errors: RunErrors) -> Iterato
             )
 
 
-def _find_faults(run: Run, errors: RunErrors) -> dict[str, int]:
+def _find_findings(run: Run, errors: RunErrors) -> dict[str, int]:
     """Return the first step of each finding of the stored diagnosis that a stable run does not have."""
     health = health_of(run)
     if health.state not in ("worse", "diverged", "stopped"):
         return {}
     diagnosed_step = run.last_step if health.first_step is None else health.first_step
-    findings = [*(run.verdict.get("symptoms") or ()), *(run.verdict.get("causes") or ())]
+    stored = [*(run.verdict.get("symptoms") or ()), *(run.verdict.get("causes") or ())]
     has_risen = all(
-        curve.errors[-1] > RISE_FACTOR * curve.errors.min() for curve in errors.validation.values()
+        curve.errors[-1] > (1 + CLEAR_RISE) * curve.errors.min() for curve in errors.validation.values()
     )
-    ignored_findings = BENIGN_FINDINGS if has_risen else (*BENIGN_FINDINGS, *POOR_SCORE_FINDINGS)
-    faults: dict[str, int] = {}
-    for finding in findings:
-        if finding["name"] not in ignored_findings:
-            faults.setdefault(finding["name"], finding.get("first_step", diagnosed_step))
-    is_unexplained = not findings or (health.state != "worse" and not faults)
-    return {health.state: diagnosed_step} if is_unexplained else faults
+    ignored = BENIGN_FINDINGS if has_risen else (*BENIGN_FINDINGS, *POOR_SCORE_FINDINGS)
+    findings: dict[str, int] = {}
+    for finding in stored:
+        if finding["name"] not in ignored:
+            findings.setdefault(finding["name"], finding.get("first_step", diagnosed_step))
+    is_unexplained = not stored or (health.state != "worse" and not findings)
+    return {health.state: diagnosed_step} if is_unexplained else findings
 
 
-def _find_training_rise(errors: RunErrors, faults: Mapping[str, int]) -> Rise | None:
-    """Return a large rise of the training error, or a slight one if a training fault was diagnosed."""
-    if any(name not in VALIDATION_FINDINGS for name in faults):
-        return errors.training_rise(1 + WORSE_FRAC)
-    rise = errors.training_rise(LARGE_RISE_FACTOR)
-    return rise if rise and rise.is_clear else None
+def _initial_errors(run: Run, scored: Sequence[Run]) -> dict[str, float]:
+    starts = {split: start for split in run.splits if (start := initial_of(run, split, scored))}
+    scores = {split: start.final(split)[1] for split, start in starts.items()}
+    errors = {split: row.get(PHOTOMETRIC, row.get(EPE, math.nan)) for split, row in scores.items()}
+    return {split: error for split, error in errors.items() if math.isfinite(error)}
 
 
 def _is_validated_since(errors: RunErrors, step: int) -> bool:
@@ -162,30 +179,24 @@ def _is_validated_since(errors: RunErrors, step: int) -> bool:
     return any(len(curve.steps) > 1 and curve.steps[-1] >= step for curve in errors.validation.values())
 
 
-def _curves_after_start(errors: RunErrors) -> dict[str, Curve]:
-    """Return the validations after the start. Fine-tuning may give up the initial accuracy on purpose."""
-    curves = {split: curve.since(1) for split, curve in errors.validation.items()}
-    return {split: curve for split, curve in curves.items() if len(curve.steps)}
-
-
 def _find_large_rises(errors: RunErrors) -> dict[str, Rise]:
-    """Return the rises that suggest a divergence even without a training error."""
+    """Return the large rises after the start. Fine-tuning may give up the initial accuracy on purpose."""
     rises = {
-        split: find_rise(curve, LARGE_RISE_FACTOR, RISE_FACTOR)
-        for split, curve in _curves_after_start(errors).items()
+        split: find_rise(curve, 1 + LARGE_RISE, 1 + CLEAR_RISE)
+        for split, curve in errors.after_start().items()
     }
     return {split: rise for split, rise in rises.items() if rise and rise.is_clear}
 
 
-def _find_onset_step(run: Run, faults: Mapping[str, int], errors: RunErrors) -> int:
-    """Return the step of the first fault after which no error has improved, or else of a large rise."""
-    curves = list(_curves_after_start(errors).values())
+def _find_onset_step(run: Run, findings: Mapping[str, int], errors: RunErrors) -> int:
+    """Return the step of the first finding after which no error has improved, or else of a large rise."""
+    curves = list(errors.after_start().values())
     risen_curves = [curve for curve in curves if find_rise(curve)] or curves
-    fault_steps = [
-        step for step in faults.values() if not any(_improves_after(curve, step) for curve in risen_curves)
+    found_steps = [
+        step for step in findings.values() if not any(_improves_after(curve, step) for curve in risen_curves)
     ]
     rise_steps = [rise.first_step for rise in _find_large_rises(errors).values()]
-    return min([*fault_steps, *rise_steps] or faults.values() or [run.last_step])
+    return min([*found_steps, *rise_steps] or findings.values() or [run.last_step])
 
 
 def _improves_after(curve: Curve, step: int) -> bool:

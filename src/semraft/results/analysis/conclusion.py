@@ -26,6 +26,7 @@ from semraft.results.analysis.records import (
 from semraft.results.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width, holm
 from semraft.results.analysis.study_file import DEFAULT_METRIC
 from semraft.results.analysis.variants import definition, format_value, lower_is_better
+from semraft.results.analysis.variants import quoted as quoted
 
 METRIC = DEFAULT_METRIC
 """The overall error. It is reported beside the deciding metric, and decides where that metric is missing."""
@@ -248,11 +249,6 @@ def counted(number: int, noun: str) -> str:
 def list_words(words: Sequence[str], conjunction: str = "and") -> str:
     """Join words as in a sentence: `a`, `a and b`, `a, b and c`."""
     return f" {conjunction} ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
-
-
-def quoted(name: str) -> str:
-    """Set a variant's name apart in a sentence, where it could pass for an ordinary word."""
-    return f'"{name}"'
 
 
 def list_variants(names: Iterable[str]) -> str:

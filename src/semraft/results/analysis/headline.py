@@ -22,7 +22,7 @@ from semraft.results.analysis.conclusion import (
     quoted,
     with_unit,
 )
-from semraft.results.analysis.label_claims import ControlTest
+from semraft.results.analysis.label_claims import NO_CREDIT, ControlTest
 from semraft.results.analysis.metric_names import metric_label, region_phrase
 from semraft.results.analysis.outcome import Outcome, rank_outcome
 from semraft.results.analysis.records import Change, Claim, Result, Summary
@@ -74,7 +74,7 @@ def headline(
 def describe_breakdown(breakdown: Breakdown, base: str, titles: Mapping[str, str]) -> list[str]:
     """Return the sentences that begin an answer: which runs broke, and how the variants stood before."""
     sentences = describe_broken(breakdown, titles)
-    if not sentences or len(breakdown.seeds) == 1:
+    if not sentences or len(breakdown.seeds) == 1 or breakdown.outcomes is None:
         return sentences
     if not breakdown.outcomes:
         return [*sentences, "There is no earlier validation at which to compare the variants."]
@@ -270,8 +270,14 @@ def _about_labels(
         yield f"for {quoted(variant)}{where}, {claim}"
     tested = {test.against_control.variant for test in conclusive}
     gains = [result["variant"] for result in results if result["better_in"] and result["labels"]]
-    if names := [name for name in gains if name not in tested]:
-        yield f"without a tested control, the gain of {list_variants(names)} cannot be credited to the labels"
+    obstacles = {test.against_control.variant: test.obstacle for test in tests}
+    by_cause: dict[str, list[str]] = {}
+    for name in gains:
+        if name not in tested:
+            cause = NO_CREDIT.get(obstacles.get(name), "without a tested control")
+            by_cause.setdefault(cause, []).append(name)
+    for cause, names in by_cause.items():
+        yield f"{cause}, the gain of {list_variants(names)} cannot be credited to the labels"
 
 
 def _describe_scores(numbers: Summary, titles: Mapping[str, str]) -> Iterator[str]:

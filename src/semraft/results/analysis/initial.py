@@ -16,13 +16,14 @@ from semraft.results.analysis.inputs import (
     have_same_validation,
     with_study_weights,
 )
+from semraft.results.analysis.means import mean_metrics
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import answer_metrics, find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Direction, InitialScores, JointComparison, ValidationSet
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_file import INITIAL, RUNS, start_of
-from semraft.results.analysis.variants import Counted, lower_is_better, mean_metrics
+from semraft.results.analysis.variants import Counted, lower_is_better
 from semraft.runs.directory import METRICS
 from semraft.runs.schema import TRAIN_SUFFIX
 
@@ -45,7 +46,8 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
         if same_data and _has_same_start(run, other):
             return other
     if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
-        return replace(run, logged={split: {0: run.logged[split][0]}}, per_sample={}, pair_files={})
+        logged = {split: {0: run.logged[split][0]}}
+        return replace(run, logged=logged, per_sample={}, pair_files={}, _variant_outcomes=None)
     return None
 
 
@@ -114,6 +116,8 @@ def describe_changes(initial: InitialScores, splits: Mapping[str, ValidationSet]
         place = _name_pairs(split, splits)
         start = with_unit(metric, mean["metrics"][metric])
         clauses = "; ".join(_clauses(changes, is_everyone=len(changes) == len(of_split) > 1))
+        remarks = "; ".join(entry["remark"] for entry in changes if entry.get("remark"))
+        clauses += f", where {remarks}" if remarks else ""
         sentences.append(f"From {start} with the {NAME} ({metric_label(metric)} on {place}), {clauses}.")
     return sentences
 

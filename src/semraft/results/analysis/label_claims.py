@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from semraft.results.analysis.conclusion import OUTCOMES, quoted
 from semraft.results.analysis.controls import changes_labels, find_control
@@ -11,6 +11,15 @@ from semraft.results.analysis.outcome import Outcome
 from semraft.results.analysis.records import Claim, ControlResult, Reason
 from semraft.results.analysis.variants import Counted
 from semraft.results.analysis.wording import describe_control, describe_difference, terms_of
+
+Obstacle = Reason | Literal["no-base"]
+"""What keeps the test against a control from showing anything about the labels."""
+
+NO_CREDIT: dict[Obstacle | None, str] = {
+    "broken-runs": "because of broken runs",
+    "no-base": "without a comparison with its reference and the base",
+}
+"""The words for the obstacles that need not lie in the control."""
 
 
 class Pairing(NamedTuple):
@@ -24,6 +33,7 @@ class Pairing(NamedTuple):
     partial_control: str | None
     """The variant that lacks only the labels that this one adds to its reference, but uses other labels."""
     control_does: str
+    reference: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +43,8 @@ class ControlTest:
     against_others: tuple[Outcome, ...]
     against_control: Outcome
     control_does: str
+    lacks_base: bool
+    """Whether `against_others` lacks the reference or the base."""
 
     @property
     def gains(self) -> list[str]:
@@ -44,15 +56,18 @@ class ControlTest:
         ]
 
     @property
-    def obstacle(self) -> Reason | None:
-        """What keeps the test from showing anything about the labels. A run that broke is easy to beat."""
+    def obstacle(self) -> Obstacle | None:
+        """The obstacle, if any. A run that broke is easy to beat, and the seeds that survive look good."""
         test = self.against_control
         if test.idle_terms:
             return "idle-loss"
         if not test.has_interval:
             return test.deciding["reason"]
-        has_broken_runs = any(outcome.broken_runs for outcome in (test, *self.against_others))
-        return "broken-runs" if has_broken_runs and test.state != "worse" else None
+        if test.state == "worse":
+            return None
+        if not all(outcome.is_sound for outcome in (test, *self.against_others)):
+            return "broken-runs"
+        return "no-base" if self.lacks_base else None
 
     @property
     def is_conclusive(self) -> bool:
@@ -100,11 +115,13 @@ class ControlTest:
         return {**test.deciding, **test.to_json(), "claim": self.claim, "control_does": self.control_does}
 
 
-def pair_with_controls(outcomes: Sequence[Outcome], counted: Counted, base: str) -> dict[str, Pairing]:
-    """Return the pairing of each variant, judged by the runs of one seed."""
+def pair_with_controls(references: Mapping[str, str], counted: Counted, base: str) -> dict[str, Pairing]:
+    """Return the pairing of each variant whose reference has a run, judged by the runs of one seed."""
     pairings = {}
-    for name, reference in dict.fromkeys((outcome.variant, outcome.against) for outcome in outcomes):
-        seed = min(counted[name].keys() & counted[reference].keys())
+    for name, reference in references.items():
+        if reference not in counted:
+            continue
+        seed = min(counted[name].keys() & counted[reference].keys() or counted[name])
         # A control may lack this seed.
         runs = {other: group.get(seed) or group[min(group)] for other, group in counted.items()}
         run, other = runs[name], runs[reference]
@@ -120,6 +137,7 @@ def pair_with_controls(outcomes: Sequence[Outcome], counted: Counted, base: str)
             needs_test=control not in (None, base) and not is_plain_base,
             partial_control=None if nearest in (control, reference) else nearest,
             control_does=describe_control(runs[control], run) if control else "",
+            reference=reference,
         )
     return pairings
 
@@ -128,29 +146,37 @@ def compare_with_controls(
     outcomes: Sequence[Outcome],
     pairings: Mapping[str, Pairing],
     counted: Counted,
+    split: str,
+    base: str,
     metric: str,
     weighted: Sequence[str],
 ) -> Iterator[ControlTest]:
     """Yield the tests against the controls. A comparison that is among `outcomes` keeps its verdict."""
     pairs = [(name, str(pairing.control)) for name, pairing in pairings.items() if pairing.needs_test]
-    for split in dict.fromkeys(outcome.split for outcome in outcomes):
-        known = {
-            (outcome.variant, outcome.against): outcome for outcome in outcomes if outcome.split == split
-        }
-        compared = {name for name, _ in known}
-        new_pairs = [pair for pair in pairs if pair not in known and pair[0] in compared]
-        new_outcomes = compare_pairs(new_pairs, split, counted, metric, weighted)
-        for test in (*(known[pair] for pair in pairs if pair in known), *new_outcomes):
-            variant_outcomes = tuple(outcome for outcome in known.values() if outcome.variant == test.variant)
-            yield ControlTest(variant_outcomes, test, pairings[test.variant].control_does)
+    known = {(outcome.variant, outcome.against): outcome for outcome in outcomes if outcome.split == split}
+    new_outcomes = compare_pairs(
+        [pair for pair in pairs if pair not in known], split, counted, metric, weighted
+    )
+    for test in (*(known[pair] for pair in pairs if pair in known), *new_outcomes):
+        pairing = pairings[test.variant]
+        others = tuple(outcome for outcome in known.values() if outcome.variant == test.variant)
+        lacks_base = any((test.variant, name) not in known for name in (pairing.reference, base))
+        yield ControlTest(others, test, pairing.control_does, lacks_base)
 
 
-def describe_labels(outcome: Outcome, pairing: Pairing, tests: Sequence[ControlTest]) -> str:
-    """State what a variant's outcome shows about labels. Return "" if there is nothing to add to it."""
+def describe_labels(
+    outcome: Outcome, pairing: Pairing, tests: Sequence[ControlTest], lacks_variants: bool
+) -> str:
+    """State what a variant's outcome shows about labels. Return "" if there is nothing to add to it.
+
+    `lacks_variants` is set if a planned variant has no scores, because that one may be the control.
+    """
     subject = f"{quoted(outcome.variant)} on {outcome.split}"
     no_credit = f"A gain of {subject} cannot be credited to the labels"
     if pairing.changes_labels and pairing.control is None:
-        return f"{no_credit}: no variant repeats it without any labels."
+        return (
+            f"{no_credit}: no {'finished ' if lacks_variants else ''}variant repeats it without any labels."
+        )
     if not pairing.needs_test:
         return ""
     test = next(
@@ -159,6 +185,8 @@ def describe_labels(outcome: Outcome, pairing: Pairing, tests: Sequence[ControlT
     if test is None:
         return f"{no_credit}: it cannot be compared with its control {quoted(str(pairing.control))}."
     comparison = test.against_control
+    if test.obstacle in NO_CREDIT:
+        return f"{no_credit} {NO_CREDIT[test.obstacle]}."
     if test.obstacle:
         lack = OUTCOMES[test.obstacle]
         return f"{no_credit}: its control {quoted(comparison.against)} does not test them ({lack})."

@@ -10,20 +10,18 @@ from typing import Any, NamedTuple
 
 from semraft.config.run import read_settings
 from semraft.notices import join_some
+from semraft.results.analysis.answer_forms import name_missing
+from semraft.results.analysis.break_wording import describe_broken
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
+from semraft.results.analysis.caveats import Caveat, store_caveats
+from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.inputs import with_common_weights
-from semraft.results.analysis.records import BrokenRun, Summary
-from semraft.results.analysis.runs import Run, add_conditions, load_run
-from semraft.results.analysis.study_file import DEFAULT_METRIC, STUDY, read_study, references_of
-from semraft.results.analysis.summary import (
-    NothingToCompare,
-    compare,
-    default_metric,
-    finished_runs,
-    is_finished,
-    run_folders,
-    summarize_study,
-)
+from semraft.results.analysis.records import Summary
+from semraft.results.analysis.runs import Run, add_conditions, is_finished, load_run
+from semraft.results.analysis.study_file import STUDY, read_study
+from semraft.results.analysis.study_runs import protocol_of
+from semraft.results.analysis.study_selection import Selection, default_metric, select_runs
+from semraft.results.analysis.summary import compare
 from semraft.results.analysis.variants import variants
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.directory import CONFIG, ENVIRONMENT
@@ -48,6 +46,8 @@ class ChosenRuns:
     unfinished: list[str]
     without_checkpoint: list[str]
     """The finished runs that are left out, because their weights have been removed."""
+    breakdown: Breakdown
+    """The outcomes of all runs. Only the training shows whether a run broke, and that holds for any data."""
 
 
 class NewScores(NamedTuple):
@@ -59,11 +59,10 @@ class NewScores(NamedTuple):
 
 
 class RescoredRuns(NamedTuple):
-    """Runs whose only validation is on the other data, with their summary and their broken runs."""
+    """Runs whose only validation is on the other data, with their summary."""
 
     runs: list[Run]
     numbers: Summary
-    breakdown: Breakdown
 
 
 def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
@@ -72,47 +71,64 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
     Raises:
         ValueError: No run has finished and kept its weights, or the runs of a study are not comparable.
     """
-    step = None
     if len(folders) == 1 and (folders[0] / STUDY).is_file():
-        study = read_study(folders[0])
-        planned = run_folders(folders[0])
-        try:
-            runs, numbers = summarize_study(folders[0], store=False)
-            base = numbers["base"]
-            metric = numbers["verdict"]["metric"]
-            step = numbers["step"]
-        except NothingToCompare:  # The variants still have their means.
-            runs = finished_runs(folders[0])
-            base = study["base"]
-            metric = default_metric(runs) if study["metric"] == DEFAULT_METRIC else study["metric"]
-        against = references_of(study)
+        selection = select_runs(folders[0])
+        if selection.base:  # Otherwise, the variants still have their means.
+            require_one_protocol(selection.runs, protocol_of(read_study(folders[0]), selection.runs))
     else:
-        planned = find_compared_runs(folders)
-        begun = [load_run(path) for path in planned if (path / ENVIRONMENT).is_file()]
-        runs = with_common_weights(list(filter(is_finished, begun)))
-        base, metric, against = next(iter(variants(runs)), ""), default_metric(runs), {}
+        selection = _select_finished(folders)
+    runs = selection.runs
     checkpoints = {run.path: file for run in runs if (file := _find_checkpoint(run))}
-    finished = {run.path for run in runs}
-    unfinished = [path.name for path in planned if path not in finished]
     without_checkpoint = [run.name for run in runs if run.path not in checkpoints]
     if not checkpoints:
         place = ", ".join(map(str, folders))
         if runs:
             removed = join_some(without_checkpoint, MAX_NAMED)
             raise ValueError(f"{place}: the checkpoints of {removed} have been removed: restore them")
-        raise ValueError(
-            f"{place}: no run has finished ({join_some(unfinished, MAX_NAMED)}): finish them, or pass the "
-            "folder of one run to score its last checkpoint"
+        lack = (
+            f"{place}: no run has finished ({join_some(selection.missing, MAX_NAMED)}): finish them, or pass "
+            "the folder of one run to score its last checkpoint"
         )
+        broken = " ".join(describe_broken(selection.breakdown, {}))
+        raise ValueError(f"{lack}. {broken}" if broken else lack)
     return ChosenRuns(
         runs=[run for run in runs if run.path in checkpoints],
         checkpoints=checkpoints,
-        base=base,
-        against=against,
-        metric=metric,
-        step=step,
-        unfinished=unfinished,
+        base=selection.base or read_study(folders[0])["base"],
+        against=selection.against,
+        metric=selection.metric,
+        step=selection.step,
+        unfinished=selection.missing,
         without_checkpoint=without_checkpoint,
+        breakdown=replace(selection.breakdown, step=None, outcomes=None, worse_validations=[]),
+    )
+
+
+def _select_finished(folders: Sequence[Path]) -> Selection:
+    paths = find_compared_runs(folders)
+    begun = with_common_weights([load_run(path) for path in paths if (path / ENVIRONMENT).is_file()])
+    runs = list(filter(is_finished, begun))
+    # The first variant stays the base even if none of its runs has finished.
+    base = next(iter(variants(begun)), "")
+    metric = default_metric(runs)
+    breakdown = find_breakdown(begun, base, {}, metric)
+    named = {breakdown.run_outcomes[group[0].path]["variant"]: name for name, group in variants(runs).items()}
+    finished = {run.path for run in runs}
+    return Selection(
+        runs=runs,
+        base=named.get(base, base),
+        against={},
+        metric=metric,
+        step=None,
+        breakdown=replace(breakdown, planned_base=named.get(base, base)),
+        missing=[path.name for path in paths if path not in finished],
+    )
+
+
+def describe_removed(chosen: ChosenRuns) -> str:
+    """Name the finished runs that cannot be scored."""
+    return (
+        f"Runs whose checkpoint has been removed, which are left out: {', '.join(chosen.without_checkpoint)}."
     )
 
 
@@ -140,16 +156,13 @@ def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores])
     # If the base has no run, it stays the reference, so that the caveats name it.
     against = {name: chosen.against.get(name, chosen.base) for name in names if name != chosen.base}
     base = chosen.base if chosen.base in names else names[0]
-    # Only the curves of the training show whether a run broke, and that holds for any data.
-    breakdown = find_breakdown(chosen.runs, base, against, chosen.metric)
-    broken = {path: BrokenRun(**{**entry, "splits": []}) for path, entry in breakdown.broken.items()}
-    breakdown = replace(breakdown, broken=broken, step=None, outcomes=[])
     runs = [_with_scores(run, split, scores[run.path]) for run in chosen.runs]
-    numbers = compare(runs, {}, base, against, chosen.metric, breakdown=breakdown)
-    numbers["step"] = chosen.step
-    numbers["missing"] = chosen.unfinished
+    numbers = compare(runs, {}, base, against, chosen.metric, step=chosen.step, breakdown=chosen.breakdown)
+    name_missing(numbers, chosen.unfinished)
     numbers["initial"]["missing"] = []  # The initial weights were not asked for.
-    return RescoredRuns(runs, numbers, breakdown)
+    removed = [Caveat("warning", describe_removed(chosen))] if chosen.without_checkpoint else []
+    store_caveats(runs, numbers, *removed)
+    return RescoredRuns(runs, numbers)
 
 
 def _with_scores(run: Run, split: str, scores: NewScores) -> Run:
@@ -165,8 +178,6 @@ def _with_scores(run: Run, split: str, scores: NewScores) -> Run:
     data = run.environment.get("data", {}) | {"validation": validation, "left_out": []}
     return replace(
         run,
-        steps=step,
-        result_step=None,
         environment=run.environment | {"data": data, "warnings": []},
         logged={"train": run.logged.get("train", {}), split: {step: metrics}},
         per_sample=per_sample,

@@ -22,6 +22,7 @@ from semraft.results.analysis.conclusion import (
 )
 from semraft.results.analysis.metric_names import metric_label, region_phrase
 from semraft.results.analysis.records import Change, Comparison, JointDecision, State
+from semraft.results.analysis.run_outcomes import BROKEN_KINDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +63,14 @@ class Outcome:
 
     @property
     def broken_runs(self) -> list[str]:
-        """The compared runs that had broken by this validation."""
+        """The runs of both variants that had broken by this validation."""
         return self.deciding.get("broken_runs", [])
+
+    @property
+    def is_sound(self) -> bool:
+        """Whether no run of the two variants broke at any step."""
+        by_variant = self.deciding.get("run_outcomes", {})
+        return not any(kind in BROKEN_KINDS for kinds in by_variant.values() for kind in kinds)
 
     @property
     def label(self) -> str:
@@ -118,6 +125,8 @@ class Outcome:
             "not_measured": self.not_measured,
             "changes": [change_of(comparison) for comparison in self.changes],
             "weighted": [change_of(comparison) for comparison in self.weighted],
+            "run_outcomes": self.deciding.get("run_outcomes", {}),
+            "remark": self.deciding.get("remark", ""),
         }
 
 

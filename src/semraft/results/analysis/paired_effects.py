@@ -15,6 +15,7 @@ from semraft.results.analysis.records import (
     OverTraining,
     WithoutScene,
 )
+from semraft.results.analysis.run_outcomes import describe_backing, find_broken_by
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.scenes import scene_sums
 from semraft.results.analysis.statistics import Interval, IntervalEstimate, Sums, pooled
@@ -52,7 +53,10 @@ def compare_variant(
     spread = differences.std(axis=0, ddof=1) if len(pairs) > 1 else np.full(len(metrics), math.nan)
     scenes, steps = _over_scenes(pairs, split, metrics), _over_training(pairs, split, metrics)
     idle_terms = find_idle_terms(pairs, split)
-    broken_runs = [run.name for pair in pairs for run in pair if _is_broken(run, split)]
+    outcomes = [outcome for run in pairs[0] for outcome in run._variant_outcomes or ()]
+    step = max(run.final(split)[0] for run in pairs[0])
+    broken_runs = [outcome["run"] for outcome in find_broken_by(outcomes, step)]
+    backing = describe_backing(outcomes, step)
     for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
         yield {
@@ -80,11 +84,8 @@ def compare_variant(
             **by_scene,
             **by_step,
             "broken_runs": broken_runs,
+            **backing,
         }
-
-
-def _is_broken(run: Run, split: str) -> bool:
-    return (run._broken_since or {}).get(split, math.inf) <= run.final(split)[0]
 
 
 def rounded(value: float) -> float:

@@ -30,8 +30,20 @@ Direction = Literal["better", "worse", "no different", "trade"]
 Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
 """What an interval covers. See `conclusion.deciding_interval`."""
 
-BreakKind = Literal["diverged", "stopped", "worse", "suspected", "recovered"]
-"""What happened to a run. A divergence is `suspected` if no training error and no diagnosis confirms it."""
+BreakKind = Literal["diverged", "stopped", "worse", "suspected", "collapsed", "recovered"]
+"""What went wrong in a run. `broken_runs.py` has the definitions."""
+
+RunKind = BreakKind | Literal["sound", "unfinished", "missing"]
+"""The outcome of a planned run. A `missing` run has not begun, or its folder is gone."""
+
+
+class Backing(TypedDict, total=False):
+    """The runs behind a mean or a comparison. Summaries of releases up to 0.18.0 lack these fields."""
+
+    run_outcomes: dict[str, list[RunKind]]
+    """The outcomes of all planned runs of each variant, in the order of the summary's `run_outcomes`."""
+    remark: str
+    """Which of these runs broke or are missing. It is empty if all are sound and counted."""
 
 
 class Ends(TypedDict):
@@ -115,7 +127,7 @@ class Difference(TypedDict):
     difference: float
 
 
-class Effect(Subject, Difference, Ends, OverScenes, OverTraining):
+class Effect(Subject, Difference, Ends, OverScenes, OverTraining, Backing):
     """All statistics of a difference. `low`, `high` and the fields below cover only the seeds."""
 
     seeds: int
@@ -130,7 +142,7 @@ class Effect(Subject, Difference, Ends, OverScenes, OverTraining):
     idle_terms: NotRequired[list[str]]
     """The loss terms that set the variant apart from its reference, but that never acted."""
     broken_runs: NotRequired[list[str]]
-    """The compared runs that had broken by this validation."""
+    """The runs of both variants that had broken by this validation, including those that are left out."""
 
 
 class DecidingInterval(TypedDict):
@@ -161,7 +173,7 @@ class Comparison(Effect, Change):
     p_holm: float | None
 
 
-class JointDecision(Decision):
+class JointDecision(Decision, Backing):
     """The decision on the deciding metric, and on the same measure on all pixels and on people and vehicles.
 
     The state is `trade` if one of them is better and another is worse. Otherwise it is the state of the
@@ -225,6 +237,27 @@ class BrokenRun(TypedDict):
     first_step: int
     splits: list[str]
     """The validation sets that show the harm, if only some of them do."""
+
+
+class RunOutcome(TypedDict):
+    """The outcome of a planned run. `first_step` and `splits` are those of its `BrokenRun`, if it has one."""
+
+    run: str
+    variant: str
+    seed: int
+    kind: RunKind
+    first_step: int | None
+    splits: list[str]
+    finished: bool
+    counted: bool
+    """Whether the run's scores are in the means."""
+
+
+class StoredCaveat(TypedDict):
+    """A sentence about a limit of a comparison. The level `stop` means that it is not a valid test."""
+
+    level: Literal["stop", "warning", "note"]
+    text: str
 
 
 class WorseValidation(TypedDict):
@@ -302,9 +335,10 @@ class Summary(TypedDict):
     splits: dict[str, ValidationSet]
     verdict: Verdict
     runs: list[dict[str, Any]]
-    """The final metrics of each run, with its path relative to the study."""
+    """The final metrics of each run, with its path relative to the study and the `kind` of its outcome."""
     means: list[dict[str, Any]]
-    """The mean and the standard deviation (`spread`) of each variant's metrics over the counted seeds."""
+    """The mean and the standard deviation (`spread`) of each variant's metrics over the counted seeds.
+    An entry also has the fields of `Backing`, and `best_in` lists the metrics in which it is the best."""
     comparisons: list[Comparison]
     """An entry per variant, validation set and metric."""
     initial: InitialScores
@@ -333,3 +367,6 @@ class Summary(TypedDict):
     recovered: NotRequired[list[BrokenRun]]
     worse_validations: NotRequired[list[WorseValidation]]
     before_break: NotRequired[BeforeBreak | None]
+    run_outcomes: NotRequired[list[RunOutcome]]
+    warnings: NotRequired[list[StoredCaveat]]
+    """The limits of the comparison, with the most severe first."""

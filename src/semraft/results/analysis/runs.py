@@ -17,6 +17,7 @@ from jaxtyping import Bool, Float16, Float64, UInt8
 from semraft.compat.object_scores import add_objects
 from semraft.config.run import read_settings
 from semraft.metrics import OBJECTS, metric_name, split_metric_name
+from semraft.results.analysis.records import RunOutcome
 from semraft.results.diagnosis.verdict import DIVERGING
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 from semraft.runs.pair_scores import read_pair_scores
@@ -72,7 +73,9 @@ class Run:
     notes: list[str]
     result_step: int | None = None
     _broken_since: dict[str, int] | None = None
-    """The step from which the run is broken, by validation set. A comparison sets it."""
+    """It has no effect, and keeps its position for pickles."""
+    _variant_outcomes: Sequence[RunOutcome] | None = None
+    """The outcomes of this run and of the other planned runs of its variant. A comparison sets them."""
 
     @property
     def name(self) -> str:
@@ -189,6 +192,13 @@ def load_without_pairs(path: Path) -> Run:
         skipped=lines[SKIPPED].records,
         notes=notes if logged else [*notes, "nothing has been logged yet"],
     )
+
+
+def is_finished(run: Run) -> bool:
+    """Return whether a run has completed its last step and its last validation."""
+    if run.environment.get("data", {}).get("validation") and not run.splits:
+        return False
+    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
 
 
 def load_step_scores(

@@ -4,11 +4,9 @@ import dataclasses
 import json
 import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import combinations
 from typing import Any
-
-import numpy as np
 
 from semraft.config import TermConfig, term_text
 from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
@@ -121,16 +119,9 @@ def method_differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
     return {field: values for field, values in table.items() if len(set(values) - {None}) > 1}
 
 
-def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
-    """Yield each variant's means and standard deviations over seeds (NaN if a seed lacks the metric)."""
-    for name, group in counted.items():
-        rows = [run.final(split)[1] for run in group.values() if split in run.splits]
-        metrics = dict.fromkeys(metric for row in rows for metric in row)
-        values = {metric: [row.get(metric, math.nan) for row in rows] for metric in metrics}
-        if rows:
-            mean = {metric: sum(scores) / len(scores) for metric, scores in values.items()}
-            spread = {m: float(np.std(scores, ddof=1)) for m, scores in values.items() if len(scores) > 1}
-            yield {"variant": name, "split": split, "seeds": len(rows), "metrics": mean, "spread": spread}
+def quoted(name: str) -> str:
+    """Set a variant's name apart in a sentence, where it could pass for an ordinary word."""
+    return f'"{name}"'
 
 
 def differences(runs: Sequence[Run]) -> dict[str, list[Any]]:

@@ -14,17 +14,15 @@ import numpy as np
 from jaxtyping import Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
-from semraft.results.diagnosis.record import Record, Series, Values, with_truth
+from semraft.results.diagnosis.record import Record, Series, Values, has_lengths, with_truth
+from semraft.results.diagnosis.rises import CLEAR_RISE, LARGE_RISE, MIN_CHANGE, MIN_RISE_PX
 from semraft.results.diagnosis.symptoms import Finding
-from semraft.results.diagnosis.validation_symptoms import MIN_CHANGE, MIN_RISE_PX, main_metric
+from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.runs.schema import TRAIN_SUFFIX
+from semraft.runs.scores import zero_flow_name
 
 DIVERGENCE = "divergence"
 
-RISE_FACTOR = 1.1
-"""An error has risen if it ends this many times as high as its best level."""
-LARGE_RISE_FACTOR = 1.5
-"""The factor that a rise needs if a harmless cause, such as the warm-up, could explain a smaller one."""
 NOISE_TIMES = 3.5
 """A rise must also exceed this many standard deviations of the noise, beyond the luck of the best level."""
 MAX_NOISE = 0.3
@@ -47,6 +45,8 @@ class Curve(NamedTuple):
     errors: Values
     is_of_batches: bool = False
     """Whether each error belongs to other pairs, so that a single high error means nothing."""
+    zero_flow: float = math.nan
+    """The error of zero flow on the same pairs. It is NaN if it is unknown, or if nothing moves."""
 
     def since(self, step: float) -> "Curve":
         """Select the errors from a step on."""
@@ -62,7 +62,7 @@ class Rise(NamedTuple):
 
     @property
     def is_clear(self) -> bool:
-        """Whether the rise matters in absolute terms too. The tiny error of a memorized pair wavers."""
+        """Whether the rise matters in absolute terms too."""
         return self.last - self.best >= MIN_RISE_PX
 
     @property
@@ -82,12 +82,17 @@ class RunErrors:
     settled_step: float
     """The end of the present cycle's warm-up, which raises the errors for a while, or 0 in a finished run."""
 
-    def rise_of(self, curve: Curve, times: float = RISE_FACTOR) -> Rise | None:
+    def rise_of(self, curve: Curve, times: float = 1 + CLEAR_RISE) -> Rise | None:
         """Return the rise with which one of the run's curves ends, or None."""
         settled = find_rise(curve.since(self.settled_step), times)
-        return (find_rise(curve, LARGE_RISE_FACTOR) or settled) if self.settled_step else settled
+        return (find_rise(curve, 1 + LARGE_RISE) or settled) if self.settled_step else settled
 
-    def training_rise(self, times: float = RISE_FACTOR) -> Rise | None:
+    def after_start(self) -> dict[str, Curve]:
+        """Return the validations without those of the initial weights."""
+        curves = {split: curve.since(1) for split, curve in self.validation.items()}
+        return {split: curve for split, curve in curves.items() if len(curve.steps)}
+
+    def training_rise(self, times: float = 1 + CLEAR_RISE) -> Rise | None:
         """Return the rise of the training error, or None."""
         return None if self.training is None else self.rise_of(self.training, times)
 
@@ -150,7 +155,9 @@ def divergence(record: Record) -> Iterator[Finding]:
         yield Finding(DIVERGENCE, diverged.first_step, diverged.evidence)
 
 
-def find_rise(curve: Curve, times: float = RISE_FACTOR, onset_times: float = 1 + MIN_CHANGE) -> Rise | None:
+def find_rise(
+    curve: Curve, times: float = 1 + CLEAR_RISE, onset_times: float = 1 + MIN_CHANGE
+) -> Rise | None:
     """Return the rise with which the finite errors of a curve end, if it exceeds `times` and their noise.
 
     The rise begins where the errors exceed `onset_times` their best level for good. A narrow window finds a
@@ -164,7 +171,7 @@ def find_rise(curve: Curve, times: float = RISE_FACTOR, onset_times: float = 1 +
         return None
     least = math.log(times)
     if len(steps) < MIN_NOISY:  # The only sign of their noise is how far the errors have wavered.
-        least = max(least, min(2 * _largest_passed_rise(log_errors), math.log(LARGE_RISE_FACTOR)))
+        least = max(least, min(2 * _largest_passed_rise(log_errors), math.log(1 + LARGE_RISE)))
     has_outliers = curve.is_of_batches and len(steps) >= MIN_NOISY
     narrowest = max(MIN_BATCHES, int(MIN_BATCHES_FRAC * len(steps))) if has_outliers else 1
     rises = []
@@ -238,7 +245,12 @@ def _validation_curve(scores: Series) -> Curve:
     # An error is also undefined if a set has no pixels to score.
     has_failed = (scores.get("non_finite") > 0) | (np.isinf(errors) & (scores.get("valid") > 0))
     is_known = np.isfinite(errors) | has_failed
-    return Curve(scores.steps[is_known], np.where(np.isfinite(errors), errors, np.inf)[is_known])
+    _, floors = scores.finite(zero_flow_name(main_metric(scores)))
+    return Curve(
+        scores.steps[is_known],
+        np.where(np.isfinite(errors), errors, np.inf)[is_known],
+        zero_flow=float(floors[-1]) if len(floors) and floors[-1] > 0 else math.nan,
+    )
 
 
 def _batch_curve(pulse: Series) -> Curve:
@@ -246,4 +258,5 @@ def _batch_curve(pulse: Series) -> Curve:
     steps, epe_px, true_px = with_truth(pulse, "epe_px", "true_length_px")
     motion_px = np.maximum(true_px, 0.1)
     typical_px = np.median(motion_px) if len(steps) else 1.0
-    return Curve(steps, epe_px / motion_px * typical_px, is_of_batches=True)
+    zero_flow = float(typical_px) if has_lengths(pulse) else math.nan
+    return Curve(steps, epe_px / motion_px * typical_px, is_of_batches=True, zero_flow=zero_flow)

@@ -14,6 +14,7 @@ from scipy.special import stdtr
 
 from semraft.config.architectures import architecture_of
 from semraft.results.diagnosis.record import Record, Values, with_truth
+from semraft.results.diagnosis.rises import LASTING_EARLY_RISE, SLIGHT_RISE
 from semraft.storage.pickles import accepts_old_pickles
 
 FALSE_ALARM = 1e-5
@@ -76,10 +77,7 @@ def spike(record: Record) -> Iterator[Finding]:
 
 MIN_LINES = 15
 """Minimum number of log lines on each side of a change point."""
-WORSE_FRAC = 0.05
 COLLAPSED_FRAC = 0.03
-LARGE_RISE_FRAC = 0.25
-"""A rise that exceeds what the warm-up of the learning rate usually does to pretrained weights."""
 LEVEL_LINES = 25
 """Number of log lines whose mean is a level of the training error. A lasting rise has two high levels."""
 
@@ -94,10 +92,10 @@ def worsening(record: Record) -> Iterator[Finding]:
         highest = int(np.argmax([record.config.optim.rate_at(step - 1) for step in steps.tolist()]))
         steps, values = steps[highest:], values[highest:]
     log_errors = np.log(np.maximum(values, 1e-6))
-    if change := change_point(log_errors, MIN_LINES, WORSE_FRAC):
+    if change := change_point(log_errors, MIN_LINES, SLIGHT_RISE):
         place, p, rise = change
         levels = sliding_window_view(log_errors[:place], min(place, 2 * LEVEL_LINES)).mean(axis=1)
-        healthy = np.flatnonzero(levels < levels.min() + WORSE_FRAC)[-1]
+        healthy = np.flatnonzero(levels < levels.min() + SLIGHT_RISE)[-1]
         latest = min(half.mean() for half in np.array_split(log_errors[-2 * LEVEL_LINES :], 2))
         is_long = len(steps) - place >= 2 * LEVEL_LINES
         yield Finding(
@@ -105,7 +103,7 @@ def worsening(record: Record) -> Iterator[Finding]:
             int(steps[place]),
             f"the training error, relative to the motion, rises by {np.expm1(rise):.0%} (p = {p:.1g})",
             healthy_step=int(steps[healthy]),
-            is_lasting_rise=bool(is_long and np.expm1(latest - levels[healthy]) > LARGE_RISE_FRAC),
+            is_lasting_rise=bool(is_long and np.expm1(latest - levels[healthy]) > LASTING_EARLY_RISE),
         )
 
 

@@ -10,23 +10,23 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
 from semraft.results.diagnosis.record import Record, Series, Values
-from semraft.results.diagnosis.symptoms import LARGE_RISE_FRAC, Finding, learnt_at
+from semraft.results.diagnosis.rises import (
+    CLEAR_RISE,
+    LASTING_EARLY_RISE,
+    LASTING_RISE,
+    MIN_CHANGE,
+    MIN_RISE_PX,
+)
+from semraft.results.diagnosis.symptoms import Finding, learnt_at
 from semraft.runs.scores import EPE, PHOTOMETRIC, error_text
 
-MIN_CHANGE = 0.02
 MIN_VALIDATIONS = 4
 """Number of validations that are needed to detect a rise of the validation error."""
 VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Pairs (count, factor): `count` consecutive validations must all exceed the best level by `factor` times
 the usual difference between validations."""
 MAX_AVERAGED, MAX_LUCK = 8, 3.0
-CLEAR_RISE_FRAC = 0.15
-"""A lasting rise keeps the latest two validations this far above the best level. That is three times the
-scatter of a healthy run's validations."""
-WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
-MIN_RISE_PX = 0.1
-"""Minimum absolute increase of the error that counts as a symptom, regardless of its relative size."""
 LOW, HIGH = SPEED_EDGES_PX
 SPEED_WORDS = dict(
     zip(SPEEDS, (f"below {LOW} px", f"of {LOW} to {HIGH} px", f"above {HIGH} px"), strict=True)
@@ -41,7 +41,7 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
         if not (rises := list(_find_rises(epe_px))):
             continue
         latest = rises[-1]
-        is_lasting = _stays_above(epe_px, (1 + CLEAR_RISE_FRAC) * latest.level_px)
+        is_lasting = _stays_above(epe_px, (1 + LASTING_RISE) * latest.level_px)
         # A rise from which the run has recovered must not hide the present one.
         rise = next(rise for rise in rises if not is_lasting or rise.first > latest.best)
         was = f"{epe_px[rise.best]:.2f} px at step {steps[rise.best]}"
@@ -93,13 +93,15 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
     before = f"at step {record.begin}, before the extension" if record.begin else "before the first step"
     # Fine-tuning may give up accuracy on other data on purpose, so a rise must show on every set.
     curves = [validations.known(main_metric(validations))[1] for validations in record.validation.values()]
-    is_lasting = all(_stays_above(curve, (1 + LARGE_RISE_FRAC) * curve[0]) for curve in curves if len(curve))
+    is_lasting = all(
+        _stays_above(curve, (1 + LASTING_EARLY_RISE) * curve[0]) for curve in curves if len(curve)
+    )
     for split, validations in record.validation.items():
         metric = main_metric(validations)
         steps, errors = validations.known(metric)
         if not len(steps) or steps[0] != record.begin:
             continue
-        worse = errors[1:] > np.maximum((1 + WORSE_THAN_START_FRAC) * errors[0], errors[0] + MIN_RISE_PX)
+        worse = errors[1:] > np.maximum((1 + CLEAR_RISE) * errors[0], errors[0] + MIN_RISE_PX)
         if (since := lasting_since(worse, record)) is None:
             continue
         parts = [

@@ -68,7 +68,12 @@ def zero_flow_curves(record: Record) -> list[ZeroFlowCurve]:
 def fair_steps(record: Record) -> int:
     """Return the step from which a run is expected to beat zero flow."""
     optim = record.config.optim
-    return max(FAIR_STEPS, round(optim.warm_up_frac * optim.cycles[0].end))
+    return find_fair_step(optim.cycles[0].end, optim.warm_up_frac)
+
+
+def find_fair_step(first_cycle_steps: int, warm_up_frac: float) -> int:
+    """Return `fair_steps` for a schedule of the learning rate."""
+    return max(FAIR_STEPS, round(warm_up_frac * first_cycle_steps))
 
 
 def no_better_than_zero(record: Record) -> Iterator[Finding]:

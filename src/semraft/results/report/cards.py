@@ -15,6 +15,8 @@ class Card(NamedTuple):
     result: Result
     changes: dict[str, list[Change]]
     remarks: str
+    run_remarks: dict[str, str]
+    """Which runs of each of these comparisons broke or are missing."""
 
 
 def verdict_cards(numbers: Summary) -> Iterator[Card]:
@@ -24,7 +26,8 @@ def verdict_cards(numbers: Summary) -> Iterator[Card]:
         entries = entries_of(numbers, result["variant"], result["split"])
         changes = {entry["against"]: stated_changes(entry) for entry in entries}
         deciding = comparisons[result["variant"], result["split"], result["metric"]]
-        yield Card(result, changes, " ".join(filter(None, _remarks(result, deciding))))
+        run_remarks = {entry["against"]: entry.get("remark", "") for entry in entries}
+        yield Card(result, changes, " ".join(filter(None, _remarks(result, deciding))), run_remarks)
 
 
 def _remarks(result: Result, deciding: Comparison) -> Iterator[str]:

@@ -1,10 +1,18 @@
 """Tabulate each variant's change on all pixels beside its change on people and vehicles."""
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from semraft.results.analysis.conclusion import MAX_LISTED, describe_change, quoted
-from semraft.results.analysis.records import Change, JointComparison, JointDecision, Result, Summary
+from semraft.results.analysis.outcome import answer_metrics
+from semraft.results.analysis.records import (
+    Change,
+    Comparison,
+    JointComparison,
+    JointDecision,
+    Result,
+    Summary,
+)
 
 Entry = Result | JointComparison
 """A variant's result, or its comparison with the base or with its control."""
@@ -26,6 +34,30 @@ def shown_results(numbers: Summary) -> list[Result]:
 def stated_changes(entry: JointDecision) -> list[Change]:
     """Return the changes behind a verdict, followed by those on the classes that `class-weight` names."""
     return [*entry["changes"], *entry.get("weighted", ())]
+
+
+def tested_changes(numbers: Summary, entry: Entry) -> list[Change]:
+    """Return the `stated_changes` of an entry, and those in the answer's other metrics if it has them."""
+    beside = [
+        comparison
+        for comparison in _comparisons_behind(numbers, entry)
+        if comparison["metric"] in answer_metrics(entry["metric"])
+    ]
+    return list({change["metric"]: change for change in (*stated_changes(entry), *beside)}.values())
+
+
+def count_seeds(numbers: Summary, entry: Entry) -> int:
+    """Return the number of paired seeds. An entry that is not among the comparisons has that field itself."""
+    return next(iter(_comparisons_behind(numbers, entry)), cast(Comparison, entry))["seeds"]
+
+
+def _comparisons_behind(numbers: Summary, entry: Entry) -> list[Comparison]:
+    subject = entry["variant"], entry["against"], entry["split"]
+    return [
+        comparison
+        for comparison in numbers["comparisons"]
+        if (comparison["variant"], comparison["against"], comparison["split"]) == subject
+    ]
 
 
 def describe_controls(numbers: Summary) -> list[str]:

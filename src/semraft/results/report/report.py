@@ -13,6 +13,7 @@ import numpy as np
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.notices import option, warn
 from semraft.ops.color import color_wheel_legend
+from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.comparability import FINGERPRINTS
 from semraft.results.analysis.conclusion import (
     OUTCOMES,
@@ -30,13 +31,13 @@ from semraft.results.analysis.inputs import (
 )
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
 from semraft.results.analysis.records import Summary
-from semraft.results.analysis.runs import Run, health_of, load_run
+from semraft.results.analysis.runs import Health, Run, health_of, load_run
 from semraft.results.analysis.study_file import RUNS, STUDY
-from semraft.results.analysis.summary import broken_unfinished_runs, compare, default_metric, summarize_study
+from semraft.results.analysis.study_selection import default_metric
+from semraft.results.analysis.summary import broken_unfinished_runs, compare, summarize_study
 from semraft.results.analysis.variants import differences, lower_is_better, short_setting, variants
 from semraft.results.report import forest, trade_plot
 from semraft.results.report.cards import verdict_cards
-from semraft.results.report.caveats import caveats
 from semraft.results.report.changes import change_tables, describe_controls
 from semraft.results.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
 from semraft.results.report.highlight import choose_highlight
@@ -217,6 +218,7 @@ def write_page(
             for metric in forest.MAP_METRICS
             if (strata := forest.map_groups(numbers, split, metric))
         ],
+        "map_remarks": {(e["split"], e["variant"]): e.get("remark") for e in numbers["comparisons"]},
         "extremes": list(_extreme_pairs(numbers)),
         "caveats": caveats(runs, numbers),
         "training": list(_training_charts(plotted, marks)),
@@ -230,7 +232,7 @@ def write_page(
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
-        "health": [health_of(run) for run in (*runs, *unfinished)],
+        "health": list(_health_rows(plotted, numbers)),
         "highlight": choose_highlight(runs, numbers["against"]),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
@@ -255,6 +257,14 @@ def _marks(groups: dict[str, list[Run]], numbers: Summary) -> Iterator[Mark]:
                 yield Mark(first_step, f"{name} seed {run.seed}: {state} from here", color)
     if step := numbers.get("step"):
         yield Mark(step, "the step of this report", INITIAL_COLOR)
+
+
+def _health_rows(groups: dict[str, list[Run]], numbers: Summary) -> Iterator[tuple[Health, str]]:
+    """Yield the state that each run has recorded, and its outcome."""
+    kinds = {(entry["run"], entry["variant"]): entry["kind"] for entry in numbers.get("run_outcomes", ())}
+    for name, group in groups.items():
+        for run in group:
+            yield health_of(run), kinds.get((run.name, name), "-")
 
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:

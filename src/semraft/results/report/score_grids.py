@@ -1,16 +1,15 @@
 """Lay out the means and the differences of a summary as cells of text, for the terminal and for papers."""
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change
 from semraft.results.analysis.metric_names import metric_label
-from semraft.results.analysis.outcome import answer_metrics
-from semraft.results.analysis.records import Change, Comparison, Summary
+from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.changes import change_tables, stated_changes
+from semraft.results.report.changes import Entry, change_tables, count_seeds, tested_changes
 from semraft.results.report.tables import Row, Table
-from semraft.results.report.text_layout import WIDTH, align
+from semraft.results.report.text_layout import WIDTH, align, footnotes, with_marks
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
 """What follows the name of a metric in a heading."""
@@ -29,6 +28,13 @@ class Grid(NamedTuple):
     """The number of leading columns that hold names, and are aligned to the left."""
     best: frozenset[tuple[int, int]] = frozenset()
     """The row and the column of each best mean."""
+    remarks: Sequence[str] = ()
+    """For each row, the runs behind it that broke or are missing."""
+
+    def marked(self) -> "Grid":
+        """Append a column that marks the rows with a remark."""
+        heading, *rows = with_marks([self.heading, *self.rows], ["", *self.remarks])
+        return self._replace(heading=heading, rows=rows)
 
     def split(self, width: int) -> list["Grid"]:
         """Divide the columns among grids that are at most `width` characters wide, if the keys leave room."""
@@ -44,11 +50,11 @@ class Grid(NamedTuple):
     def to_text(self) -> str:
         """Format the grid for the terminal."""
         blocks = []
-        for part in self.split(WIDTH):
+        for part in map(Grid.marked, self.split(WIDTH - GAP * any(self.remarks))):
             lines = [part.heading, *part.rows]
             widths = [max(len(line[at]) for line in lines) for at in range(self.name_columns)]
             blocks.append(align([[*map(str.ljust, line, widths), *line[len(widths) :]] for line in lines]))
-        return f"{self.title}\n" + "\n\n".join(blocks)
+        return "\n".join([self.title, "\n\n".join(blocks), *footnotes(self.remarks)])
 
     def _select(self, columns: Sequence[int]) -> "Grid":
         return self._replace(
@@ -78,6 +84,7 @@ def score_grids(table: Table) -> Iterator[Grid]:
                 for column, metric in enumerate(metrics, len(keys))
                 if metric in row.best
             ),
+            remarks=[row.remark for row in rows],
         )
 
 
@@ -98,26 +105,25 @@ def _mean(row: Row, metric: str) -> str:
 
 def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     """Yield for each metric of the answer the differences from the references, the base and the controls."""
-    by_metric: dict[str, list[list[str]]] = {}
-    entries = [entry for table in change_tables(numbers) if table.split == split for entry, _ in table.rows]
-    for entry in entries:
-        subject = entry["variant"], entry["against"], split
-        tested = [
-            comparison
-            for comparison in numbers["comparisons"]
-            if (comparison["variant"], comparison["against"], comparison["split"]) == subject
-        ]
-        # An entry that is not among the comparisons has their fields itself.
-        seeds = (tested[0] if tested else cast(Comparison, entry))["seeds"]
-        beside = [change for change in tested if change["metric"] in answer_metrics(entry["metric"])]
-        for metric, change in {
-            change["metric"]: change for change in (*stated_changes(entry), *beside)
-        }.items():
-            by_metric.setdefault(metric, []).append([*subject[:2], str(seeds), *_describe(change)])
+    by_metric: dict[str, list[tuple[Entry, Change]]] = {}
+    for entry in (
+        entry for table in change_tables(numbers) if table.split == split for entry, _ in table.rows
+    ):
+        for change in tested_changes(numbers, entry):
+            by_metric.setdefault(change["metric"], []).append((entry, change))
     heading = ["variant", "against", "seeds", "difference", "relative", "95 % interval", "verdict"]
-    for metric, rows in by_metric.items():
-        title = f"{split}: paired differences in {_heading(metric)}"
-        yield Grid(title, heading, rows, key_columns=len(heading), name_columns=2)
+    for metric, changes in by_metric.items():
+        yield Grid(
+            title=f"{split}: paired differences in {_heading(metric)}",
+            heading=heading,
+            rows=[
+                [entry["variant"], entry["against"], str(count_seeds(numbers, entry)), *_describe(change)]
+                for entry, change in changes
+            ],
+            key_columns=len(heading),
+            name_columns=2,
+            remarks=[entry.get("remark", "") for entry, _ in changes],
+        )
 
 
 def _describe(change: Change) -> list[str]:

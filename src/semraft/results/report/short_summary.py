@@ -4,19 +4,18 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from semraft.metrics import split_metric_name
+from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.conclusion import (
     OUTCOMES,
     counted,
     format_change,
     format_interval,
-    name_variants,
 )
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.runs import Run
-from semraft.results.report.caveats import caveats
 from semraft.results.report.changes import Entry, change_tables, describe_controls, stated_changes
-from semraft.results.report.text_layout import WIDTH, align, wrap
+from semraft.results.report.text_layout import MARK, WIDTH, align, footnotes, wrap
 
 MAX_ROWS = 10
 """The number of comparisons beyond which the table shows only harm against the base."""
@@ -34,9 +33,9 @@ def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
         shown = _select(entries, numbers["base"])
         with_intervals = _has_room_for_intervals(shown)
         legend = " ".join(_legend(numbers, shown, len(entries), with_intervals))
-        lines += ["", align(_cells(shown, with_intervals), to_left=True), "", wrap(legend)]
-    warnings = [caveat.text for caveat in caveats(runs, numbers) if caveat.level != "note"]
-    lines += [wrap(text, "! ") for text in (*warnings, *_worse_than_start(numbers))]
+        notes = footnotes(entry.get("remark", "") for entry in shown)
+        lines += ["", align(_cells(shown, with_intervals), to_left=True), *notes, "", wrap(legend)]
+    lines += [wrap(text, "! ") for text in warning_texts(runs, numbers)]
     return "\n".join(lines)
 
 
@@ -65,6 +64,7 @@ def _cells(entries: Sequence[Entry], with_intervals: bool) -> list[list[str]]:
         for entry in split_entries:
             texts = {change["metric"]: _cell(change, with_intervals) for change in stated_changes(entry)}
             rows.append([entry["variant"], entry["against"], *(texts.get(name, "-") for name in metrics)])
+            rows[-1] += [MARK] if entry.get("remark") else []
     columns = max(map(len, rows))
     return [row + [""] * (columns - len(row)) for row in rows]
 
@@ -77,7 +77,7 @@ def _cell(change: Change, with_interval: bool) -> str:
     words = [format_change(change, change["difference"]).rjust(len("+10.0 %"))]
     if with_interval and change["interval"]:
         words.append(f"({format_interval(change).replace(' %', '')})")
-    if change["reason"] in (None, "idle-loss", "broken-runs") or not change["interval"]:
+    if change["reason"] != "not-significant":
         words.append(OUTCOMES[change["reason"] or change["state"]])
     return " ".join(words)
 
@@ -93,11 +93,3 @@ def _legend(numbers: Summary, shown: Sequence[Entry], total: int, with_intervals
     yield from describe_controls(numbers)
     if total > len(shown):
         yield f"The report has {counted(total - len(shown), 'more comparison')}."
-
-
-def _worse_than_start(numbers: Summary) -> Iterator[str]:
-    """Yield a warning for each validation set on which training has significantly harmed a variant."""
-    for split in numbers["splits"]:
-        changes = [change for change in numbers["initial"]["changes"] if change["split"] == split]
-        if names := [change["variant"] for change in changes if change["state"] == "worse"]:
-            yield f"On {split}, the initial weights are better than {name_variants(names)}."

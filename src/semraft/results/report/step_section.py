@@ -6,7 +6,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import OUTCOMES, counted, describe_change, list_words, quoted
+from semraft.results.analysis.conclusion import (
+    OUTCOMES,
+    capitalize,
+    counted,
+    describe_change,
+    list_words,
+    quoted,
+)
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import describe_decided
 from semraft.results.analysis.records import StepResult, Summary
@@ -76,6 +83,8 @@ def _describe(entries: Sequence[StepResult]) -> str:
         text += f" There is no verdict for {counted(len(untested), 'step')} ({reason})."
     if over_seeds:
         text += " The interval there covers only the seeds, so it may be too narrow."
+    if remark := entries[-1].get("remark"):
+        text += f" {capitalize(remark)}."
     return text
 
 

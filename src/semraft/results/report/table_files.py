@@ -4,11 +4,14 @@ import re
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 
+from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.outcome import answer_metrics
-from semraft.results.analysis.records import Comparison, Summary
+from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import format_value
+from semraft.results.report.changes import Entry, count_seeds, tested_changes
 from semraft.results.report.score_grids import Grid, difference_grids, score_grids, verdict_of
 from semraft.results.report.tables import Row, tables
+from semraft.results.report.text_layout import MARK, footnotes
 from semraft.storage.spreadsheet import Cell, format_csv
 
 TEST_COLUMNS = ("low", "high", "confidence_pct", "verdict")
@@ -31,6 +34,7 @@ LATEX_SYMBOLS = {
     "[": "{[}",
     "*": "{*}",
     "\N{MINUS SIGN}": "$-$",
+    MARK: r"$\dagger$",
     "±": r"$\pm$",
 }
 _UNKNOWN_TO_PDFLATEX = re.compile("[^ -~À-ÏÑ-ÖØ-Ýß-ïñ-öø-ýÿ]")
@@ -44,40 +48,81 @@ MARKDOWN_SYMBOLS = {
 
 
 def format_csv_table(numbers: Summary) -> str:
-    """Return one row per validation set and variant. A cell is empty if its value is unknown."""
+    """Return one row per validation set and variant. A cell is empty if its value is unknown.
+
+    A variant's further comparisons follow in columns that are named after their `_roles`. Every row ends with
+    the answer and the warnings, so that no selection of rows loses them.
+    """
     score_tables = tables(numbers)
     metrics = list(dict.fromkeys(metric for table in score_tables for metric in table.key_metrics))
     tested = [metric for metric in answer_metrics(numbers["verdict"]["metric"]) if metric in metrics]
-    columns = [
-        *("split", "variant", "seeds", "step"),
-        *metrics,
-        *(f"{metric}_std" for metric in metrics),
-        "against",
-        *(f"{metric}_difference" for metric in metrics),
-        *(f"{metric}_{ending}" for metric in tested for ending in TEST_COLUMNS),
+    rows = [(table.split, row) for table in score_tables for row in table.variant_rows]
+    compared = [_comparison_cells(numbers, split, row.variant) for split, row in rows]
+    closing = {"answer": numbers["verdict"]["headline"], "warnings": " ".join(warning_texts((), numbers))}
+    columns = dict.fromkeys(
+        [
+            *("split", "variant", "seeds", "step"),
+            *metrics,
+            *(f"{metric}_std" for metric in metrics),
+            "against",
+            *(f"{metric}_difference" for metric in metrics),
+            *(f"{metric}_{ending}" for metric in tested for ending in TEST_COLUMNS),
+            *("remark", "against_remark"),
+            *(name for cells in compared for name in cells),
+            *closing,
+        ]
+    )
+    records = [
+        _mean_cells(numbers, split, row) | cells | closing
+        for (split, row), cells in zip(rows, compared, strict=True)
     ]
-    records = [_csv_cells(numbers, table.split, row) for table in score_tables for row in table.variant_rows]
-    return format_csv([columns, *([record.get(name, "") for name in columns] for record in records)])
+    return format_csv([list(columns), *([record.get(name, "") for name in columns] for record in records)])
 
 
-def _csv_cells(numbers: Summary, split: str, row: Row) -> dict[str, Cell]:
-    cells: dict[str, Cell] = {"split": split, "variant": row.variant, "step": row.step}
+def _mean_cells(numbers: Summary, split: str, row: Row) -> dict[str, Cell]:
+    cells: dict[str, Cell] = {"split": split, "variant": row.variant, "step": row.step, "remark": row.remark}
     cells["seeds"] = len(row.seeds) or ""
     for ending, values in (("", row.metrics), ("_std", row.spread), ("_difference", row.differences)):
         cells |= {metric + ending: _rounded(metric, value) for metric, value in values.items()}
     for comparison in numbers["comparisons"]:
         if (comparison["variant"], comparison["split"]) == (row.variant, split):
-            cells["against"] = comparison["against"]
-            endings = zip(TEST_COLUMNS, _test_cells(comparison), strict=True)
-            cells |= {f"{comparison['metric']}_{ending}": cell for ending, cell in endings}
+            cells |= {"against": comparison["against"], "against_remark": comparison.get("remark", "")}
+            cells |= _test_cells(comparison, comparison["metric"])
     return cells
 
 
-def _test_cells(comparison: Comparison) -> list[Cell]:
-    if (interval := comparison["interval"]) is None:
-        return ["", "", "", verdict_of(comparison)]
-    ends = (_rounded(comparison["metric"], end) for end in (interval["low"], interval["high"]))
-    return [*ends, Decimal(f"{100 * interval['confidence']:.4g}"), verdict_of(comparison)]
+def _comparison_cells(numbers: Summary, split: str, variant: str) -> dict[str, Cell]:
+    cells: dict[str, Cell] = {}
+    for role, entry in _roles(numbers):
+        if (entry["variant"], entry["split"]) != (variant, split):
+            continue
+        if role:
+            cells |= {role: entry["against"], f"{role}_seeds": count_seeds(numbers, entry)}
+            cells[f"{role}_remark"] = entry.get("remark", "")
+        for change in tested_changes(numbers, entry):
+            cells |= _test_cells(change, f"{change['metric']}_{role}" if role else change["metric"])
+    for test in numbers["controls"]:
+        if (test["variant"], test["split"]) == (variant, split):
+            cells["control_claim"] = test["claim"]
+    return cells
+
+
+def _roles(numbers: Summary) -> Iterator[tuple[str, Entry]]:
+    """Yield each comparison with the word for its columns. The comparison with the reference has none."""
+    yield from (("", result) for result in numbers["verdict"]["results"])
+    for entry in numbers.get("further", ()):
+        yield "base" if entry["against"] == numbers["base"] else "partial_control", entry
+    yield from (("control", test) for test in numbers["controls"])
+
+
+def _test_cells(change: Change, prefix: str) -> dict[str, Cell]:
+    cells: dict[str, Cell] = {"difference": _rounded(change["metric"], change["difference"])}
+    cells |= dict.fromkeys(TEST_COLUMNS, "") | {"verdict": verdict_of(change)}
+    if interval := change["interval"]:
+        cells["low"] = _rounded(change["metric"], interval["low"])
+        cells["high"] = _rounded(change["metric"], interval["high"])
+        cells["confidence_pct"] = Decimal(f"{100 * interval['confidence']:.4g}")
+    return {f"{prefix}_{ending}": cell for ending, cell in cells.items()}
 
 
 def _rounded(metric: str, value: float) -> Decimal:
@@ -89,6 +134,13 @@ def _grids(numbers: Summary) -> Iterator[Grid]:
     for table in tables(numbers):
         yield from score_grids(table)
         yield from difference_grids(numbers, table.split)
+
+
+def _closing_paragraphs(numbers: Summary) -> list[str]:
+    """Return what follows the tables: the answer, the changes from the initial weights and the warnings."""
+    verdict = numbers["verdict"]
+    warnings = [f"Warning: {text}" for text in warning_texts((), numbers)]
+    return [f"Answer: {verdict['headline']}", *verdict["initial"], *warnings]
 
 
 def _escaped_rows(grid: Grid, escape: Callable[[str], str], bold: str) -> list[list[str]]:
@@ -109,8 +161,12 @@ def format_markdown(numbers: Summary) -> str:
             rules,
             *_escaped_rows(grid, _escape_markdown, "**%s**"),
         ]
+        if any(grid.remarks):
+            remarks = ["remark", ":--", *map(_escape_markdown, grid.remarks)]
+            rows = [[*row, remark] for row, remark in zip(rows, remarks, strict=True)]
         lines = "".join(f"| {' | '.join(row)} |\n" for row in rows)
         blocks.append(f"**{_escape_markdown(grid.title)}**\n\n{lines}")
+    blocks += [f"{_escape_markdown(text)}\n" for text in _closing_paragraphs(numbers)]
     return "\n".join(blocks)
 
 
@@ -121,20 +177,25 @@ def _escape_markdown(text: str) -> str:
 def format_latex(numbers: Summary) -> str:
     """Return the same tables as `tabular` environments. They do not float, so a float may contain them."""
     blocks = [LATEX_OPENING]
-    for grid in (part for whole in _grids(numbers) for part in whole.split(LATEX_WIDTH)):
+    for grid in (part.marked() for whole in _grids(numbers) for part in whole.split(LATEX_WIDTH)):
         columns = "l" * grid.name_columns + "r" * (len(grid.heading) - grid.name_columns)
         heading, *rows = (
             " & ".join(row) + r" \\"
             for row in (map(_escape_latex, grid.heading), *_escaped_rows(grid, _escape_latex, r"\textbf{%s}"))
         )
+        padding_pt = 3 if any(grid.remarks) else 4  # This makes room for the marks.
         lines = [
-            r"{\footnotesize\setlength{\tabcolsep}{4pt}\noindent",
+            rf"{{\footnotesize\setlength{{\tabcolsep}}{{{padding_pt}pt}}\noindent",
             rf"{_escape_latex(grid.title)}\\*[2pt]",
             rf"\begin{{tabular}}{{{columns}}}",
             *(r"\hline", heading, r"\hline", *rows, r"\hline"),
-            r"\end{tabular}\par}\medskip",
+            r"\end{tabular}" + "".join(rf"\\*{_escape_latex(note)}" for note in footnotes(grid.remarks)),
         ]
-        blocks.append("".join(f"{line}\n" for line in lines))
+        blocks.append("\n".join(lines) + "\\par}\\medskip\n")
+    blocks += [
+        rf"{{\footnotesize\raggedright\noindent {_escape_latex(text)}\par}}\smallskip" + "\n"
+        for text in _closing_paragraphs(numbers)
+    ]
     return "\n".join(blocks)
 
 

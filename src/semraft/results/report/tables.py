@@ -8,7 +8,7 @@ from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRAT
 from semraft.results.analysis.conclusion import quoted
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.study_file import DEFAULT_METRIC
-from semraft.results.analysis.variants import covers_same_pixels, format_value, is_compared, lower_is_better
+from semraft.results.analysis.variants import format_value, is_compared
 from semraft.results.report.figures import INITIAL_COLOR
 from semraft.runs.scores import PHOTOMETRIC, head_texts
 
@@ -38,9 +38,10 @@ class Row(NamedTuple):
     Attributes:
         counted: False for a run that duplicates another seed.
         spread: The standard deviation of each metric over seeds.
-        best: The metrics in which no other variant is better after rounding.
+        best: The metrics in which the summary calls this mean the best.
         differences: The differences from the reference variant, over the seeds that both share.
         is_initial: Whether the row has the scores of the initial weights, which count as a variant.
+        remark: Which of a variant's runs broke or are missing, or the outcome of a run that is not sound.
     """
 
     variant: str
@@ -54,6 +55,7 @@ class Row(NamedTuple):
     best: Collection[str] = ()
     differences: Mapping[str, float] = {}
     is_initial: bool = False
+    remark: str = ""
 
     def text(self, metric: str) -> str:
         """Format the value of a metric, or return "-" if it is missing."""
@@ -130,12 +132,19 @@ def _table(numbers: Summary, split: str) -> Table:
     deciding = numbers["verdict"]["metric"]
     metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *measured)) if metric in measured]
     starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]
-    best = {metric: _best(metric, [*starts, *means]) for metric in metrics if is_comparable}
 
     def mean_row(mean: dict[str, Any], color: int, seeds: list[int], step: int) -> Row:
-        leads = [metric for metric, names in best.items() if mean["variant"] in names]
-        values, spread = _known(mean["metrics"]), _known(mean["spread"])
-        return Row(mean["variant"], color, seeds, step, values, is_variant=True, spread=spread, best=leads)
+        return Row(
+            mean["variant"],
+            color,
+            seeds,
+            step,
+            _known(mean["metrics"]),
+            is_variant=True,
+            spread=_known(mean["spread"]),
+            best=mean.get("best_in", ()),
+            remark=mean.get("remark", ""),
+        )
 
     rows = [mean_row(start, INITIAL_COLOR, [], 0)._replace(is_initial=True) for start in starts]
     for mean in means:
@@ -145,26 +154,23 @@ def _table(numbers: Summary, split: str) -> Table:
         seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
         differences = {entry["metric"]: entry["difference"] for entry in compared}
         variant_row = mean_row(mean, color, seeds, step)._replace(differences=differences)
-        run_rows = [
-            Row(variant, color, [run["seed"]], run["step"], _known(run["metrics"]), counted=run["counted"])
-            for run in runs
-        ]
+        run_rows = [_run_row(run, color) for run in runs]
         rows += [variant_row, *(run_rows if len(runs) > 1 else [])]
     return Table(split, pairs, is_comparable, metrics, rows, deciding)
 
 
+def _run_row(run: Mapping[str, Any], color: int) -> Row:
+    kind = run.get("kind", "sound")
+    return Row(
+        run["variant"],
+        color,
+        [run["seed"]],
+        run["step"],
+        _known(run["metrics"]),
+        counted=run["counted"],
+        remark="" if kind == "sound" else kind,
+    )
+
+
 def _known(values: dict[str, float | None]) -> dict[str, float]:
     return {name: value for name, value in values.items() if value is not None}
-
-
-def _best(metric: str, means: Sequence[dict[str, Any]]) -> list[str]:
-    """Return the variants with the best rounded mean, or an empty list if the means cannot be ranked."""
-    values = _known({mean["variant"]: mean["metrics"].get(metric) for mean in means})
-    if (
-        not is_compared(metric)
-        or len(values) < 2
-        or not covers_same_pixels(metric, [mean["metrics"] for mean in means])
-    ):
-        return []
-    best = format_value(metric, (min if lower_is_better(metric) else max)(values.values()))
-    return [name for name, value in values.items() if format_value(metric, value) == best]

@@ -3,14 +3,14 @@
 from collections.abc import Sequence
 from itertools import chain
 
+from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.conclusion import counted, quoted
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
 from semraft.results.analysis.records import Result, Summary
 from semraft.results.analysis.runs import Run
-from semraft.results.report.caveats import caveats
 from semraft.results.report.changes import ChangeTable, change_tables, shown_results
 from semraft.results.report.tables import Row, Table, describe_heads, tables
-from semraft.results.report.text_layout import align, wrap
+from semraft.results.report.text_layout import align, footnotes, with_marks, wrap
 
 
 def final_table(runs: Sequence[Run], numbers: Summary) -> str:
@@ -33,7 +33,7 @@ def final_table(runs: Sequence[Run], numbers: Summary) -> str:
             )
     columns = list(dict.fromkeys(metric for table in score_tables for metric in table.key_metrics))
     blocks.append(wrap(explain_metrics(columns), "Columns:  ") if score_tables else "No validation yet.")
-    if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
+    if warnings := [f"! {text}" for text in warning_texts(runs, numbers)]:
         blocks.append("\n".join(warnings))
     blocks += map(_format_changes, change_tables(numbers))
     closing = [wrap(text, "Heads:    ") for text in describe_heads(score_tables)]
@@ -45,6 +45,7 @@ def _format_result(result: Result) -> str:
     variant, reference = quoted(result["variant"]), quoted(result["against"])
     title = f"{variant} against {reference} on {result['split']}: {result['outcome']}"
     title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
+    title += f" ({remark})" if (remark := result.get("remark")) else ""
     parts = (result["differs"], result["evidence"], result["elsewhere"], result["labels"])
     return "\n".join([wrap(title, ""), *(wrap(part, "  ") for part in parts if part)])
 
@@ -58,13 +59,15 @@ def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> 
     title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
     if any(metric in row.best for row in rows for metric in metrics):
         title += " (* marks the best mean, whether or not the difference is significant)"
-    return f"{title}\n{align(cells)}"
+    remarks = ["", *(row.remark if row.is_variant else "" for row in rows)]
+    return "\n".join([title, align(with_marks(cells, remarks)), *footnotes(remarks)])
 
 
 def _format_changes(table: ChangeTable) -> str:
     """Format each variant's changes side by side. Its verdict may be long, so it gets the next line."""
     heading = [table.split, "against", *map(metric_label, table.metrics)]
     cells = [[entry["variant"], entry["against"], *texts] for entry, texts in table.rows]
-    title, *lines = align([heading, *cells]).splitlines()
+    remarks = ["", *(entry.get("remark", "") for entry, _ in table.rows)]
+    title, *lines = align(with_marks([heading, *cells], remarks)).splitlines()
     verdicts = [wrap(entry["outcome"], "  ") for entry, _ in table.rows]
-    return "\n".join([title, *chain(*zip(lines, verdicts, strict=True))])
+    return "\n".join([title, *chain(*zip(lines, verdicts, strict=True)), *footnotes(remarks)])

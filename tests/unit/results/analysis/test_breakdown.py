@@ -10,7 +10,7 @@ from semraft.results.analysis.summary import summarize_study
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.runner import report
-from semraft.studies.study import override
+from semraft.studies.study import override, with_seeds
 from tests.property.drawn_studies import write_run
 
 STUDY = override(STUDIES["viper"], lambda config: changed(config, validate_start=False))
@@ -28,16 +28,16 @@ DIVERGED = diagnosis("diverged", non_finite=55_000)
 STABLE = [(BASE, None)] * 3
 
 
-def write_study(folder, **variants):
+def write_study(folder, study=STUDY, **variants):
     """Write a study from the errors at STEPS and the diagnosis of each seed. A short curve is unfinished."""
     names = [name.replace("_", "-") for name in variants]
-    store_study(folder, STUDY, names)
+    store_study(folder, study, names)
     rng = np.random.default_rng(0)
     for name, runs in zip(names, variants.values(), strict=True):
-        for seed, (errors, verdict) in zip(STUDY.seeds, runs, strict=False):
+        for seed, (errors, verdict) in zip(study.seeds, runs, strict=False):
             curve = {at: {"kitti": {"epe": epe}} for at, epe in zip(STEPS, errors, strict=False) if epe}
             write_run(
-                folder / "runs" / f"{name}-seed{seed}", STUDY.job_config(name, seed), curve, verdict, rng
+                folder / "runs" / f"{name}-seed{seed}", study.job_config(name, seed), curve, verdict, rng
             )
     return folder
 
@@ -125,3 +125,18 @@ def test_a_study_without_any_validation_still_names_its_broken_runs(tmp_path):
     early = [((), diagnosis("diverged", non_finite=7))] * 3
     text = report(write_study(tmp_path, base=early, v1=early), STUDY)
     assert all(part in text for part in ("3 of 3", '"base" and "v1"', "step 7"))
+
+
+def test_a_later_step_names_the_runs_that_broke_before_it(tmp_path):
+    write_study(tmp_path, base=STABLE, v1=[(LEADING[:2], DIVERGED), (LEADING, None), (LEADING, None)])
+    summary = summarize_study(tmp_path, 75_000)[1]
+    assert [(entry["variant"], entry["seed"]) for entry in summary["broken"]] == [("v1", 0)]
+    assert ["1 of 3" in mean["remark"] for mean in summary["means"]] == [False, True]
+
+
+@pytest.mark.parametrize("failing", ["base", "v1", "v1_no_labels"])
+def test_the_seeds_that_survive_earn_the_labels_no_credit(failing, tmp_path):
+    runs = {"base": [(BASE, None)] * 4, "v1": [(LEADING, None)] * 4, "v1_no_labels": [(BASE, None)] * 4}
+    runs[failing][3] = (BASE[:2], DIVERGED)
+    (test,) = summarize(tmp_path, study=with_seeds(STUDY, range(4)), **runs)["controls"]
+    assert (test["state"], test["claim"]) == ("better", "undecided")

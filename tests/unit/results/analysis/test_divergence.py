@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.summary import summarize_study
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.verdict import write_verdict
-from semraft.results.report.caveats import caveats
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.folder import store_study
 from tests.property.drawn_studies import write_run

@@ -8,11 +8,11 @@ import pytest
 
 from semraft.config import changed, with_terms
 from semraft.results.analysis import study_file
+from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare, finished_runs, summarize_study
 from semraft.results.analysis.wording import describe_difference
-from semraft.results.report.caveats import caveats
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.pair_pictures import pair_pictures
 from semraft.results.report.tables import tables

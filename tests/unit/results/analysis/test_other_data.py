@@ -79,3 +79,16 @@ def test_a_study_without_weights_is_refused(tmp_path):
     shutil.rmtree(study / "runs")
     with pytest.raises(ValueError, match=r"no run has finished \(base-seed0\)"):
         choose_runs([study])
+
+
+@pytest.mark.parametrize("part", ["", "runs"])
+def test_an_unfinished_run_that_diverged_has_broken_on_any_data(tmp_path, part):
+    study = make_study(tmp_path, {"base": [0, 0], "other": [-0.5, -0.5]})
+    shutil.rmtree(study / "runs/other-seed1")
+    run = make_run(study / "runs/other-seed1", "other", seed=1, steps=(200,), validated=(200,))
+    (run / "verdict.json").write_text('{"state": "diverged", "first_step": 250}', "utf-8")
+    chosen = choose_runs([add_checkpoints(study, "last.pt") / part])
+    numbers = compare_on("other val", chosen, own_scores(chosen)).numbers
+    assert [(entry["variant"], entry["seed"]) for entry in numbers["broken"]] == [("other", 1)]
+    assert [mean["best_in"] for mean in numbers["means"]] == [[], []]
+    assert numbers["comparisons"][0]["run_outcomes"]["other"] == ["sound", "diverged"]

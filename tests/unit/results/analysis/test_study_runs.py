@@ -3,8 +3,8 @@
 import pytest
 
 from semraft.config import changed, to_json
+from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.summary import summarize_study
-from semraft.results.report.caveats import caveats
 from tests.unit.results.analysis.fake_runs import make_config
 from tests.unit.results.analysis.fake_studies import write_study
 

@@ -136,7 +136,8 @@ def test_an_untrained_network_raises_no_alarm_about_iterations(tmp_path: Path) -
 
 
 def test_the_initial_validation_does_not_count_as_the_best(tmp_path: Path) -> None:
-    values = [2.0, 2.15, 2.14, 2.13, 2.12, 2.11]
+    """The errors are too close to the start for `worse-than-start`, but would be a rise from a best one."""
+    values = [2.0, 2.18, 2.18, 2.17, 2.17, 2.17, 2.17]
     lines = [entry | {"step": entry["step"] - 20} for entry in validation(values)]
     assert diagnose(write_run(tmp_path / "run", pulses=pulse(), metrics=lines)).verdict.state == "healthy"
 

@@ -11,7 +11,7 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.results.analysis import summary
+from semraft.results.analysis import study_selection
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare
 from semraft.results.report import report
@@ -235,7 +235,7 @@ def test_the_report_of_a_study_reads_every_run_once(tmp_path: Path, monkeypatch:
         read.append(path.name)
         return load_run(path)
 
-    for module in (summary, report):
+    for module in (study_selection, report):
         monkeypatch.setattr(module, "load_run", counted)
     write_report([study], tmp_path / "report.html")
     assert read == ["base-seed0", "base-seed1", "v1-seed0", "v1-seed1"]

@@ -83,14 +83,15 @@ def test_names_stay_text(tmp_path):
 def test_the_latex_table_compiles_without_packages(tmp_path):
     written(odd_runs(tmp_path), tmp_path / "odd.tex")
     written(plant(tmp_path, 2.5, base=0, v1=-0.3, control=-0.1), tmp_path / "scores.tex")
-    for name in ("odd", "scores"):
+    written(with_one_survivor(tmp_path / "broken"), tmp_path / "broken.tex")
+    for name in ("odd", "scores", "broken"):
         paper = rf"\documentclass{{article}}\begin{{document}}\input{{{name}}}\end{{document}}"
         (tmp_path / "paper.tex").write_text(paper, "utf-8")
         command = ["pdflatex", "-interaction=nonstopmode", "-halt-on-error", "paper.tex"]
         log = subprocess.run(
             command, cwd=tmp_path, capture_output=True, check=True, timeout=PATIENCE_S
         ).stdout
-    assert b"Overfull" not in log
+        assert name == "odd" or b"Overfull" not in log
 
 
 @pytest.mark.parametrize(("name", "warns"), [("scores.pdf", True), ("page.HTM", False), ("page", False)])
@@ -107,3 +108,39 @@ def test_a_table_follows_the_step_and_spares_the_records_of_a_run(tmp_path):
     rows = csv.DictReader((tmp_path / "t.csv").read_text("utf-8").splitlines())
     assert [(row["step"], row["epe"]) for row in rows] == [("200", "3.000"), ("200", "2.500")]
     assert main.run(["report", str(study), "--out", str(study / "runs/base-seed0/per_sample.csv")]) == 2
+
+
+def with_one_survivor(folder: Path) -> Path:
+    """Write a study in which two seeds of the best variant diverged before their last step."""
+    study = plant(folder, 2.5, base=0, v1=-0.3, control=-0.1)
+    for seed in (1, 2):
+        (study / f"runs/v1-seed{seed}/metrics.jsonl").write_text("", "utf-8")
+        (study / f"runs/v1-seed{seed}/verdict.json").write_text('{"state": "diverged"}', "utf-8")
+    return study
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("suffix", [".csv", ".md", ".tex"])
+def test_a_lone_survivor_is_marked_and_never_bold(tmp_path, suffix):
+    text = written(with_one_survivor(tmp_path), tmp_path / f"t{suffix}")
+    rows = [line for line in text.splitlines() if "1.720" in line]
+    assert rows
+    assert all(re.search("2 of 3|dagger", row) for row in rows)
+    assert not re.search(r"textbf|\*\*\d", text)
+    assert "v1-seed1 (diverged), v1-seed2 (diverged)" in text
+
+
+@pytest.mark.extended
+def test_the_csv_keeps_its_columns_and_ends_with_the_control(tmp_path):
+    text = written(plant(tmp_path, 0, base=0, v1=-0.3, control=-0.3), tmp_path / "t.csv")
+    _, v1, _ = csv.DictReader(text.splitlines())
+    assert list(v1).index("remark") == list(v1).index("epe_verdict") + 1
+    assert (v1["epe_verdict"], v1["control"], v1["control_claim"]) == ("better", "control", "undecided")
+    assert (float(v1["epe_control_difference"]), v1["epe_control_verdict"]) == (0, "not significant")
+
+
+@pytest.mark.parametrize("suffix", [".csv", ".md", ".tex"])
+def test_runs_that_are_not_comparable_are_named(tmp_path, suffix):
+    make_run(tmp_path / "runs/base")
+    make_run(tmp_path / "runs/other", "other", steps=(200,), validated=(200,))
+    assert "not comparable" in written(tmp_path / "runs", tmp_path / f"t{suffix}")

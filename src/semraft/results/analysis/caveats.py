@@ -1,6 +1,6 @@
 """Describe the limits of a comparison, such as different data, unfinished runs or skipped samples.
 
-Caveats only inform the reader. `semraft.results.analysis` decides which runs are excluded from a comparison.
+A summary stores its caveats, and every form shows them. They exclude no run from a comparison.
 """
 
 from collections.abc import Iterable, Sequence
@@ -19,6 +19,7 @@ from semraft.results.analysis.inputs import (
 )
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
+from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import (
     Health,
     Run,
@@ -42,14 +43,28 @@ class Caveat(NamedTuple):
     text: str
 
 
+def store_caveats(runs: Sequence[Run], numbers: Summary, *further: Caveat) -> None:
+    """Write the caveats into a summary whose other entries are complete."""
+    numbers.pop("warnings", None)
+    described = _by_severity([*caveats(runs, numbers), *further])
+    numbers["warnings"] = [{"level": level, "text": text} for level, text in described]
+
+
+def warning_texts(runs: Sequence[Run], numbers: Summary) -> list[str]:
+    """Return the caveats that every form shows. Only the page and summary.json also have the notes."""
+    return [caveat.text for caveat in caveats(runs, numbers) if caveat.level != "note"]
+
+
 def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
+    if numbers and "warnings" in numbers:
+        return [Caveat(**entry) for entry in numbers["warnings"]]
     all_caveats = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
     all_caveats += [Caveat("stop", text) for text in describe_versions(runs).values()]
     all_caveats += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
     if numbers:
         all_caveats += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
-        all_caveats += _reference_caveats(numbers)
+        all_caveats += [*_reference_caveats(numbers), *_outcome_caveats(numbers), *_start_caveats(numbers)]
         all_caveats += [
             Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
         ]
@@ -68,6 +83,10 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
     for text, names in runs_by_text.items():
         who = "Every run" if len(names) == len(runs) > 1 else ", ".join(names)
         all_caveats.append(Caveat("warning", f"{who}: {text}"))
+    return _by_severity(all_caveats)
+
+
+def _by_severity(all_caveats: Iterable[Caveat]) -> list[Caveat]:
     return sorted(all_caveats, key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
 
 
@@ -83,7 +102,7 @@ def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
             "warning", f"{text} {quoted(reference)} despite equal settings, so the two are not compared."
         )
     if missing := numbers.get("missing"):
-        text = f"Unfinished runs, which are left out: {join_some(missing, MAX_NAMED)}."
+        text = f"Failed or unfinished runs, which are left out: {join_some(missing, MAX_NAMED)}."
         yield Caveat("warning", f"{text} `semraft report --step N` compares the runs that reached step N.")
     if unscored := numbers["initial"]["missing"]:
         who = "" if len(unscored) == len(numbers["variants"]) else f" of {name_variants(unscored)}"
@@ -125,6 +144,22 @@ def _reference_caveats(numbers: Summary) -> Iterable[Caveat]:
         if reference not in numbers["variants"]:
             text = f"{quoted(name)} gets no verdict against its reference {quoted(reference)}"
             yield Caveat("warning", f"{text}, which has no finished run.")
+
+
+def _outcome_caveats(numbers: Summary) -> Iterable[Caveat]:
+    if broken := list(filter(is_broken, numbers.get("run_outcomes", ()))):
+        names = ", ".join(f"{outcome['run']} ({outcome['kind']})" for outcome in broken)
+        yield Caveat("warning", f"Runs that broke: {names}.")
+
+
+def _start_caveats(numbers: Summary) -> Iterable[Caveat]:
+    """Yield a warning for each validation set on which training has significantly harmed a variant."""
+    for split in numbers["splits"]:
+        changes = [change for change in numbers["initial"]["changes"] if change["split"] == split]
+        if names := [change["variant"] for change in changes if change["state"] == "worse"]:
+            yield Caveat(
+                "warning", f"On {split}, the initial weights are better than {name_variants(names)}."
+            )
 
 
 def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -207,7 +242,7 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
         last = sorted({run.final(split)[0] for run in scored})
         if len(last) > 1:
             text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
-            yield Caveat("warning", f"{text} No best value is marked.")
+            yield Caveat("warning", f"{text} The runs are not comparable, so no best value is marked.")
     for name, (first, second, difference, _) in training_differences(runs).items():
         text = f"The training dataset {name} differs between runs, which may explain differences"
         yield Caveat("stop", f"{text}: {first.name} and {second.name} have other {difference}.")

@@ -5,9 +5,9 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
+from semraft.results.analysis.caveats import caveats, replicate_caveats
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare, finished_runs
-from semraft.results.report.caveats import caveats, replicate_caveats
 from tests.unit.results.analysis.fake_runs import make_config, make_environment, make_run, make_study
 
 

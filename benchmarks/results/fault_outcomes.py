@@ -1,0 +1,100 @@
+"""Measure how often the outcome of a real run misses a break, or reports a false one.
+
+    python -m benchmarks.results.fault_outcomes --out FOLDER [--first 0] [--groups 6]
+
+This extends `faults.py`. Each group samples one short run, and repeats it on the same batches with each of
+COURSES, whose strengths are sampled too. Two of three groups fine-tune the included weights, and the others
+start from scratch. A run with a fault has truly broken if its validation error ends at 1.5 times that of the
+group's sound run, or if it had to stop. Below 1.1 times, the fault was harmless.
+
+A group takes about a minute of one core. Finished runs are not repeated. The command prints a row per run and
+the counts.
+"""
+
+import math
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+import tyro
+from benchmarks.results.faults import drawn, outcome_of, planted, train_once
+
+from semraft.config import RunConfig, changed, with_terms
+from semraft.results.analysis.run_outcomes import BROKEN_KINDS
+from semraft.results.analysis.runs import is_finished, load_without_pairs
+
+WITHOUT_FAULT = ("sound", "overfitting")
+COURSES = (*WITHOUT_FAULT, "high-rate", "heavy-term", "late-rate")
+HARMLESS_TIMES, BROKEN_TIMES = 1.1, 1.5
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Options:
+    out: Path
+    first: int = 0
+    """The number of the first group. The rules were developed on groups from 1000 on."""
+    groups: int = 6
+
+
+def drawn_course(number: int, course: str) -> RunConfig:
+    """Sample the configuration of a group's run. The result is deterministic."""
+    rng = np.random.default_rng([number, 7])
+    is_fine_tuned = number % 3 != 2
+    steps = 4 * int(rng.integers(7, 12) if is_fine_tuned else rng.integers(20, 30))
+    config = changed(
+        drawn(15 * number, "judging", "none"),  # Multiples of 15 never select the large network.
+        data={"workers": 0, "crop": (64, 96), "validation_pairs": 4, "truth": "all"},
+        optim={"steps": steps, "batch": 2},
+        num_updates=2,
+        validation_updates=2,
+        validate_start=True,
+        validate_every=steps // 4,
+        checkpoint_every=steps,
+        saved_pairs=0,
+    )
+    if is_fine_tuned:
+        rate = config.optim.learning_rate / 10
+        model = {"arch": "small", "weights": "small"}
+        config = changed(config, model=model, loss={"terms": ()}, optim={"learning_rate": rate})
+    rate_times, weight = np.exp(rng.uniform(np.log([15, 10]), np.log([600, 300]))).tolist()
+    match course:
+        case "overfitting":
+            data = {"train_pairs": 2, "validate_on_train": number % 2 == 0, "augment": {"enabled": False}}
+            return changed(config, data=data, optim={"learning_rate": 2 * config.optim.learning_rate})
+        case "high-rate":
+            return changed(config, optim={"learning_rate": rate_times * config.optim.learning_rate})
+        case "heavy-term":
+            return with_terms(changed(config, loss={"terms": ()}), f"semantic-v1:{weight:.0f},labels=none")
+        case "late-rate":
+            return changed(config, altered=(planted("learning-rate", int(steps * rng.uniform(0.4, 0.8))),))
+    return config
+
+
+def final_error(folder: Path) -> float:
+    """Return the last error on the held-out pairs, which is infinite if the run had to stop."""
+    run = load_without_pairs(folder)
+    error = run.final("world-val")[1]["epe"]
+    return error if is_finished(run) and math.isfinite(error) else math.inf
+
+
+def main(options: Options) -> None:
+    counts = Counter[tuple[str, bool]]()
+    print("| run | error, relative to the sound run | truth | outcome |\n| --- | --- | --- | --- |")
+    for number in range(options.first, options.first + options.groups):
+        for course in COURSES:
+            run = options.out / f"{course}-{number:02d}"
+            if not (run / "done").exists():
+                train_once(drawn_course(number, course), run)
+            times = final_error(run) / final_error(options.out / f"sound-{number:02d}")
+            harm = "broken" if times >= BROKEN_TIMES else "harmed" if times >= HARMLESS_TIMES else "harmless"
+            truth, kind = course if course in WITHOUT_FAULT else harm, outcome_of(run)
+            counts[truth, kind in BROKEN_KINDS] += 1
+            print(f"| {run.name} | {times:.2f} | {truth} | {kind} |")
+    print("\n| truth | runs | reported as broken |\n| --- | --- | --- |")
+    for truth in (*WITHOUT_FAULT, "harmless", "harmed", "broken"):
+        print(f"| {truth} | {counts[truth, False] + counts[truth, True]} | {counts[truth, True]} |")
+
+
+if __name__ == "__main__":
+    main(tyro.cli(Options))
