@@ -17,7 +17,7 @@ _COLORED_LINES = (
 )
 _NUMBERED_LINE = re.compile(
     r"""(?P<outer>["']?)(?P<number>-?\d{1,9})(?P=outer)
-    (?:(?P<mark>\s*[\t;=|]|\s*[,:](?!\d)|[.)]\s|\s+-\s)\s*|\s+)
+    (?:(?P<mark>\s*[\t,;=|]|\s*:(?!\d+$)|[.)]\s|\s+-\s)\s*|\s+)
     (?P<quote>["']?)(?P<name>.+)(?P=quote)""",
     re.VERBOSE,
 )

@@ -61,6 +61,7 @@ def test_plain_names_count_from_0(names, read):
         ("0: name\n1: date", {0: "name", 1: "date"}),
         ("0: name\ndate", {0: "name", 1: "date"}),
         ("0: 20 km/h\n1: 30 km/h", {0: "20 km/h", 1: "30 km/h"}),
+        ("0,20 km/h\n1,30 km/h", {0: "20 km/h", 1: "30 km/h"}),
         ("background\n1 car", {0: "background", 1: "car"}),
         ("7: road\n26: car", {7: "road", 26: "car"}),
     ],
