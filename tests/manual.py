@@ -42,6 +42,14 @@ def commands_of(page: Path) -> list[list[str]]:
     return [command for line in lines for command in commands_in(line)]
 
 
+def printed_line(page: Path, command: list[str]) -> str:
+    """Return the comment below a command of a page, which is a line that the command prints."""
+    text = page.read_text("utf-8").replace("\\\n", " ")
+    commented = re.findall(r"(?m)^(semraft .*)\n# (.*)$", text)
+    (printed,) = (comment for line, comment in commented if commands_in(line) == [command])
+    return printed
+
+
 def mentioned_in(page: Path) -> list[list[str]]:
     """Return the arguments of the `semraft` commands in the page's paragraphs and tables."""
     text = re.sub(r"^```.*?^```$", "", page.read_text("utf-8"), flags=re.MULTILINE | re.DOTALL)

@@ -1,6 +1,7 @@
 """docs/how-to/run-the-original-study.md, on tiny archives with the layout of the real ones."""
 
 import html
+import io
 import json
 import re
 import shlex
@@ -8,6 +9,7 @@ import shutil
 import subprocess
 import tarfile
 import zipfile
+from contextlib import redirect_stdout
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,7 +22,7 @@ from semraft.models.weights import build_model
 from semraft.results.analysis.runs import load_run
 from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.manual import DOCS, GUIDE, SHORT_RUN, TOY, commands_of
+from tests.manual import DOCS, GUIDE, SHORT_RUN, TOY, commands_of, printed_line
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = pytest.mark.extended
@@ -96,7 +98,12 @@ def run_toy_commands(commands, folder):
             words = [part for word in command for part in ([*TOY, *QUICKER] if word == "$TOY" else [word])]
             if words[:2] == ["study", "run"] and words[2] in ONLY:
                 words += ["--only", ONLY[words[2]]]
-            assert main.run([smaller.get(word, word) for word in words]) == 0, command
+            with redirect_stdout(io.StringIO()) as printed:
+                assert main.run([smaller.get(word, word) for word in words]) == 0, command
+            # These smaller runs print other counts than the page.
+            expected = re.sub(r"\d+", r"\\d+", re.escape(printed_line(GUIDE, command)))
+            expected = expected.replace(re.escape("..."), ".+")
+            assert re.search(f"(?m)^{expected}$", printed.getvalue().replace("\\", "/")), command
 
 
 @pytest.fixture(scope="module")
