@@ -38,7 +38,7 @@ from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS, settings_of
 from semraft.system.files import remove_file, when_closed
-from semraft.system.locks import NO_LOCKS, take_inheritable
+from semraft.system.locks import NO_LOCKS, lock_file, take_inheritable
 from semraft.system.processes import ProcessGroup
 from semraft.system.quoting import shell_command
 from semraft.training.records.resuming import has_finished
@@ -163,6 +163,13 @@ def last_step(job: Job) -> int:
 def is_running(job: Job) -> bool:
     """Return whether a training process holds the job's lock."""
     if not job.lock.exists():
+        return False
+    if not os.access(job.lock, os.W_OK):  # The study is someone else's.
+        with open(job.lock, "rb") as file:
+            try:
+                lock_file(file, wait=False)
+            except BlockingIOError:
+                return True
         return False
     with if_idle(job) as is_idle:
         return not is_idle

@@ -44,6 +44,17 @@ def test_a_held_lock_is_a_second_writer(code, tmp_path, monkeypatch):
         lock_run(tmp_path)
 
 
+@pytest.mark.skipif(IS_WINDOWS, reason="needs flock, which also works on a file that is open for reading")
+def test_the_lock_of_a_read_only_study_is_seen(tmp_path, monkeypatch):
+    job = Job(study=tmp_path, variant="base", seed=0, steps=6)
+    job.lock.parent.mkdir()
+    monkeypatch.setattr("os.access", lambda *_: False)  # Permissions would not stop root.
+    monkeypatch.setattr("semraft.studies.job.take_inheritable", Mock(side_effect=PermissionError))
+    with locks.take_inheritable(job.lock):
+        assert is_running(job)
+    assert not is_running(job)
+
+
 def test_a_library_writes_a_file_that_is_not_locked(tmp_path):
     with atomic.atomic_path(tmp_path / "video.mp4") as path:
         path.write_bytes(b"frames")
