@@ -22,6 +22,8 @@ RECOMPUTED_FRAC = 0.5
 """The fraction of the encoders' activations that exists at once while they are recomputed."""
 ITERATION_BYTES_PX = 60
 """What an iteration stores even if everything is recomputed: its flow, its state and its loss."""
+PLAIN_FACTOR = 3
+"""How many times as much an iteration occupies with plain kernels, which store every intermediate result."""
 HEAD_BYTES_PX = 1000
 """The activations, the logits and the loss of a head."""
 VALIDATION_BYTES_PX = 600
@@ -63,6 +65,8 @@ def _step_bytes(config: RunConfig, arch: str) -> float:
     if recompute == "auto":
         recompute = "ends" if arch in ARCHITECTURES else "nothing"
     once, per_iteration = (0, ITERATION_BYTES_PX) if recompute == "everything" else kept_bytes_px[recompute]
+    if config.kernels == "plain" and recompute != "everything":
+        per_iteration *= PLAIN_FACTOR
     bytes_px: float = once + config.num_updates * per_iteration + len(config.model.heads) * HEAD_BYTES_PX
     if recompute != "nothing":
         bytes_px += RECOMPUTED_FRAC * kept_bytes_px["nothing"][0]

@@ -114,6 +114,30 @@ def test_the_estimate_is_near_the_measured_peak(changes, measured_gb):
     assert estimate_run_bytes(with_changes(V1, **changes)) / 1e9 == pytest.approx(measured_gb, rel=0.25)
 
 
+@pytest.mark.parametrize(
+    ("arch", "recompute", "batch", "num_updates", "measured_gb"),
+    [
+        ("small", "auto", 4, 12, 2.91),
+        ("small", "nothing", 2, 12, 1.97),
+        ("small", "everything", 2, 12, 1.33),
+        ("large", "auto", 2, 12, 3.23),
+        ("sea-raft-s", "auto", 2, 4, 2.49),
+    ],
+)
+def test_the_estimate_knows_the_plain_kernels(arch, recompute, batch, num_updates, measured_gb):
+    """The peaks are the resident memory of two steps on synthetic shapes with these settings, on x86-64."""
+    size = (256, 512)
+    study = with_changes(
+        V1,
+        model={"arch": arch, "recompute": recompute},
+        data={"crop": size, "validation": ("shapes",), "shapes": {"size": size}},
+        optim={"batch": batch},
+        num_updates=num_updates,
+        kernels="plain",
+    )
+    assert estimate_run_bytes(study) / 1e9 == pytest.approx(measured_gb, rel=0.15)
+
+
 def test_the_estimate_includes_the_frames_of_the_validation(monkeypatch):
     class Frames:
         name = "viper"
