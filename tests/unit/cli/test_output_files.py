@@ -126,7 +126,7 @@ def test_a_terminated_command_removes_its_partial_output(
         ("diagnose run --out page.html", "--out"),
         ("evaluate zero --dataset world --json scores.json", "--json"),
         ("evaluate zero --dataset world --per-sample rows.csv", "--per-sample"),
-        ("train world-base", "--output"),
+        ("train world-base --optim.steps 1", "--output"),
     ],
 )
 def test_a_read_only_folder_leads_to_the_option(command, flag, tmp_path, monkeypatch, capsys):
