@@ -78,13 +78,12 @@ test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev,ray]'
 	$(PYTEST) -m 'slow or not slow' --hypothesis-profile default
 
-# The scripts of docs/how-to/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
-# The namespaces keep the daemons on loopback and end them with the tests. Without a second address, glibc
-# would not resolve any host name there.
+# The scripts of docs/how-to/slurm.md on a real SLURM of two nodes, which are network namespaces. Needs root and
+# `apt-get install slurm-wlm iproute2`. The outer namespaces have no route out, and end the daemons with the tests.
 test-slurm: setup
 	command -v slurmctld || { echo "SLURM is missing: apt-get install slurm-wlm"; exit 1; }
-	unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && \
-		ip address add 127.0.0.2/8 dev lo && OMP_NUM_THREADS=1 $(BIN)/python -m pytest tests/slurm -m slow -s'
+	OMP_NUM_THREADS=1 unshare --net --pid --fork --kill-child --mount-proc \
+		$(BIN)/python -m pytest tests/slurm -m slow -s -o faulthandler_timeout=0
 
 # torchrun and Ray across two hosts, which are network namespaces. Needs root, iproute2 and the extra `ray`.
 # The outer namespaces have no route out, and end the hosts with the tests.

@@ -1,9 +1,15 @@
 """Test hosts: each has its own network interface, name, processes and shared memory. All share the files."""
 
+import ipaddress
+import os
+import socket
 import subprocess
+import sys
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
+
+import psutil
 
 from tests.patience import PATIENCE_S
 
@@ -11,6 +17,7 @@ BRIDGE = "switch"
 NAMES = ("first", "second")
 ADDRESSES = {"first": "192.0.2.1", "second": "192.0.2.2"}
 """RFC 5737 reserves these addresses for examples. The hosts have no route to any other network."""
+SITE = Path(__file__).parent / "site"
 BOOT = """
 hostname {name} && mount -t tmpfs none /run && mount -t tmpfs none /dev/shm && ip link set lo up || exit
 echo ready
@@ -20,6 +27,36 @@ sleep infinity & wait
 
 def ip(arguments):
     subprocess.run(["ip", *arguments.split()], check=True)
+
+
+def is_isolated():
+    """Return whether root runs the tests as the first process of namespaces without any outer address."""
+    families = (socket.AF_INET, socket.AF_INET6)
+    interfaces = psutil.net_if_addrs().values()
+    addresses = [entry.address for entries in interfaces for entry in entries if entry.family in families]
+    has_only_loopback = all(ipaddress.ip_address(address).is_loopback for address in addresses)
+    return os.getpid() == 1 and os.geteuid() == 0 and has_only_loopback
+
+
+def create_network(folder):
+    """Create the switch and the names of the hosts, and return their environment variables."""
+    names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
+    files = {"hosts": f"127.0.0.1 localhost\n{names}", "resolv.conf": "nameserver 127.0.0.1\n"}
+    for name, text in files.items():
+        (folder / name).write_text(text)
+        subprocess.run(["mount", "--bind", folder / name, f"/etc/{name}"], check=True)
+    ip(f"link add {BRIDGE} up type bridge")
+    # A training run pauses only in this form of the command.
+    (folder / "semraft").write_text(f'#!/bin/sh\nexec {sys.executable} -m semraft "$@"\n')
+    (folder / "semraft").chmod(0o755)
+    return {
+        **{name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
+        "HOME": str(folder),
+        "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")),
+        "PATH": f"{folder}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "PYTHONPATH": os.pathsep.join(filter(None, (str(SITE), os.environ.get("PYTHONPATH")))),
+        "OMP_NUM_THREADS": "1",
+    }
 
 
 @dataclass

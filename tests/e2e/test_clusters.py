@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from semraft.config.resumable import RESUMABLE_FIELDS
+from semraft.notices import flag_of
 from semraft.studies.job import Job, last_error, run_job
 from tests.e2e.commands import lines
 from tests.e2e.running import WHOLE, family, logged
@@ -120,7 +122,7 @@ def test_a_job_whose_time_is_up_is_queued_again(script: str, tmp_path: Path, clu
             assert again.returncode == code
         first, *others = (tmp_path / "called").read_text("utf-8").splitlines()
         assert first.startswith("train world-base")
-        assert others == ["train --resume runs/a"] * 2
+        assert others == ["train --resume runs/a --data.workers 1 --device cpu"] * 2
         assert (tmp_path / "asked").read_text("utf-8") == f"requeue {JOB}\n"
 
 
@@ -150,6 +152,18 @@ def test_a_study_lets_a_job_step_save(launcher, tmp_path, cluster, monkeypatch):
 
     run_job(job, environment=cluster, directory=tmp_path, launcher=launcher, stopped=is_ready)
     assert (tmp_path / "runs/a/checkpoints/last.pt").exists()
+
+
+def test_a_resumed_run_gets_every_option_that_may_change(tmp_path, cluster):
+    (tmp_path / "config.json").touch()
+    (tmp_path / "programs" / "semraft").write_text('#!/bin/sh\nprintf "%s\\n" "$@"\n')
+    (tmp_path / "programs" / "semraft").chmod(0o755)
+    kept = [word for name in RESUMABLE_FIELDS for word in (flag_of(name), "new *")]
+    kept += ["--data.root=/scratch/a_b", "--optim.micro_batch", "2", "--plugin", "a.py", "--max-minutes", "5"]
+    words = ["recipe", "--data.crop", "64", "96", *kept, "--data.root-like", "--seed=3"]
+    command = ["sh", "train-on.sh", ".", *words]
+    printed = subprocess.check_output(command, cwd=tmp_path, env=cluster, text=True)
+    assert printed.splitlines() == ["train", "--resume", ".", *kept]
 
 
 def test_a_missing_launcher_is_named(tmp_path):

@@ -1,34 +1,31 @@
-"""A real SLURM cluster of one node with simulated GPUs. `make test-slurm` runs the tests of this folder.
+"""A real SLURM cluster of two nodes with simulated GPUs. `make test-slurm` runs the tests of this folder.
 
-The daemons run without authentication, so they start only in a network namespace that has nothing but
-loopback addresses.
+The nodes are the hosts of tests/cluster, and the controller runs beside the tests, on their switch. The
+daemons have no authentication, so they start only in namespaces of their own, which have no route out.
 """
 
-import ipaddress
-import os
 import shutil
 import socket
 import subprocess
-import sys
 import time
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
+from tests.cluster.hosts import BRIDGE, NAMES, Host, create_network, ip, is_isolated
 from tests.patience import PATIENCE_S
-from tests.slurm.scripts import PAUSE
 
+CONTROLLER = "192.0.2.254"
 CONFIGURATION = """
 ClusterName=semraft
-SlurmctldHost={host}(127.0.0.1)
+SlurmctldHost={host}({controller})
 SlurmUser=root
 AuthType=auth/none
 CredType=cred/none
 StateSaveLocation={folder}/state
-SlurmdSpoolDir={folder}/spool
+SlurmdSpoolDir={folder}/spool-%n
 SlurmctldPidFile={folder}/slurmctld.pid
-SlurmdPidFile={folder}/slurmd.pid
+SlurmdPidFile=/run/slurmd.pid
 MailProg=/bin/true
 MpiDefault=none
 ProctrackType=proctrack/linuxproc
@@ -42,7 +39,8 @@ KillWait=120
 MessageTimeout=60
 SlurmdParameters=config_overrides
 GresTypes=gpu
-NodeName={host} NodeAddr=127.0.0.1 CPUs=32 Gres=gpu:4
+ReturnToService=2
+NodeName=first,second CPUs=32 RealMemory=16000 Gres=gpu:4
 PartitionName=normal Nodes=ALL Default=YES PriorityTier=1
 PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=600
 PartitionName=urgent Nodes=ALL PriorityTier=2 PreemptMode=OFF
@@ -54,6 +52,7 @@ class Slurm:
     """The client commands of the running cluster."""
 
     environment: dict[str, str]
+    nodes: dict[str, Host]
 
     def run(self, *command, cwd=None, check=True):
         done = subprocess.run(command, env=self.environment, cwd=cwd, capture_output=True, text=True)
@@ -86,55 +85,71 @@ class Slurm:
         self.wait_until(has_ended)
         return self.job(job)
 
+    def output(self, job):
+        with open(self.job(job)["StdOut"]) as file:
+            return file.read()
 
-def is_isolated():
-    interfaces = pytest.importorskip("psutil").net_if_addrs().values()
-    families = (socket.AF_INET, socket.AF_INET6)
-    addresses = [entry.address for entries in interfaces for entry in entries if entry.family in families]
-    return all(ipaddress.ip_address(address).is_loopback for address in addresses)
+    def wait_for_file(self, job, path):
+        """Wait until a job has created a file, and fail if the job ends before."""
+
+        def exists():
+            assert self.job(job)["JobState"] in ("PENDING", "RUNNING", "COMPLETING"), self.output(job)
+            return path.exists()
+
+        self.wait_until(exists)
+
+    def restart_now(self, job, partition="normal"):
+        """Shorten the two minutes that a requeued job waits.
+
+        Requeuing revokes all credentials of the job up to the current whole second. A job that restarts
+        within that second fails with "Job credential revoked".
+        """
+        changes = (f"Partition={partition}", "TimeLimit=24:00:00", "StartTime=now+2")
+        self.run("scontrol", "update", f"JobId={job}", *changes)
+
+    def boot(self, name):
+        """Start a node, and wait until the controller uses it."""
+        self.nodes[name].boot()
+        daemon = self.nodes[name].start("exec slurmd -D -b")
+
+        def is_ready():
+            assert daemon.process.poll() is None, daemon.output
+            states = self.run("sinfo", "--noheader", f"--nodes={name}", "--format=%T", check=False)
+            return set(states.split()) & {"idle", "mixed", "allocated"}
+
+        self.wait_until(is_ready)
+
+    def notice_loss(self, name):
+        """Do what the controller does when a node has been silent for five minutes."""
+        self.run("scontrol", "update", f"NodeName={name}", "State=DOWN", "Reason=Not responding")
 
 
 @pytest.fixture(scope="session")
 def slurm(tmp_path_factory):
-    if not (shutil.which("slurmctld") and os.geteuid() == 0 and is_isolated()):
-        pytest.skip("needs slurm-wlm, root and a network namespace: run `make test-slurm`")
+    if not (shutil.which("slurmctld") and is_isolated()):
+        pytest.skip("needs slurm-wlm, root and namespaces of its own: run `make test-slurm`")
     folder = tmp_path_factory.mktemp("slurm")
     host = socket.gethostname().partition(".")[0]
-    (folder / "slurm.conf").write_text(CONFIGURATION.format(host=host, folder=folder))
+    (folder / "slurm.conf").write_text(CONFIGURATION.format(host=host, controller=CONTROLLER, folder=folder))
     (folder / "gres.conf").write_text(f"Name=gpu File={folder}/gpu[0-3]\n")
     for number in range(4):
         (folder / f"gpu{number}").symlink_to("/dev/null")
-    for name in ("state", "spool", "programs"):
+    for name in ("state", *(f"spool-{node}" for node in NAMES)):
         (folder / name).mkdir()
-    # Use the same command form as a study's jobs, because PAUSE recognizes only that form.
-    command = folder / "programs" / "semraft"
-    command.write_text(f'#!/bin/sh\nexec {sys.executable} -m semraft "$@"\n')
-    command.chmod(0o755)
-    cluster = Slurm(
-        {
-            **{name: value for name, value in os.environ.items() if not name.startswith("SLURM_")},
-            "SLURM_CONF": str(folder / "slurm.conf"),
-            "PATH": f"{command.parent}:{Path(sys.executable).parent}:{os.environ['PATH']}",
-            "PYTHONPATH": os.pathsep.join(filter(None, (str(PAUSE), os.environ.get("PYTHONPATH")))),
-            "OMP_NUM_THREADS": "1",
-        }
-    )
-    with open(folder / "daemons.log", "w") as log:
-        daemons = [
-            subprocess.Popen([name, "-D"], env=cluster.environment, stdout=log, stderr=log)
-            for name in ("slurmctld", "slurmd")
-        ]
-
-    def is_ready():
-        assert all(daemon.poll() is None for daemon in daemons), (folder / "daemons.log").read_text()
-        return cluster.run("sinfo", "--noheader", "--partition=normal", "--format=%T", check=False) == "idle"
-
+    variables = {name: value for name, value in create_network(folder).items() if "SLURM" not in name}
+    environment = variables | {"SLURM_CONF": str(folder / "slurm.conf")}
+    ip("link set lo up")
+    ip(f"link set {BRIDGE} address 02:00:00:00:00:fe")  # It would otherwise change with the nodes' cables.
+    ip(f"address add {CONTROLLER}/24 dev {BRIDGE}")
+    cluster = Slurm(environment, {name: Host(name, folder, environment) for name in NAMES})
+    with open(folder / "controller.log", "w") as log:
+        controller = subprocess.Popen(["slurmctld", "-D"], env=environment, stdout=log, stderr=log)
     try:
-        cluster.wait_until(is_ready)
+        for name in NAMES:
+            cluster.boot(name)
         yield cluster
-        cluster.run("scancel", "--user=root")
-        cluster.wait_until(lambda: not cluster.run("squeue", "--noheader"))
     finally:
-        for daemon in daemons:
-            daemon.terminate()
-            daemon.wait()
+        for node in cluster.nodes.values():
+            node.power_off()
+        controller.terminate()
+        controller.wait()

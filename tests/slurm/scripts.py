@@ -6,8 +6,6 @@ from pathlib import Path
 import torch
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "how-to" / "slurm.md"
-PAUSE = Path(__file__).parents[1] / "pause"
-"""The folder for PYTHONPATH that makes a run wait after the steps in PAUSE_AT."""
 RECIPE = "viper-baseline --data.root /data --weights raft-things"
 """The recipe and options in the scripts. Tests replace them with a tiny run."""
 

@@ -12,26 +12,13 @@ from tests.slurm.scripts import DOCUMENT, saved_step, write_scripts
 pytestmark = pytest.mark.slow
 
 TINY = (
-    "world-base --optim.steps 24 --optim.batch 2 --data.workers 1 --data.world.size 64 72 "
+    "world-base --optim.steps 12 --optim.batch 2 --data.workers 1 --data.world.size 64 72 "
     "--data.world.scenes 8 --data.crop 64 64 --data.validation-pairs 1 --validation-updates 1 "
     "--num-updates 1 --saved-pairs 0 --log-every 2 --checkpoint-every 1000 --device cpu --precision float32"
 )
 """A run without periodic checkpoints, so that every checkpoint is the result of a termination."""
-ONE_NODE = ("--nodes=1", "--gpus-per-node=2")
-
-
-def wait_for_pause(slurm, job, run, step):
-    def is_paused():
-        state = slurm.job(job)["JobState"]
-        assert state in ("PENDING", "RUNNING", "COMPLETING"), output(slurm, job)
-        return (run / f"paused-{step}").exists()
-
-    slurm.wait_until(is_paused)
-
-
-def output(slurm, job):
-    with open(slurm.job(job)["StdOut"]) as file:
-        return file.read()
+TWO_PROCESSES = ("--gpus-per-node=1",)
+"""The script asks for two nodes."""
 
 
 def reach_time_limit(slurm, job, folder):
@@ -40,60 +27,51 @@ def reach_time_limit(slurm, job, folder):
 
 
 def preempt(slurm, job, folder):
-    slurm.submit("--partition=urgent", "--exclusive", "--wrap=true", cwd=folder)
+    slurm.submit("--partition=urgent", "--nodes=2", "--exclusive", "--wrap=true", cwd=folder)
 
 
-def requeue(slurm, job, folder):
-    slurm.run("scontrol", "requeue", job)
+def cancel(slurm, job, folder):
+    slurm.run("scancel", job)
 
 
 def signal_batch_script(slurm, job, folder):
     slurm.run("scancel", "--batch", "--signal=TERM", job)
 
 
-def restart_now(slurm, job, partition="normal"):
-    """Shorten the two minutes that a requeued job waits.
-
-    Requeuing revokes all credentials of the job up to the current whole second. A job that restarts within
-    that second fails with "Job credential revoked".
-    """
-    changes = (f"Partition={partition}", "TimeLimit=24:00:00", "StartTime=now+2")
-    slurm.run("scontrol", "update", f"JobId={job}", *changes)
+def warn_batch_script(slurm, job, folder):
+    slurm.run("scancel", "--batch", "--signal=USR1", job)
 
 
-def test_a_run_survives_every_termination(slurm, tmp_path):
-    terminations = {
-        3: ("normal", reach_time_limit),
-        6: ("normal", preempt),
-        9: ("grace", preempt),
-        12: ("normal", requeue),
-        15: ("normal", signal_batch_script),
-    }
+@pytest.mark.parametrize(
+    "terminations",
+    [
+        {3: ("normal", reach_time_limit), 6: ("normal", preempt), 9: ("grace", preempt)},
+        {3: ("normal", warn_batch_script), 6: ("normal", cancel)},
+    ],
+    ids=["scheduler", "user"],
+)
+def test_a_run_survives_every_termination(terminations, slurm, tmp_path):
     folder, reference = tmp_path / "interrupted", tmp_path / "reference"
     for place in (folder, reference):
         place.mkdir()
         write_scripts(place, TINY)
     run = folder / "runs" / "a"
-    pauses = " ".join(map(str, [*terminations, 18]))
-    job = slurm.submit(*ONE_NODE, f"--export=ALL,PAUSE_AT={pauses}", "job.sh", cwd=folder)
+    pauses = " ".join(map(str, terminations))
+    job = slurm.submit(*TWO_PROCESSES, f"--export=ALL,PAUSE_AT={pauses}", "job.sh", cwd=folder)
     for restarts, (step, (partition, terminate)) in enumerate(terminations.items()):
         if restarts:
-            restart_now(slurm, job, partition)
-        wait_for_pause(slurm, job, run, step)
+            slurm.restart_now(job, partition)
+        slurm.wait_for_file(job, run / f"paused-{step}")
         terminate(slurm, job, folder)
         state = slurm.wait_for_end(job, restarts)["JobState"]
         print(f"{terminate.__name__} in partition {partition}: saved step {saved_step(run)}, {state}")
-        assert (saved_step(run), state) == (step + 1, "PENDING"), output(slurm, job)
+        expected_state = "CANCELLED" if terminate is cancel else "PENDING"
+        assert (saved_step(run), state) == (step + 1, expected_state), slurm.output(job)
 
-    restart_now(slurm, job)
-    wait_for_pause(slurm, job, run, 18)
-    slurm.run("scancel", job)
-    state = slurm.wait_for_end(job, len(terminations))["JobState"]
-    assert (saved_step(run), state) == (19, "CANCELLED"), output(slurm, job)
-
+    slurm.run("scancel", job, check=False)  # It has ended, or waits for its restart.
     for place in (folder, reference):
-        job = slurm.submit(*ONE_NODE, "job.sh", cwd=place)
-        assert slurm.wait_for_end(job)["JobState"] == "COMPLETED", output(slurm, job)
+        job = slurm.submit(*TWO_PROCESSES, "job.sh", cwd=place)
+        assert slurm.wait_for_end(job)["JobState"] == "COMPLETED", slurm.output(job)
     assert lines(run) == lines(reference / "runs" / "a")
     torch.testing.assert_close(weights(run), weights(reference / "runs" / "a"), rtol=0, atol=0)
 
@@ -115,20 +93,20 @@ def test_a_study_is_saved_requeued_and_finished(slurm, tmp_path, launched_by_sru
     job = slurm.submit(*allocation, "--export=ALL,PAUSE_AT=2 5", "study.sh", cwd=tmp_path)
 
     for run in runs:
-        wait_for_pause(slurm, job, run, 2)
+        slurm.wait_for_file(job, run / "paused-2")
     signal_batch_script(slurm, job, tmp_path)
-    assert slurm.wait_for_end(job)["JobState"] == "PENDING", output(slurm, job)
+    assert slurm.wait_for_end(job)["JobState"] == "PENDING", slurm.output(job)
     assert [saved_step(run) for run in runs] == [3, 3]
 
-    restart_now(slurm, job)
+    slurm.restart_now(job)
     for run in runs:
-        wait_for_pause(slurm, job, run, 5)
+        slurm.wait_for_file(job, run / "paused-5")
     slurm.run("scancel", job)
-    assert slurm.wait_for_end(job, restarts=1)["JobState"] == "CANCELLED", output(slurm, job)
+    assert slurm.wait_for_end(job, restarts=1)["JobState"] == "CANCELLED", slurm.output(job)
     assert [saved_step(run) for run in runs] == [6, 6]
 
     job = slurm.submit(*allocation, "study.sh", cwd=tmp_path)
-    assert slurm.wait_for_end(job)["JobState"] == "COMPLETED", output(slurm, job)
+    assert slurm.wait_for_end(job)["JobState"] == "COMPLETED", slurm.output(job)
     assert (tmp_path / "study" / "report.html").exists()
 
 
@@ -136,6 +114,6 @@ def test_only_a_job_step_of_several_tasks_is_rejected(slurm, tmp_path):
     """A batch script runs once, whatever its `--ntasks` is."""
     train = f"semraft train {TINY} --optim.steps 1 --output"
     job = slurm.submit("--ntasks=2", f"--wrap={train} once && srun {train} twice", cwd=tmp_path)
-    assert slurm.wait_for_end(job)["ExitCode"] == "2:0", output(slurm, job)
+    assert slurm.wait_for_end(job)["ExitCode"] == "2:0", slurm.output(job)
     assert saved_step(tmp_path / "once") == 1
     assert not (tmp_path / "twice").exists()

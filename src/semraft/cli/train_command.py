@@ -161,9 +161,11 @@ def _advise(refused: Sequence[str], config: RunConfig) -> str:
 
 
 def _take(options: list[str], name: str) -> list[str]:
-    """Remove `NAME VALUE` from the options and return these words, or none if the option is absent."""
-    place = options.index(name) if name in options else len(options)
-    taken, options[place : place + 2] = options[place : place + 2], []
+    """Remove each `NAME VALUE` from the options, and return the last one, or no words if there is none."""
+    taken: list[str] = []
+    while name in options:
+        place = options.index(name)
+        taken, options[place : place + 2] = options[place : place + 2], []
     return taken
 
 
