@@ -45,7 +45,8 @@ def absorb_repeated_requests() -> None:
     A hangup comes from both the terminal and the shell, and SIGXCPU comes every second.
     """
     for number in free_signals(TERMINATING_SIGNALS):
-        signal.signal(number, _absorb)
+        if signal.getsignal(number) != signal.SIG_DFL:  # A program that calls a command may run on.
+            signal.signal(number, _absorb)
 
 
 def _absorb(number: int, frame: object) -> None:
