@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.collapse import find_collapse
+from semraft.results.analysis.collapse import Circumstances, find_collapse
 from semraft.results.analysis.initial import initial_of
 from semraft.results.analysis.records import BreakKind, WorseValidation
 from semraft.results.analysis.runs import Run, health_of
@@ -122,11 +122,7 @@ def find_break(run: Run, errors: RunErrors, scored: Sequence[Run] = ()) -> Break
         harm_step = min(findings.values(), default=None) if errors.training is None else None
     if harm_step is not None and (rises or not _is_validated_since(errors, harm_step)):
         return Break("worse", onset_step, rises)
-    cycle_ends, warm_up_frac = _schedule_of(run)
-    scored_step = max((run.final(split)[0] for split in run.splits), default=0) or run.last_step
-    is_due = scored_step >= find_fair_step(cycle_ends[0], warm_up_frac)
-    is_pretrained = bool(run.config.get("model.weights"))
-    if collapse := find_collapse(errors, _initial_errors(run, scored), faults, is_due, is_pretrained):
+    if collapse := find_collapse(errors, _circumstances_of(run, faults, scored)):
         return Break("collapsed", *collapse)
     if findings and not rises and _is_validated_since(errors, min(findings.values())):
         return Break("recovered", min(findings.values()))
@@ -167,11 +163,19 @@ def _find_findings(run: Run, errors: RunErrors) -> dict[str, int]:
     return {health.state: diagnosed_step} if is_unexplained else findings
 
 
-def _initial_errors(run: Run, scored: Sequence[Run]) -> dict[str, float]:
+def _circumstances_of(run: Run, faults: Mapping[str, int], scored: Sequence[Run]) -> Circumstances:
     starts = {split: start for split in run.splits if (start := initial_of(run, split, scored))}
     scores = {split: start.final(split)[1] for split, start in starts.items()}
     errors = {split: row.get(PHOTOMETRIC, row.get(EPE, math.nan)) for split, row in scores.items()}
-    return {split: error for split, error in errors.items() if math.isfinite(error)}
+    cycle_ends, warm_up_frac = _schedule_of(run)
+    scored_step = max((run.final(split)[0] for split in run.splits), default=0) or run.last_step
+    return Circumstances(
+        starts={split: error for split, error in errors.items() if math.isfinite(error)},
+        faults=faults,
+        symptoms={*faults, *(symptom["name"] for symptom in run.verdict.get("symptoms") or ())},
+        is_due=scored_step >= find_fair_step(cycle_ends[0], warm_up_frac),
+        is_pretrained=bool(run.config.get("model.weights")),
+    )
 
 
 def _is_validated_since(errors: RunErrors, step: int) -> bool:

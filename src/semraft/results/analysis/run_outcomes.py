@@ -1,5 +1,6 @@
 """State the outcomes of the runs behind a mean or a comparison, so that no form has to judge them."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import get_args
 
@@ -7,6 +8,8 @@ from semraft.results.analysis.records import Backing, BreakKind, RunOutcome
 from semraft.results.analysis.variants import quoted
 
 BROKEN_KINDS = tuple(kind for kind in get_args(BreakKind) if kind != "recovered")
+FLAWS = {(False, False): "missing", (False, True): "unfinished", (True, False): "not counted"}
+"""The words for a run that did not break, by whether it has finished and whether it is counted."""
 
 
 def is_broken(outcome: RunOutcome) -> bool:
@@ -37,11 +40,9 @@ def _count_flaws(planned: Sequence[RunOutcome], step: int) -> Iterator[tuple[int
     if broken := list(filter(is_broken, planned)):
         kinds = ", ".join(sorted({outcome["kind"] for outcome in broken}))
         yield len(broken), f"broke{'' if find_broken_by(broken, step) else ' later'} ({kinds})"
-    others = [outcome for outcome in planned if not is_broken(outcome)]
-    counts = {
-        "missing": sum(not outcome["counted"] for outcome in others),
-        "unfinished": sum(outcome["counted"] and not outcome["finished"] for outcome in others),
-    }
-    for word, count in counts.items():
-        if count:
+    states = Counter(
+        FLAWS.get((outcome["finished"], outcome["counted"])) for outcome in planned if not is_broken(outcome)
+    )
+    for word in FLAWS.values():
+        if count := states[word]:
             yield count, f"{'is' if count == 1 else 'are'} {word}"

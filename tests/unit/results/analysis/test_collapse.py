@@ -18,16 +18,17 @@ AT_ZERO_FLOW = (None, 5.4, 5.4, 5.4, 5.4)
 IMPROVING = (1.86, 1.54, 1.47, 1.37, 1.35)
 
 
-def outcome_of(folder, splits, training, findings=(), steps=40, weights="small", initial_px=None):
+def outcome_of(
+    folder, splits, training, findings=(), steps=40, weights="small", initial_px=None, is_old=False
+):
     """Judge a run, given five validations per set, and its training errors as fractions of zero flow's."""
     schedule = {"optim": {"steps": steps}, "model": {"weights": weights}}
     study = override(STUDIES["viper"], lambda config: changed(config, **schedule))
     store_study(folder, study, ["base"])
     rng = np.random.default_rng(0)
+    floor = {} if is_old else {"zero_flow_epe": ZERO_FLOW_PX}
     curve = {
-        steps * at // 4: {
-            split: {"epe": errors[at], "zero_flow_epe": ZERO_FLOW_PX} for split, errors in splits.items()
-        }
+        steps * at // 4: {split: {"epe": errors[at], **floor} for split, errors in splits.items()}
         for at in range(5)
         if all(errors[at] for errors in splits.values())
     }
@@ -57,6 +58,9 @@ def outcome_of(folder, splits, training, findings=(), steps=40, weights="small",
         pytest.param([AT_ZERO_FLOW], (1, 1), {"findings": ["term-too-heavy"]}, 1, id="unknown start"),
         pytest.param([AT_ZERO_FLOW], (1, 1), {"initial_px": 1.86}, 10, id="the start of the study"),
         pytest.param([AT_ZERO_FLOW], (1, 1), {"steps": 4000, "weights": ""}, 1000, id="from scratch"),
+        pytest.param(
+            [AT_ZERO_FLOW], (1, 1), {"steps": 4000, "is_old": True}, 1000, id="zero flow not scored"
+        ),
         pytest.param([(1.86, 5, 4, 3.5, 3)], (1, 0.5), {"findings": ["spike"]}, 1, id="partly learned again"),
         pytest.param([COLLAPSED, IMPROVING], (1, 1), {"findings": ["spike"]}, 1, id="on one set"),
     ],
@@ -75,6 +79,7 @@ def test_an_early_collapse_is_a_break(splits, training, options, first_step, tmp
         pytest.param([AT_ZERO_FLOW], (1, 1), {"weights": ""}, id="too young"),
         pytest.param([AT_ZERO_FLOW], (1, 1), {"weights": "", "findings": ["spike"]}, id="young with a fault"),
         pytest.param([(20, 12, 9, 8, 7)], (3, 1.3), {"steps": 4000}, id="little motion"),
+        pytest.param([(5.6, 5.5, 5.4, 5.3, 5.3)], (1, 1), {"steps": 4000}, id="as good as its start"),
     ],
 )
 def test_a_run_that_learns_or_still_may_has_not_broken(splits, training, options, tmp_path):
