@@ -63,11 +63,15 @@ def find_collapse(errors: RunErrors, run: Circumstances) -> Collapse | None:
         is_stuck = run.is_due and ratios[split] < 1 / NEAR_ZERO_FLOW and not keeps_start
         if has_risen or (ratios[split] > NEAR_ZERO_FLOW and (blames_fault or is_stuck)):
             lost.append(split)
-    signs = (len(lost) == len(curves), lacks_fit, bool(run.faults))
-    if not lost or sum(signs) < 2:
+    if not lost:
         return None
-    onsets = [_find_onset(curves[split], run.starts.get(split), run.faults) for split in lost]
-    return Collapse(min(onsets), lost)
+    first_step = min(_find_onset(curves[split], run.starts.get(split), run.faults) for split in lost)
+    if errors.training is not None and first_step > min(curves[split].steps[0] for split in lost):
+        # A training error that has not changed cannot explain a harm that began after a good validation.
+        first, last = _levels(errors.training)
+        lacks_fit = lacks_fit and last > (1 + CLEAR_RISE) * first
+    signs = (len(lost) == len(curves), lacks_fit, bool(run.faults))
+    return Collapse(first_step, lost) if sum(signs) >= 2 else None
 
 
 def _relative_to_zero_flow(curve: Curve, training: Curve | None, run: Circumstances) -> float:

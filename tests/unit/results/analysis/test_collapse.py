@@ -79,6 +79,7 @@ def test_an_early_collapse_is_a_break(splits, training, options, first_step, tmp
         pytest.param([AT_ZERO_FLOW], (1, 1), {"weights": ""}, id="too young"),
         pytest.param([AT_ZERO_FLOW], (1, 1), {"weights": "", "findings": ["spike"]}, id="young with a fault"),
         pytest.param([(20, 12, 9, 8, 7)], (3, 1.3), {"steps": 4000}, id="little motion"),
+        pytest.param([(5.5, 5.5, 5.5, 11, 11)], (1, 0.95), {}, id="late rise of the validation alone"),
         pytest.param([(5.6, 5.5, 5.4, 5.3, 5.3)], (1, 1), {"steps": 4000}, id="as good as its start"),
     ],
 )
