@@ -30,7 +30,8 @@ clean = changed(
     },
     model={"arch": "auto", "weights": "raft-sintel.pth", "recompute": "nothing"},
     loss={"gamma": 0.85},
-    optim={"steps": 300, "batch": 1, "learning_rate": 1e-4},
+    # Without the moving average, some seeds move blank roads and hoods much too far.
+    optim={"steps": 300, "batch": 1, "learning_rate": 1e-4, "ema": 0.995},
     num_updates=4,
     validation_updates=12,
     precision="float32",
