@@ -120,9 +120,13 @@ def find_break(run: Run, errors: RunErrors, scored: Sequence[Run] = ()) -> Break
         harm_step: int | None = training_rise.first_step
     else:  # The findings stand in for an unknown training error.
         harm_step = min(findings.values(), default=None) if errors.training is None else None
-    if harm_step is not None and (rises or not _is_validated_since(errors, harm_step)):
-        return Break("worse", onset_step, rises)
-    if collapse := find_collapse(errors, _circumstances_of(run, faults, scored)):
+    circumstances = _circumstances_of(run, faults, scored)
+    if harm_step is not None:
+        # A study may score the initial weights once for all runs, which then have a single validation.
+        has_improved = not findings and _beats_start_since(errors, circumstances.starts, harm_step)
+        if rises or not (has_improved or _is_validated_since(errors, harm_step)):
+            return Break("worse", onset_step, rises)
+    if collapse := find_collapse(errors, circumstances):
         return Break("collapsed", *collapse)
     if findings and not rises and _is_validated_since(errors, min(findings.values())):
         return Break("recovered", min(findings.values()))
@@ -181,6 +185,14 @@ def _circumstances_of(run: Run, faults: Mapping[str, int], scored: Sequence[Run]
 def _is_validated_since(errors: RunErrors, step: int) -> bool:
     """Return whether a set was validated since a step, and has an earlier error to compare with."""
     return any(len(curve.steps) > 1 and curve.steps[-1] >= step for curve in errors.validation.values())
+
+
+def _beats_start_since(errors: RunErrors, starts: Mapping[str, float], step: int) -> bool:
+    """Return whether every set was validated since a step, and ends below the initial weights' error."""
+    return bool(errors.validation) and all(
+        split in starts and curve.steps[-1] >= step and curve.errors[-1] < starts[split]
+        for split, curve in errors.validation.items()
+    )
 
 
 def _find_large_rises(errors: RunErrors) -> dict[str, Rise]:

@@ -86,3 +86,17 @@ def test_an_early_collapse_is_a_break(splits, training, options, first_step, tmp
 def test_a_run_that_learns_or_still_may_has_not_broken(splits, training, options, tmp_path):
     named = dict(zip(("kitti", "viper-val"), splits, strict=False))
     assert outcome_of(tmp_path, named, training, **options)[0] in ("sound", "recovered")
+
+
+@pytest.mark.parametrize(
+    ("options", "kind"),
+    [
+        ({"initial_px": 1.86}, "sound"),
+        ({"initial_px": 1.2}, "worse"),
+        ({"initial_px": 1.86, "findings": ["spike"]}, "worse"),
+        ({}, "worse"),
+    ],
+)
+def test_beating_the_initial_weights_outweighs_hard_batches_at_the_end(options, kind, tmp_path):
+    only_at_the_end = {"kitti": (None, None, None, None, 1.35)}
+    assert outcome_of(tmp_path, only_at_the_end, (0.1, 0.8), **options)[0] == kind
