@@ -12,6 +12,8 @@ The static scene is rigid, so its flow lies on epipolar lines, and each object h
 6. `corrections` repeats that choice around labeled objects, and marks what moves independently.
 7. `cars` gives near labeled cars the flow of a car's shape.
 
+From the choice on, `stages` and `bare_road` pass a `Draft` of the flow from one stage to the next.
+
 The stages work on the half grid, which is every second row and column. Positions are arrays `2 h w` of x and
 y in pixels of the image. A pixel's target is its position in image 2: the pixel plus its flow.
 """
