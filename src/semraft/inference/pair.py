@@ -5,6 +5,7 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
+from semraft.geometry.rectification import Rectifier
 from semraft.geometry.types import Hints
 from semraft.imaging.derived import cache_of, enable_cache
 from semraft.imaging.sizes import resize
@@ -26,7 +27,7 @@ from semraft.inference.settings import (
     working_size,
 )
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.sample import Estimate, Image
+from semraft.sample import Estimate, Image, required
 
 
 @runtime_checkable
@@ -71,16 +72,11 @@ def estimate_pair(
     if rectifier is None:
         estimate = _estimate_undistorted(network, pair, settings, request, drive)
     else:
-        fixed_to_camera = mark_bars(*images, pair.hints.fixed)
-        if isinstance(settings.start, np.ndarray):
-            initial_flow = resize(np.ascontiguousarray(settings.start, np.float32), raw_pair.image1.shape)
-            settings = replace(settings, start=rectifier.flow_to_pinhole(initial_flow))
-        estimate = _estimate_undistorted(
-            network, pair.rectified(rectifier, fixed_to_camera), settings, request, drive
-        )
-        estimate = restore_estimate(
-            rectifier, estimate, pair.image1, pair.image2, fixed_to_camera, raw_pair.flow
-        )
+        pair = pair._replace(hints=replace(pair.hints, fixed=mark_bars(*images, pair.hints.fixed)))
+        if network is not None and _is_refined_afterwards(settings):
+            estimate = _rectify_after_network(network, pair, settings, request, rectifier, drive)
+        else:
+            estimate = _estimate_rectified(network, pair, settings, request, rectifier, drive)
 
     if segmenter is not None:
         labels1, labels2 = (segment_frame(segmenter, image, settings) for image in images)
@@ -109,6 +105,49 @@ def _measure_and_denoise(
     return raw_pair._replace(image1=image1, image2=image2, hints=hints), pinhole
 
 
+def _is_refined_afterwards(settings: Settings) -> bool:
+    """Return whether the geometry refines a full pass of the network, which does not depend on it."""
+    return settings.finish == "rigid" and settings.network_pixels is None and not settings.fast
+
+
+def _rectify_after_network(
+    network: FlowNetwork,
+    pair: PairInputs,
+    settings: Settings,
+    request: Request,
+    rectifier: Rectifier,
+    drive: Drive | None,
+) -> Estimate:
+    """Run the network on the distorted frames, and refine its flow in the pinhole.
+
+    Rectified images have less detail in their middle, and a motionless margin that holds back the flow of
+    the surfaces that leave the frame.
+    """
+    plain = _estimate_undistorted(network, pair, replace(settings, finish="none"), request, None)
+    if not np.isfinite(plain.flows[-1]).all():  # A diverged network must not seem to work.
+        return plain
+    pair = pair._replace(flow=plain.flows[-1], backward_flow=plain.backward_flow)
+    refined = _estimate_rectified(None, pair, replace(settings, start="zero"), request, rectifier, drive)
+    return with_scene(replace(plain, backward_flow=refined.backward_flow), required(refined.scene))
+
+
+def _estimate_rectified(
+    network: FlowNetwork | None,
+    pair: PairInputs,
+    settings: Settings,
+    request: Request,
+    rectifier: Rectifier,
+    drive: Drive | None,
+) -> Estimate:
+    """Predict two distorted frames in the pinhole, and convert the result to the frames."""
+    fixed = pair.hints.fixed
+    if isinstance(settings.start, np.ndarray):
+        initial_flow = resize(np.ascontiguousarray(settings.start, np.float32), pair.image1.shape)
+        settings = replace(settings, start=rectifier.flow_to_pinhole(initial_flow))
+    estimate = _estimate_undistorted(network, pair.rectified(rectifier, fixed), settings, request, drive)
+    return restore_estimate(rectifier, estimate, pair.image1, pair.image2, fixed, pair.flow)
+
+
 def _estimate_undistorted(
     network: FlowNetwork | None, pair: PairInputs, settings: Settings, request: Request, drive: Drive | None
 ) -> Estimate:
@@ -117,16 +156,16 @@ def _estimate_undistorted(
         pair = drive.add_priors(pair)
     request = request._replace(options=replace(request.options, car_shape=settings.car_shape))
     full_size = pair.image1.shape[:2]
+    work_size = working_size(full_size, settings)
     if network is not None:
-        work_size = working_size(full_size, settings)
         if isinstance(settings.start, np.ndarray) and work_size != full_size:
             flow_scale = np.array([work_size[1] / full_size[1], work_size[0] / full_size[0]], np.float32)
             settings = replace(settings, start=settings.start * flow_scale)
         estimate = predict_and_finish(network, pair.reduced(work_size), settings, request)
     elif pair.flow is not None:
-        estimate = apply_finish(
-            pair, Estimate(flows=[pair.flow]), pair.flow, settings.finish, request.options
-        )
+        reduced = pair if work_size == full_size else pair.reduced(work_size)
+        given = Estimate(flows=[required(reduced.flow)], backward_flow=reduced.backward_flow)
+        estimate = apply_finish(reduced, given, given.flows[-1], settings.finish, request.options)
     else:
         estimate = refine_classical(pair, request)
     if drive is not None:

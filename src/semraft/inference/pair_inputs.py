@@ -8,7 +8,7 @@ import numpy as np
 
 from semraft.geometry.rectification import Rectifier
 from semraft.geometry.types import Hints, SceneOptions
-from semraft.imaging.sizes import resize_mask, shrink
+from semraft.imaging.sizes import resize_flow, resize_mask, shrink
 from semraft.inference.network import (
     HEAD_OUTPUTS,
     HeadOutput,
@@ -49,11 +49,17 @@ class PairInputs(NamedTuple):
     """The objects of image 2, for the backward flow. Default: `objects`, moved along the flow."""
     flow: Flow | None = None
     """The flow of another method, which takes the place of a network's."""
+    backward_flow: Flow | None = None
+    """That method's flow from image 2 to image 1."""
 
     def rectified(self, rectifier: Rectifier, fixed: Mask | None) -> "PairInputs":
         """Convert the inputs of two distorted frames, with these fixed pixels, to the pinhole."""
         labels1, labels2 = (
             None if labels is None else rectifier.labels_to_pinhole(labels) for labels in self.labels
+        )
+        flow, backward_flow = (
+            None if given is None else rectifier.flow_to_pinhole(given)
+            for given in (self.flow, self.backward_flow)
         )
         return PairInputs(
             rectifier.image_to_pinhole(self.image1),
@@ -61,13 +67,17 @@ class PairInputs(NamedTuple):
             None if self.objects is None else rectifier.labels_to_pinhole(self.objects) * ~rectifier.unseen,
             rectifier.complete_hints(replace(self.hints, fixed=None), fixed),
             (labels1, labels2),
-            flow=None if self.flow is None else rectifier.flow_to_pinhole(self.flow),
+            flow=flow,
+            backward_flow=backward_flow,
         )
 
     def reduced(self, size: tuple[int, ...]) -> "PairInputs":
-        """Reduce the inputs of a network to a height and width."""
+        """Reduce the inputs to a height and width."""
         objects, labels1, labels2 = (
             None if id_map is None else resize_mask(id_map, size) for id_map in (self.objects, *self.labels)
+        )
+        flow, backward_flow = (
+            None if given is None else resize_flow(given, size) for given in (self.flow, self.backward_flow)
         )
         return self._replace(
             image1=shrink(self.image1, size),
@@ -75,6 +85,8 @@ class PairInputs(NamedTuple):
             objects=objects,
             hints=self.hints.resized(self.image1.shape[:2], size),
             labels=(labels1, labels2),
+            flow=flow,
+            backward_flow=backward_flow,
         )
 
 

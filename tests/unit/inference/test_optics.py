@@ -270,3 +270,29 @@ def test_a_job_reports_its_lens_and_resumes_exactly(tmp_path, caplog, monkeypatc
     with caplog.at_level(logging.INFO, "semraft"):
         assert predict("resumed", 2) == whole
     assert "resuming after 6" in caplog.text
+
+
+def load_unreduced():
+    """Return a network that is refined only on request, as the public ones are."""
+    model = semraft.load()
+    model.validation_finish = "none"
+    return model
+
+
+def test_the_geometry_refines_the_flow_that_a_full_pass_has_on_the_distorted_frames():
+    frames = corridor("lens120").frames[:2]
+    model, camera = load_unreduced(), with_bending(assumed(frames[0]), 16)
+    plain = semraft.estimate(model, *frames, 2, finish="none")
+    refined = semraft.estimate(model, *frames, 2, finish="rigid", camera=camera)
+    np.testing.assert_array_equal(refined.flows[0], plain.flows[0])
+    expected = semraft.refine_flow(*frames, plain.flows[-1], camera=camera)
+    np.testing.assert_allclose(refined.flows[-1], expected, atol=1e-4)
+
+
+def test_a_full_pass_on_reduced_distorted_frames_gives_both_directions():
+    frames = corridor("lens120").frames[:2]
+    options = {"finish": "rigid", "camera": with_bending(assumed(frames[0]), 16), "max_side": 256}
+    estimate = semraft.estimate(load_unreduced(), *frames, 4, backward=True, **options)
+    assert estimate.scene.flow.shape == estimate.backward_flow.shape == (*frames[0].shape[:2], 2)
+    forward, backward = (np.ravel(flow) for flow in (estimate.flows[-1], estimate.backward_flow))
+    assert np.corrcoef(forward, backward)[0, 1] < -0.7
