@@ -22,6 +22,8 @@ from semraft.training.step_result import StepResult
 
 REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA") or os.devnull)
 """The folder of the real frames. Without the variable, it is a path that holds no files."""
+REAL_WEIGHTS = Path(os.environ.get("SEMRAFT_REAL_WEIGHTS") or REAL_DATA / "weights")
+"""The folder of the RAFT authors' weights."""
 
 needs_tracing = pytest.mark.skipif(not hasattr(torch.jit, "trace"), reason="needs torch.jit.trace")
 needs_real_data = pytest.mark.skipif(

@@ -1,8 +1,5 @@
 """With the RAFT authors' trained weights, semraft gives torchvision's flow on a whole real pair."""
 
-import os
-from pathlib import Path
-
 import numpy as np
 import pytest
 import torch
@@ -10,12 +7,11 @@ from torch.nn import functional as F
 
 import semraft
 from semraft.models.weights import revert
-from tests.helpers import REAL_DATA, needs_real_data
+from tests.helpers import REAL_DATA, REAL_WEIGHTS, needs_real_data
 from tests.parity.twins import TORCHVISION, run_theirs
 
 pytestmark = [pytest.mark.slow, needs_real_data]
 
-WEIGHTS = Path(os.environ.get("SEMRAFT_REAL_WEIGHTS") or REAL_DATA / "weights")
 ITERATIONS = 12
 
 
@@ -25,9 +21,9 @@ ITERATIONS = 12
 )
 def test_the_flow_equals_torchvisions_and_is_accurate(file, arch, max_fl):
     """Both networks get their tensors from semraft's conversion, so only the ground truth can check that."""
-    if not (WEIGHTS / file).is_file():
+    if not (REAL_WEIGHTS / file).is_file():
         pytest.skip("needs the RAFT authors' weights: set SEMRAFT_REAL_WEIGHTS to their folder")
-    ours = semraft.load(WEIGHTS / file, device="cpu").eval()
+    ours = semraft.load(REAL_WEIGHTS / file, device="cpu").eval()
     theirs = TORCHVISION[arch](weights=None).eval()
     theirs.load_state_dict(revert(ours.state_dict(), "torchvision", arch))
 

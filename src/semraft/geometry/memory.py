@@ -22,6 +22,8 @@ class Memory(Protocol):
 
     on_object: np.ndarray | None
     """The scene estimation leaves `Proposals.on_object` here. It covers the image without black bars."""
+    on_wall: np.ndarray | None
+    """The result of `find_walls`, on the same grid."""
 
     def recall_objects(self) -> tuple[KnownObject, ...]:
         """Return the moving objects of the preceding pair."""

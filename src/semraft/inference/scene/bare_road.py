@@ -6,13 +6,47 @@ import numpy as np
 from semraft.imaging.sizes import resize_mask
 from semraft.inference.scene.choice.proposals import Proposals
 from semraft.inference.scene.correspondence.matches import can_distinguish
-from semraft.inference.scene.correspondence.matching import Positions, Region, from_half_grid, local_mean
+from semraft.inference.scene.correspondence.matching import (
+    HALF,
+    MATCHED_COST,
+    Positions,
+    Region,
+    from_half_grid,
+    local_mean,
+)
 from semraft.inference.scene.draft import Draft, targets_to_flow
-from semraft.inference.scene.ego_motion.consistency import is_lagging, is_not_static
+from semraft.inference.scene.ego_motion.consistency import is_not_static
+from semraft.inference.scene.ego_motion.lag import is_lagging
+from semraft.inference.scene.inputs import SceneInputs
 from semraft.sample import required
 
 BARE_FRAC = 0.2
 """Road whose flow lags and that has a smaller fraction of texture is bare."""
+
+
+def replace_lost_road(proposals: Proposals, inputs: SceneInputs) -> tuple[Proposals, SceneInputs]:
+    """Give the input flow the road and the sky that it has lost, before the selector rates it.
+
+    The selector rates the input flow as a whole. A strong network often loses only the blank regions that an
+    encoder has copied, and would be distrusted on its walls and poles too. A trial's flow is weak everywhere.
+    """
+    if inputs.flow is None or inputs.hints.is_trial or not proposals.is_road_known:
+        return proposals, inputs
+    pair = proposals.pair
+    candidates = proposals.candidates
+    is_background = ~proposals.on_object
+    if inputs.objects is not None:
+        is_background &= resize_mask(inputs.objects, pair.size)[HALF] == 0
+    # The flow also lags on the lane marks, but unlike a car's texture, they then do not match.
+    is_matched = pair.local_cost(candidates.input, 3) < MATCHED_COST
+    is_lost = _find_bare(proposals, candidates.input, is_background, is_matched)
+    if not is_lost.any():
+        return proposals, inputs
+    lost_pixels = from_half_grid(np.uint8(255) * is_lost, pair, inputs.size) > 127
+    road_flow = targets_to_flow(candidates.road, pair, inputs.size)
+    flow = cv2.copyTo(road_flow, lost_pixels.view(np.uint8), inputs.flow.copy())
+    candidates = candidates._replace(input=np.where(is_lost, candidates.road, candidates.input))
+    return proposals._replace(candidates=candidates), inputs._replace(flow=np.asarray(flow))
 
 
 def restore_bare_road(draft: Draft, reflections: Region | None) -> Draft:
@@ -22,7 +56,8 @@ def restore_bare_road(draft: Draft, reflections: Region | None) -> Draft:
         return draft
     pair = proposals.pair
     size = draft.flow.shape[:2]
-    is_bare = _find_bare_road(proposals, draft.targets)
+    is_ground = (required(proposals.geometry.road) > 0) & ~proposals.on_object
+    is_bare = _find_bare(proposals, draft.targets, is_ground)
     is_road = from_half_grid(np.uint8(255) * is_bare, pair, size) > 50
     if reflections is not None:
         is_road |= resize_mask(reflections, size)
@@ -34,11 +69,16 @@ def restore_bare_road(draft: Draft, reflections: Region | None) -> Draft:
     return draft.with_flow(draft.flow)
 
 
-def _find_bare_road(proposals: Proposals, targets: Positions) -> Region:
-    """Return the points of the road whose flow lags, and that have no texture to justify it."""
+def _find_bare(
+    proposals: Proposals, targets: Positions, region: Region, witnesses: Region | None = None
+) -> Region:
+    """Return the points of a region that lag behind the road's proposal, without texture to justify it.
+
+    If `witnesses` are given, only the texture of these points counts.
+    """
     pair = proposals.pair
-    is_bare = (required(proposals.geometry.road) > 0) & ~proposals.on_object
-    # The margin above the horizon covers the windows of the filters.
+    is_bare = region.copy()
+    # The margin above the region covers the windows of the filters.
     box = slice(max(int(is_bare.any(axis=1).argmax()) - 3, 0), None), slice(None)
     targets, road, pixels = (
         positions[:, *box] for positions in (targets, proposals.candidates.road, pair.pixels)
@@ -47,5 +87,7 @@ def _find_bare_road(proposals: Proposals, targets: Positions) -> Region:
     is_bare[box] &= is_not_static(pair, proposals.geometry, targets, box)
     if is_bare.any():
         is_textured = can_distinguish(pair, targets, road, box)
+        if witnesses is not None:
+            is_textured &= witnesses[box]
         is_bare[box] &= local_mean(is_textured.astype(np.float32), 5) < BARE_FRAC
     return np.asarray(is_bare)

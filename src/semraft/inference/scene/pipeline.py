@@ -8,7 +8,7 @@ from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.imaging.derived import to_gray
 from semraft.imaging.levels import Levels, standardize
 from semraft.imaging.sizes import reduced_size, resize, resize_mask
-from semraft.inference.scene.bare_road import restore_bare_road
+from semraft.inference.scene.bare_road import replace_lost_road, restore_bare_road
 from semraft.inference.scene.choice.proposals import propose
 from semraft.inference.scene.correspondence.dense import search_roughly
 from semraft.inference.scene.correspondence.matches import ObjectIds, smooth_colors
@@ -66,6 +66,7 @@ def _refine(full: SceneInputs, working: SceneInputs, options: SceneOptions) -> S
     )
     if hints.memory and proposals.geometry.motion is not None:
         proposals = add_traffic(proposals, hints.memory)
+    proposals, full = replace_lost_road(proposals, full)
     draft = choose_flow(proposals, dense_flow, full, working, options)
     draft = restore_bare_road(draft, hints.veiled)
     draft = restore_hidden_parts(draft)

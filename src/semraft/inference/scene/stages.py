@@ -8,6 +8,7 @@ from semraft.imaging.sizes import resize_flow
 from semraft.inference.scene.cars.stage import is_car_shape_enabled, shape_cars
 from semraft.inference.scene.choice.proposals import Proposals
 from semraft.inference.scene.choice.selection import Selection, select
+from semraft.inference.scene.choice.walls import find_walls
 from semraft.inference.scene.corrections.hidden_parts import find_hidden_parts
 from semraft.inference.scene.corrections.labels import apply_labels
 from semraft.inference.scene.corrections.moving import find_moving
@@ -89,9 +90,10 @@ def restore_hidden_parts(draft: Draft) -> Draft:
 
 
 def mark_moving(draft: Draft, hints: Hints) -> Draft:
-    """Mark the points that move independently, and tell a sequence where its objects are."""
+    """Mark the points that move independently, and tell a sequence where its objects and walls are."""
     if hints.memory:
         hints.memory.on_object = draft.proposals.on_object
+        hints.memory.on_wall = find_walls(draft.proposals)
     if draft.proposals.geometry.motion is None:
         return draft
     return draft._replace(moving=find_moving(draft.proposals, draft.targets, draft.selection.moving))

@@ -8,7 +8,7 @@ from semraft.inference.scene.choice.proposals import Candidates
 from semraft.inference.scene.choice.ratings import to_cells
 from semraft.inference.scene.choice.selection import _add_priors
 from semraft.inference.scene.correspondence.matching import HALF, dilate
-from tests.unit.inference.scene.street import HEIGHT, WIDTH, proposals_of, street
+from tests.unit.inference.scene.street import HEIGHT, LENS, PIXELS, WIDTH, proposals_of, street
 
 
 def priors_of(proposals, input_logit=0.0):
@@ -38,3 +38,15 @@ def test_the_record_of_a_flow_in_a_dispute_counts_everywhere_but_never_against_a
     prior = priors_of(proposals_of(scene, flow, scene.objects), input_logit=5.0 * sign)["input"]
     assert (sign * prior[cells_in(scene.objects == 0)] > 1).all()
     assert (prior[cells_in(scene.objects > 0)] <= 0).all()
+
+
+def test_infinite_depth_loses_only_where_both_flows_show_a_wall():
+    scene = street()
+    is_high = PIXELS[1] < LENS[1, 2] - 8
+    house = cells_in(is_high & (scene.depth_m == 13) & (PIXELS[0] < WIDTH - 24))
+    proposals = proposals_of(scene, scene.flow)
+    prior = priors_of(proposals)["road"]
+    assert np.median(prior[house]) < -2
+    assert np.median(prior[cells_in(is_high & (scene.depth_m == 80))]) == 0
+    without_flow = proposals.candidates._replace(input=proposals.pair.pixels)
+    assert (priors_of(proposals._replace(candidates=without_flow))["road"][house] == 0).all()

@@ -12,7 +12,7 @@ from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.choice.overrides import favor_agreement
 from semraft.inference.scene.choice.proposals import propose
 from semraft.inference.scene.corrections.labels import _find_accepted
-from semraft.inference.scene.ego_motion.consistency import is_lagging
+from semraft.inference.scene.ego_motion.lag import is_lagging
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.scene.traffic.seeds import to_seed
 from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street, texture
@@ -26,6 +26,7 @@ NO_SEARCH = SceneOptions(unlabeled_objects=False, dis=False, car_shape=False)
 class PlainMemory:
     objects: tuple = ()
     on_object: np.ndarray | None = None
+    on_wall: np.ndarray | None = None
 
     def recall_objects(self):
         return self.objects

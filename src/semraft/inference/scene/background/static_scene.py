@@ -25,6 +25,8 @@ BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
 MAX_SWEPT_BELOW_FRAC = 1 / 3
 """The sweep has few false matches, so a plane with more of them below it is a bank beside the road."""
+BEYOND_SKY_PX = 0.5
+"""How far a match may lie beyond infinite depth. Only a sequence knows that depth so exactly."""
 MIN_KNOWN_POINTS = 50
 FLAT_SLOPE = 0.4
 """The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
@@ -76,6 +78,8 @@ def solve_static_scene(
     measured = known & (length(targets - pair.pixels) > 1)
     copied_slope = COPIED_SLOPE * pair.levels.copied_texture
     known &= slope >= copied_slope * (KNOWN_ROAD_FACTOR if is_road_known else 1)
+    if is_road_known:  # An edge along the epipolar lines, such as a roof, also matches at such a depth.
+        known &= parallax * px_per_unit > -BEYOND_SKY_PX
     if search_road:
         voters = measured & matches.textured & (slope >= ROAD_SEARCH_FACTOR * copied_slope)
         swept_road = find_road(pair, camera, targets, voters, MAX_SWEPT_BELOW_FRAC)

@@ -28,6 +28,7 @@ from semraft.inference.scene.choice.overrides import (
 from semraft.inference.scene.choice.proposals import Candidates, Proposals, rate_candidates
 from semraft.inference.scene.choice.ratings import to_cells
 from semraft.inference.scene.choice.selector import CONFIDENCE, MOVING, load_selector
+from semraft.inference.scene.choice.walls import find_walls
 from semraft.inference.scene.correspondence.affinities import tie_objects
 from semraft.inference.scene.correspondence.matches import ObjectIds
 from semraft.inference.scene.correspondence.matching import Map, length, local_mean
@@ -48,6 +49,8 @@ The scorecard's case `leaving-road` needs it.
 """
 NOISY_SKY_PRIOR = 3.0
 """Added to the logit of infinite depth where a wide region above the horizon has shown only noise."""
+WALL_PRIOR = 4.0
+"""Subtracted from the logit of infinite depth where two flows agree on a nearer surface."""
 RAISED_PRIOR = 4.0
 """Subtracted from the road's logit where the static scene was matched above it, as on a sidewalk."""
 RAISED_PX = 0.5
@@ -168,6 +171,7 @@ def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposa
         return
     logits += np.array(ROAD_PRIOR, np.float32)[:, None, None]
     road_logits -= RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
+    road_logits -= WALL_PRIOR * to_cells(find_walls(proposals))
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
         road_logits += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - to_cells(proposals.on_object))
     if noisiness := proposals.pair.levels.noisiness:

@@ -18,8 +18,6 @@ MOVING_FRAC = 0.03
 """The fraction of the flow's length that is added to that distance."""
 FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
-LAG_PX, LAG_FRAC = 4.0, 0.3
-"""Lagging flows lie in a circle through zero around this fraction of the road's flow, with this margin."""
 
 
 def is_not_static(pair: ImagePair, geometry: TwoView, targets: Positions, box: Box = EVERYWHERE) -> Region:
@@ -30,11 +28,3 @@ def is_not_static(pair: ImagePair, geometry: TwoView, targets: Positions, box: B
     nearest = camera.targets(np.maximum(camera.parallax(targets)[0], lowest))
     tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - pair.pixels[:, *box])
     return np.asarray(length(targets - nearest) > tolerance_px)
-
-
-def is_lagging(flow: Positions, road_flow: Positions) -> Region:
-    """Return the points whose flow is much shorter than the road's, as on a car that keeps its distance.
-
-    Dirt, compression blocks and the streaks along a lane also match at such a flow.
-    """
-    return np.asarray(length(flow - LAG_FRAC * road_flow) < LAG_PX + LAG_FRAC * length(road_flow))

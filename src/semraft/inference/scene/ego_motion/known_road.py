@@ -11,6 +11,7 @@ import numpy as np
 from semraft.inference.scene.correspondence.matches import can_distinguish
 from semraft.inference.scene.correspondence.matching import Box, ImagePair, Map, Positions, Region, length
 from semraft.inference.scene.ego_motion.camera import ParallaxModel
+from semraft.inference.scene.ego_motion.lag import is_lagging
 from semraft.inference.scene.ego_motion.road import find_road
 
 NEAR_FRAC = 0.3
@@ -21,6 +22,8 @@ CLEAR_RATIO, CLEAR_FRAC = 1.1, 0.015
 """A rival needs this multiple of the support, plus this fraction of the compared points."""
 SPEED_RATIOS = 0.65, 1.5
 """The range of the pair's road over the sequence's. Beyond it lie traffic, verges and copied blocks."""
+LOST_FRAC = 0.75
+"""The matches have lost the road if they lag on more than this fraction of the compared points."""
 _SOME = np.s_[::4, ::4]
 
 
@@ -50,7 +53,9 @@ def choose_road(
     if np.median(parallax[_SOME][is_near[_SOME]]) <= 0:
         return None
     adopted = known.with_road(camera, parallax)
-    grounds = [adopted] if _do_agree(pair, known, adopted) else [known, adopted]
+    # A camera that was fitted without the road is less exact on it than the sequence's.
+    is_preferred = _do_agree(pair, known, adopted) and not _is_lost(pair, known, matches, is_near)
+    grounds = [adopted] if is_preferred else [known, adopted]
     if (road := find_road(pair, camera, matches, voters)) is not None:
         road_parallax, known_parallax = (
             np.median(parallax_map[_SOME][is_near[_SOME]]) for parallax_map in (road, parallax)
@@ -67,6 +72,13 @@ def _do_agree(pair: ImagePair, known: Ground, adopted: Ground) -> bool:
     tolerance_px = 1 + 0.05 * length(targets - pair.pixels[:, *_SOME])
     is_same = length(adopted.targets(_SOME) - targets) < tolerance_px
     return bool(is_same[known.road[_SOME] > 0].mean() > 0.8)
+
+
+def _is_lost(pair: ImagePair, known: Ground, matches: Positions, is_near: Region) -> bool:
+    """Return whether the matches lag behind most of the near road, as they do on compressed asphalt."""
+    pixels = pair.pixels[:, *_SOME]
+    lags = is_lagging(matches[:, *_SOME] - pixels, known.targets(_SOME) - pixels)
+    return bool(lags[is_near[_SOME]].mean() > LOST_FRAC)
 
 
 def _find_best(pair: ImagePair, grounds: list[Ground], is_near: Region) -> Ground:

@@ -25,7 +25,8 @@ from semraft.inference.scene.correspondence.matching import (
     local_mean,
 )
 from semraft.inference.scene.ego_motion.camera import is_across, to_pixels
-from semraft.inference.scene.ego_motion.consistency import is_lagging, is_not_static
+from semraft.inference.scene.ego_motion.consistency import is_not_static
+from semraft.inference.scene.ego_motion.lag import is_lagging
 from semraft.inference.scene.foreground.object_motion import Motion, Points
 from semraft.sample import required
 

@@ -11,9 +11,10 @@ from semraft.imaging.sizes import resize_mask, shrink
 from semraft.inference.finishing import with_scene
 from semraft.inference.objects import Instances
 from semraft.inference.pair_inputs import PairInputs
+from semraft.inference.scene.correspondence.matching import Box
 from semraft.inference.scene.picture.bars import find_picture
 from semraft.inference.settings import working_size
-from semraft.sample import Estimate, Image, Mask, required
+from semraft.sample import Estimate, Mask, required
 from semraft.video.drive.camera.agreement import adopt_travel
 from semraft.video.drive.camera.depth import use_known_depth
 from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
@@ -58,11 +59,14 @@ class KnownDrive(NamedTuple):
             return with_scene(estimate, scene)
 
         first, second = (shrink(image, working) for image in (pair.image1, pair.image2))
-        fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
-        fixed = resize_mask(fixed, scene.moving.shape)
+        picture = find_picture(first, second)
+        on_object, on_wall = (
+            _pad_bars(required(mask), picture, working) for mask in (memory.on_object, memory.on_wall)
+        )
+        fixed = resize_mask(_mark_bars(hints.fixed, picture, working), scene.moving.shape)
         levels = required(hints.levels).without_amplified_artifacts()
         first, second = (standardize(image, levels) for image in (first, second))
-        scene, depth = use_known_depth(handover.depth, scene, first, second, fixed, on_object)
+        scene, depth = use_known_depth(handover.depth, scene, first, second, fixed, on_object, on_wall)
         # The caller may change the arrays of the result.
         copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
         memory.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
@@ -72,13 +76,15 @@ class KnownDrive(NamedTuple):
         return with_scene(estimate, keep_measured_depth(scene, sources))
 
 
-def _find_foreground(
-    image1: Image, image2: Image, known: Mask | None, objects: Region
-) -> tuple[Region, Region]:
-    """Return the fixed pixels with the black bars, and the mask of the objects between those bars."""
-    picture = find_picture(image1, image2)
-    fixed = np.ones(image1.shape[:2], bool)
-    fixed[picture] = False if known is None else resize_mask(known, fixed.shape)[picture]
-    on_object = np.zeros_like(fixed)
-    on_object[picture] = resize_mask(objects, fixed[picture].shape)
-    return fixed, on_object
+def _mark_bars(known: Mask | None, picture: Box, size: tuple[int, ...]) -> Region:
+    """Return the fixed pixels with the black bars."""
+    fixed = np.ones(size, bool)
+    fixed[picture] = False if known is None else resize_mask(known, size)[picture]
+    return fixed
+
+
+def _pad_bars(mask: Region, picture: Box, size: tuple[int, ...]) -> Region:
+    """Place a mask of the picture between the black bars."""
+    padded = np.zeros(size, bool)
+    padded[picture] = resize_mask(mask, padded[picture].shape)
+    return padded

@@ -58,6 +58,7 @@ class TaskMemory:
         self.outgoing = Link()
         self._tracks = dict(enumerate([] if objects is None else objects.numbers, start=1))
         self.on_object: np.ndarray | None = None
+        self.on_wall: np.ndarray | None = None
         self.cars_by_track: dict[int, KnownCar] = {}
 
     def recall_objects(self) -> tuple[KnownObject, ...]:
