@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
-from benchmarks.results import camera, conditions, drives, fixed_cameras, history, night
+from benchmarks.results import camera, conditions, drives, fixed_cameras, history, night, planes
 from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
 from benchmarks.results.scene_geometry import kitti_samples
 from benchmarks.tools.conditions import compress_video, simulate
@@ -30,6 +30,7 @@ SUBFOLDERS = (
 )
 CHANGED_FRAC = 0.01
 DASHCAM_FRAMES = 36
+PLANE_PAIRS = 6
 Measures = dict[str, float]
 
 load_model = cache(semraft.load)
@@ -179,6 +180,14 @@ def score_dashcam(frames: Frames, name: str) -> Measures:
     return measures | ({"usual speed, m/s": np.median(speeds)} if speeds else {})
 
 
+def score_planes(frames: Frames, name: str) -> Measures:
+    """Score the last pair of a short job on a dashcam's planes."""
+    pair = next(pair for pair in planes.read_pairs(frames.data) if pair.name == name)
+    images, rate = read_video(pair.clip, pair.frame + 1 - PLANE_PAIRS, pair.frame + 2)
+    flow = run_job(frames.disturb(images), rate)[-1].flow
+    return {f"Fl of the {region.kind}, %": region.score(flow)[0] for region in pair.regions}
+
+
 def score_speed(frames: Frames, name: str) -> Measures:
     """Score a turn against its poses, and a stop in a traffic jam."""
     if name == "stop":
@@ -245,6 +254,8 @@ GROUPS = {
     "traffic-one-mask": Group(partial(score_traffic, labels="one mask"), range(2, 5)),
     "traffic": Group(score_traffic, range(6)),
     "dashcams": Group(score_dashcam, list(conditions.LANES)),
+    # Both roads are copied by the encoder. One pair has a blank wall under the sky, and one a dark dashboard.
+    "planes": Group(score_planes, ["gentle_bend-48", "freeway-77"]),
     "speeds": Group(score_speed, ["turn", "stop"]),
     "highway": Group(score_highway, ["pairs", "job"]),
     "streams": Group(score_stream, CLIPS),
