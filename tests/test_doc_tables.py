@@ -16,10 +16,10 @@ VIDEO_REVISION = 19
 """The last change of the flow of a video, which makes only the tables `OF_VIDEOS` stale."""
 OF_VIDEOS = {
     *("cars-drives", "conditions-dashcams", "conditions-night", "conditions-streams"),
-    *("history", "moving-objects", "sequences"),
+    *("dashcams", "held-out-dashcams", "history", "moving-objects", "sequences"),
 }
-OF_EARLIER_RELEASES = {"held-out"}
-"""No script can measure this table, because the folder of real data omits its pairs."""
+OF_EARLIER_RELEASES = {"held-out", "held-out-cars", "held-out-dashcams"}
+"""No script can measure these tables, because the folder of real data omits their pairs."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)

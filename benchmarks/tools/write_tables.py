@@ -18,13 +18,17 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
 MARKED = re.compile(r"^(<!-- table: (?P<name>\S+) -->)\n(?:\|.*\n|\n)*(<!-- end -->)$", re.MULTILINE)
 RECOMMENDED_DECODER = "decoder `camvid-half`"
+NOT_IN_README = "RAFT small", "`--fast`", "`raft-kitti.pth` with"
 
 
-def build_headline(stored: dict[str, Table]) -> Table:
+def build_headlines(stored: dict[str, Table]) -> dict[str, Table]:
     """Repeat the held-out scores in the README's words, without the weaker variants."""
-    held_out = stored["held-out"]
-    rows = [row for row in held_out.rows if not str(row[0]).startswith(("RAFT small", "`--fast`"))]
-    return Table(dict.fromkeys(["outliers, %", *list(held_out.columns)[1:]], ".1f"), rows)
+    headlines = {}
+    for name, source in (("headline", "held-out"), ("headline-dashcams", "held-out-dashcams")):
+        table = stored[source]
+        rows = [row for row in table.rows if not any(part in str(row[0]) for part in NOT_IN_README)]
+        headlines[name] = Table(dict.fromkeys(["outliers, %", *list(table.columns)[1:]], ".1f"), rows)
+    return headlines
 
 
 def shorten_cars(table: Table) -> Table:
@@ -45,7 +49,7 @@ def build_tables() -> dict[str, Table]:
     stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
     study_tables = streets.build_tables()
     divergence_tables = collapse_tables.build_tables() | mask_head_tables.build_tables()
-    return stored | study_tables | divergence_tables | {"headline": build_headline(stored)}
+    return stored | study_tables | divergence_tables | build_headlines(stored)
 
 
 def fill_page(text: str, tables: dict[str, Table]) -> str:
