@@ -21,7 +21,8 @@ WIDTH = 100
 NOTES = (
     "The scores are published ones, in px and %, on KITTI 2015's training pairs. (seen) marks weights that "
     "were trained on those pairs. `small` is included, and the other short names are downloaded on first "
-    "use, as is any owner/repo on Hugging Face. --json adds the addresses and digests."
+    "use, as is any owner/repo on Hugging Face. --finish rigid adds the geometry to a prediction. --json "
+    "adds the addresses and digests."
 )
 
 Rows = Mapping[str, Mapping[str, Any]]

@@ -165,15 +165,15 @@ class Advice(NamedTuple):
 ADVICE = {
     "small": Advice("none published", "prediction without a download"),
     "raft-things": Advice("5.02 / 17.5", "the original study"),
-    "raft-large": Advice("none published", "any frames; drives need --finish rigid"),
-    "raft-kitti": Advice("Fl 5.19 on the test set", "streets like KITTI's, with --finish rigid"),
+    "raft-large": Advice("none published", "any frames; drives need the geometry"),
+    "raft-kitti": Advice("Fl 5.19 on the test set", "streets like KITTI's, with the geometry"),
     "raft-small": Advice("7.60 / 25.2", "fine-tuning on a CPU"),
     "sea-raft-things": Advice("4.29 / 13.9", "the study with SEA-RAFT"),
     "sea-raft-spring": Advice("5.81 / 14.5 (seen)", "any frames, as in its authors' example"),
     "sea-raft-spring-s": Advice("7.91 / 18.2 (seen)", "faster prediction"),
     "raft-small.pth": Advice("7.66 / 25.3", "repeating figures that name this file"),
-    "raft-sintel.pth": Advice("none published", "dashcam videos, with --finish rigid"),
-    "raft-kitti.pth": Advice("Fl 5.10 on the test set", "streets like KITTI's, with --finish rigid"),
+    "raft-sintel.pth": Advice("none published", "dashcam videos, with the geometry"),
+    "raft-kitti.pth": Advice("Fl 5.10 on the test set", "streets like KITTI's, with the geometry"),
     "sea_raft_m-tartan-e684ed5f.ckpt": Advice("3.57 / 9.9", "driving scenes, with no real training pairs"),
     "flow_anything-mixed432-0beef53e.ckpt": Advice(
         "1.88 / 5.5", "driving scenes, after a check on your camera"
