@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -21,6 +22,8 @@ needs_symlinks = pytest.mark.skipif(
     IS_WINDOWS, reason="needs POSIX symbolic links, which Wine lacks and Windows reserves for administrators"
 )
 needs_shell = pytest.mark.skipif(IS_WINDOWS, reason="runs a script for a POSIX shell")
+PAUSE = Path(__file__).with_name("pause")
+"""The folder for PYTHONPATH that makes a run wait after the steps in PAUSE_AT."""
 POLITE_SIGNALS = [
     getattr(signal, name)
     for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGXCPU", "SIGBREAK")

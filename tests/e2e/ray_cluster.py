@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.slurm.scripts import PAUSE
+from tests.systems import PAUSE
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import pytest
 import torch
@@ -15,11 +14,10 @@ from tests.e2e.commands import semraft, weights
 from tests.e2e.study_file import mine
 from tests.patience import PATIENCE_S
 from tests.slurm.scripts import saved_step
-from tests.systems import handling, needs_linux
+from tests.systems import PAUSE, handling, needs_linux
 
 pytestmark = needs_linux("the hangup of a terminal")
 
-PAUSE = Path(__file__).parents[1] / "pause"
 OPTIONS = (
     "--optim.steps 8 --optim.batch 1 --data.workers 1 --data.world.size 64 72 --data.world.scenes 8 "
     "--data.crop 64 64 --data.validation-pairs 1 --validation-updates 1 --num-updates 1 --validate-every 7 "

@@ -430,8 +430,8 @@ def test_bands_lie_around_means_of_seeds(page: Any) -> None:
 def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any) -> None:
     rows = [" ".join(row.split()) for row in page.locator("#health tbody tr").all_inner_texts()]
     assert len(rows) == 6
-    assert rows[4] == "v1-seed1 worse 300 gradient conflict <cosine> -0.4"
-    assert rows[5] == "v1-seed2 finished - -"
+    assert rows[4] == "v1-seed1 worse 300 gradient conflict <cosine> -0.4 sound"
+    assert rows[5] == "v1-seed2 finished - - sound"
     assert marks_of(page) > 4
     page.evaluate("charts[0].pickOut(2)")  # This fades both variants, but not the marker.
     (at,) = np.unique(ink(page, 0, 1)[:, 0].round(-1))
