@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import sys
 import warnings
 from collections.abc import Callable, Iterator
@@ -75,6 +76,14 @@ def torch_settings_are_restored() -> Iterator[None]:
     before = read_torch_settings()
     yield
     assert read_torch_settings() == before
+
+
+@pytest.fixture(autouse=True, scope="module")
+def sigterm_is_restored() -> Iterator[None]:
+    """Undo the handler of a script's `main`. Training would leave SIGTERM to it in all later files."""
+    before = signal.getsignal(signal.SIGTERM)
+    yield
+    signal.signal(signal.SIGTERM, before)
 
 
 @pytest.fixture(autouse=True)
