@@ -5,6 +5,7 @@ a container whose user owns no files, the cache goes to a private folder in the 
 """
 
 import hashlib
+import io
 import os
 import pickle
 import tempfile
@@ -56,9 +57,12 @@ class KeyedCacheFile(IndexDataCacheFile):
     def _load_data(self, name: str) -> Any:
         """Load a file of code. Corrupt machine code would crash the process, or compute wrong values."""
         stored = Path(self._cache_path, name).read_bytes()
-        if stored[-CHECKSUM_BYTES:] != _checksum(stored[:-CHECKSUM_BYTES]):
+        stream = io.BytesIO(stored)
+        content = pickle.load(stream)
+        # The files of earlier releases end with their pickle.
+        if stream.read() not in (b"", _checksum(stored[:-CHECKSUM_BYTES])):
             raise pickle.UnpicklingError(f"{name} has a wrong checksum")
-        return pickle.loads(stored)
+        return content
 
 
 class KernelCache(FunctionCache):
