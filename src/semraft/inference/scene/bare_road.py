@@ -22,6 +22,8 @@ from semraft.sample import required
 
 BARE_FRAC = 0.2
 """Road whose flow lags and that has a smaller fraction of texture is bare."""
+MIN_LOST_FRAC = 0.2
+"""A flow that lags on a smaller fraction of the ground has its road, and shows the blank parts of cars."""
 
 
 def replace_lost_road(proposals: Proposals, inputs: SceneInputs) -> tuple[Proposals, SceneInputs]:
@@ -40,7 +42,8 @@ def replace_lost_road(proposals: Proposals, inputs: SceneInputs) -> tuple[Propos
     # The flow also lags on the lane marks, but unlike a car's texture, they then do not match.
     is_matched = pair.local_cost(candidates.input, 3) < MATCHED_COST
     is_lost = _find_bare(proposals, candidates.input, is_background, is_matched)
-    if not is_lost.any():
+    is_ground = required(proposals.geometry.road) > 0
+    if np.count_nonzero(is_lost & is_ground) <= MIN_LOST_FRAC * np.count_nonzero(is_ground):
         return proposals, inputs
     lost_pixels = from_half_grid(np.uint8(255) * is_lost, pair, inputs.size) > 127
     road_flow = targets_to_flow(candidates.road, pair, inputs.size)

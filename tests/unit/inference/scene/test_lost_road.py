@@ -53,6 +53,12 @@ def test_texture_that_does_not_match_justifies_no_lag():
     assert np.mean(scene.errors(repair(scene, lose_road(scene))[1])[NEAR_ROWS] < 1) > 0.8
 
 
+def test_a_flow_that_has_its_road_keeps_a_blank_car():
+    scene = street(car_m=KEEPING_DISTANCE)
+    scene = blank(scene, scene.objects == 1)
+    np.testing.assert_array_equal(repair(scene, scene.flow)[1], scene.flow)
+
+
 def test_a_labeled_blank_object_keeps_its_flow():
     scene = blank(street(), NEAR_ROWS)
     label = NEAR_ROWS & (PIXELS[0] < 150)
