@@ -30,12 +30,12 @@ from semraft.config import RunConfig, load_config, to_json
 from semraft.data.datasets.virtual_kitti import read_moving_tracks
 from semraft.data.files import packed
 from semraft.data.files.formats import read_flow, read_pfm, write_flow
+from semraft.data.files.masks import read_mask
 from semraft.data.files.packed_arrays import PackedFile, to_bytes
 from semraft.data.files.pictures import (
     read_colors,
     read_ids,
     read_image,
-    read_mask,
     write_ids,
     write_image,
     write_palette,

@@ -6,7 +6,8 @@ from PIL import Image
 
 import semraft
 from semraft.data.files.channels import join_channels, read_samples
-from semraft.data.files.pictures import read_mask, write_ids, write_image
+from semraft.data.files.masks import read_mask
+from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.taxonomy import read_source_ids
 from semraft.inference.objects import to_instances

@@ -262,7 +262,13 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "_read_part": "semraft.compat.retired:read_pickled_pack",
         "PackedFiles": "semraft.data.files.packed_pairs:PackedFiles",
     },
-    "semraft.data.files.pictures": {"MOST_JPEG_PIXELS": "MAX_JPEG_PIXELS"},
+    "semraft.data.files.pictures": {
+        "MOST_JPEG_PIXELS": "MAX_JPEG_PIXELS",
+        "MaskGrid": "semraft.data.files.masks:MaskGrid",
+        "grid_of_mask": "semraft.data.files.masks:grid_of_mask",
+        "read_mask": "semraft.data.files.masks:read_mask",
+        "write_mask": "semraft.data.files.masks:write_mask",
+    },
     "semraft.data.labels.label_images": {
         "classes_of_ids": "semraft.compat.retired:classes_of_ids",
         "classes_of_colors": "semraft.compat.retired:classes_of_colors",

@@ -6,8 +6,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from semraft.data.datasets.turned_images import IN_DOUBT
+from semraft.data.files.masks import MaskGrid, grid_of_mask
 from semraft.data.files.orientation import UPRIGHT, upright_size
-from semraft.data.files.pictures import Grid, MaskGrid, grid_of_mask, read_grid
+from semraft.data.files.pictures import Grid, read_grid
 from semraft.describe.annotations import Annotations, annotated_labels
 from semraft.describe.label_set import LabelSet, note_on, with_progress
 from semraft.describe.masks import name_classes

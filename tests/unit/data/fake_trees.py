@@ -12,7 +12,8 @@ import numpy as np
 import pytest
 
 from semraft.data.files.formats import write_flow
-from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
+from semraft.data.files.masks import write_mask
+from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.labels.taxonomy import VIPER_PALETTE
 
 HEIGHT, WIDTH = 6, 9

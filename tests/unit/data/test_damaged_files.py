@@ -7,14 +7,13 @@ import numpy as np
 import pytest
 
 from semraft.data.files.formats import read_flow, write_flow
+from semraft.data.files.masks import read_mask, write_mask
 from semraft.data.files.pictures import (
     read_colors,
     read_ids,
     read_image,
-    read_mask,
     write_ids,
     write_image,
-    write_mask,
     write_palette,
 )
 from semraft.sample import DamagedFile

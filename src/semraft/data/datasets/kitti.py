@@ -12,7 +12,8 @@ import numpy as np
 
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import holds_ids, read_mask
+from semraft.data.files.masks import read_mask
+from semraft.data.files.pictures import holds_ids
 from semraft.data.labels.taxonomy import kitti_instances
 from semraft.notices import warn
 from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair

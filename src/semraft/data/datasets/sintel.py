@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.files.pictures import read_mask
+from semraft.data.files.masks import read_mask
 from semraft.sample import Choose, FlowDataset, Pair
 
 MASKS = {"occluded1": "occlusions", "invalid": "invalid"}

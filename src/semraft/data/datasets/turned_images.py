@@ -5,8 +5,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from semraft.data.datasets.pairs import UNKNOWN
+from semraft.data.files.masks import MaskGrid, grid_of_mask
 from semraft.data.files.orientation import UPRIGHT
-from semraft.data.files.pictures import MaskGrid, grid_of_mask, read_grid
+from semraft.data.files.pictures import read_grid
 from semraft.data.labels.converted import CONVERTED
 from semraft.notices import join_some, warn
 from semraft.sample import DamagedFile, Pair

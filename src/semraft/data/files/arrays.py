@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Bool, Float
 
-from semraft.data.files.pictures import read_mask
+from semraft.data.files.masks import read_mask
 from semraft.sample import DamagedFile, FramePart
 from semraft.storage.npz import ANY_SHAPE, npz_keys, read_npy, read_npz
 

@@ -1,4 +1,4 @@
-"""Readers and writers for image files: frames, label ids, label colors and masks.
+"""Readers and writers for image files: frames, label ids and label colors.
 
 Every reader raises FileNotFoundError for a missing file and DamagedFile for a file with unexpected content.
 Invalid arguments raise ValueError. The size of an image is read from its header before it is decoded: for PNG
@@ -12,20 +12,18 @@ import struct
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Int32, Integer, Shaped, UInt8, UInt16
+from jaxtyping import Int32, Integer, Shaped, UInt8, UInt16
 from PIL.BmpImagePlugin import BmpImageFile
 from PIL.Image import DecompressionBombError
 from PIL.ImageFile import ImageFile
 from PIL.WebPImagePlugin import WebPImageFile
 
 from semraft.data.files import jpeg, png
-from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
-from semraft.data.labels.label_sizes import is_rescaled
-from semraft.notices import warn
+from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
 from semraft.storage.npz import MAX_PIXELS, require_size
@@ -36,8 +34,6 @@ _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,
 MAX_JPEG_PIXELS = 512
 """Maximum number of pixels per byte of a JPEG file. Each 8x8 block needs at least one bit."""
 JPEG_MASK = "is a JPEG file, whose compression changes the labels: export the masks again as PNG files"
-MaskGrid = Literal["upright", "stored", "unknown"]
-"""The pixels of a photograph on which its mask was drawn."""
 
 
 class Grid(NamedTuple):
@@ -152,23 +148,6 @@ def _parse_header(path: Path, data: bytes, reader: type[ImageFile]) -> Grid:
     except (SyntaxError, ValueError, OSError, struct.error) as error:
         raise DamagedFile(path, f"cannot be decoded, because it is truncated or corrupt: {error}") from error
     return Grid((image.height, image.width), orientation_in(image.info.get("exif", b"")))
-
-
-def grid_of_mask(mask: Path, image: Path) -> MaskGrid:
-    """Decide whether a mask was drawn on the upright photograph or on its stored pixels.
-
-    A mask on the stored pixels has the stored size and not the upright one, or it has the same orientation.
-    The size decides nothing if the photograph is square, mirrored, or turned by 180 degrees.
-    """
-    size, orientation = read_grid(image)
-    if orientation == UPRIGHT:
-        return "upright"
-    mask_size, mask_orientation = read_grid(mask)
-    if mask_size != size and not is_rescaled(mask_size, size):
-        return "upright"
-    return (
-        "stored" if size != upright_size(size, orientation) or mask_orientation == orientation else "unknown"
-    )
 
 
 def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
@@ -316,50 +295,6 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
         return stored_pixels(path, chunks, choose)
     colors = decode(path, data, cv2.IMREAD_COLOR | cv2.IMREAD_IGNORE_ORIENTATION)
     return _swap_red_blue(choose(colors.shape[:2]).of(colors))
-
-
-def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarray, "H W"]:
-    """Read a PNG file as a mask that is True where a pixel is not zero, or not black.
-
-    A palette with black or transparency stands for its colors, because Pillow and optimizers choose its order
-    freely. Any other palette stands for its indices.
-    """
-    path = Path(path)
-    if not holds_ids(path):
-        return np.asarray(read_colors(path, part).any(axis=-1))
-    if is_grayscale(path) or png.has_blank_palette(chunks := png.split_png(path, read_bytes(path))):
-        return np.asarray(read_ids(path, part) != 0)
-    indices = read_ids(path)
-    mask: Bool[np.ndarray, "H W"] = _find_set_entries(path, chunks, indices)[indices]
-    return mask if part is None else part.of(path, mask)
-
-
-def _find_set_entries(path: Path, chunks: png.Chunks, indices: np.ndarray) -> Bool[np.ndarray, " K"]:
-    """Decide which entries of a mask's palette are set, and report the reading if another one is possible."""
-    entries = png.palette_entries(chunks)
-    is_colored = entries[:, :3].any(axis=1)
-    is_opaque = entries[:, 3:].all(axis=1)
-    is_stencil = not is_colored.any() and not is_opaque.all()  # It is black on a transparent background.
-    is_visible = np.asarray(is_opaque & (is_colored | is_stencil))
-    if indices.min() > 0 or not is_visible[indices].all():
-        return is_visible
-
-    # The index 0 occurs, but no pixel is black or transparent, so the indices and the colors disagree.
-    has_background = not is_visible[: png.palette_length(chunks)].all()
-    colors = np.unique(entries[is_visible, :3], axis=0)
-    remedy = "to change that, save it as a grayscale image with 0 where it is not set"
-    if len(colors) == 1:
-        if not has_background and colors.min() < 255:
-            warn(f"{path} has only one color, which is not black, so the whole mask is set: {remedy}")
-        return is_visible
-    if has_background:  # The unused black may only fill the palette up.
-        warn(f"{path} has no black pixel, so the palette's first color counts as not set: {remedy}")
-    return np.arange(len(entries)) > 0
-
-
-def write_mask(path: Path | str, mask: Bool[np.ndarray, "H W"]) -> None:
-    """Write a mask as a grayscale PNG file, with 255 for True."""
-    write_ids(path, mask.astype(np.uint8) * np.uint8(255))
 
 
 def stored_pixels(

@@ -14,7 +14,8 @@ from semraft.config.formats import FORMATS
 from semraft.config.label_models import ObjectOptions
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_ids, write_mask
+from semraft.data.files.masks import write_mask
+from semraft.data.files.pictures import read_ids
 from semraft.data.frames import WHOLE
 from semraft.data.labels.class_table import write_classes
 from semraft.models.network import FlowNetwork, get_architecture

@@ -18,7 +18,8 @@ from semraft.data.checks.check import as_text, check_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.files import packed
 from semraft.data.files.formats import write_flow
-from semraft.data.files.pictures import read_ids, write_ids, write_image, write_mask
+from semraft.data.files.masks import write_mask
+from semraft.data.files.pictures import read_ids, write_ids, write_image
 from semraft.data.labels.class_table import read_classes, write_classes
 from semraft.data.labels.taxonomy import CITYSCAPES_TRAIN_CLASSES, read_labels
 from semraft.describe.folder import describe

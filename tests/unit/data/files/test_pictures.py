@@ -10,15 +10,14 @@ import pytest
 from PIL import Image
 
 from semraft import SemraftWarning
+from semraft.data.files.masks import read_mask, write_mask
 from semraft.data.files.pictures import (
     holds_ids,
     read_colors,
     read_ids,
     read_image,
-    read_mask,
     write_ids,
     write_image,
-    write_mask,
     write_palette,
 )
 from semraft.sample import DamagedFile

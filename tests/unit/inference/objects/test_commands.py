@@ -10,7 +10,8 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.data.files.pictures import read_mask, write_ids, write_image
+from semraft.data.files.masks import read_mask
+from semraft.data.files.pictures import write_ids, write_image
 from semraft.inference.objects import InputFrames, open_objects
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, degraded, street
 

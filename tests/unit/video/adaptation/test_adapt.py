@@ -17,7 +17,8 @@ from semraft.config import changed, load_config
 from semraft.config.formats import FORMATS
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES, Recipe, retaining_start
-from semraft.data.files.pictures import read_ids, write_ids, write_mask
+from semraft.data.files.masks import write_mask
+from semraft.data.files.pictures import read_ids, write_ids
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
 from semraft.inference.optics.camera_file import write_camera

@@ -16,7 +16,8 @@ import semraft
 from semraft.cli.main import run
 from semraft.config.formats import FORMATS
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
+from semraft.data.files.masks import write_mask
+from semraft.data.files.pictures import read_ids, read_image, write_ids
 from semraft.data.frames import Cut, pictures_of
 from semraft.inference import finishing
 from semraft.inference.identity.networks import identify_network

@@ -15,7 +15,8 @@ from semraft.cli import main
 from semraft.compat.retired import write_prediction
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_ids, read_image, read_mask, write_image
+from semraft.data.files.masks import read_mask
+from semraft.data.files.pictures import read_ids, read_image, write_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate

@@ -14,7 +14,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_mask
+from semraft.data.files.masks import read_mask
 from semraft.data.frames import Cut, frame_pairs, spread_pairs
 from semraft.models.weights import build_model
 from semraft.video.sequence.writers.overlay import Overlay, stamp_frames

@@ -10,7 +10,7 @@ from PIL import Image
 
 import semraft
 from semraft.cli.main import run
-from semraft.data.files.pictures import write_mask
+from semraft.data.files.masks import write_mask
 from semraft.data.frames import Cut
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.table_rows import read_table

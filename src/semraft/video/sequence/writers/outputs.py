@@ -12,7 +12,8 @@ import numpy as np
 
 from semraft.config.formats import FORMATS, HEAD_FORMATS, IMAGE_FORMATS
 from semraft.data.files.formats import write_flow
-from semraft.data.files.pictures import write_ids, write_image, write_mask
+from semraft.data.files.masks import write_mask
+from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.frames import FramePair
 from semraft.data.labels.predicted_labels import write_labels
 from semraft.imaging.derived import to_gray
