@@ -320,7 +320,7 @@ class ValidationSet(TypedDict):
 
 
 class Summary(TypedDict):
-    """The content of summary.json. Only the summary of a study has `note` and `missing`."""
+    """The content of summary.json. Only the summary of a study has `note`, `split_titles` and `missing`."""
 
     question: str
     setup: str
@@ -333,6 +333,8 @@ class Summary(TypedDict):
     variants: dict[str, list[int]]
     """The seeds of each variant."""
     splits: dict[str, ValidationSet]
+    split_titles: NotRequired[dict[str, str]]
+    """The words for the validation sets whose names would mislead, for the answer and the first screen."""
     verdict: Verdict
     runs: list[dict[str, Any]]
     """The final metrics of each run, with its path relative to the study and the `kind` of its outcome."""

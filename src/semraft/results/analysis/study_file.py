@@ -18,10 +18,8 @@ WITHIN_STUDY = 5
 
 DEFAULT_METRIC = "epe"
 
-SPLIT_TITLES = {
-    name: {"viper-val": "the generated validation frames"} for name in ("viper-demo", "viper-mini")
-}
-"""The words for a validation set in the answer, for the studies whose data only has a dataset's layout."""
+SPLIT_TITLES = {name: {"viper-val": "generated frames"} for name in ("viper-demo", "viper-mini")}
+"""The words that replace a validation set's name, for the studies whose data only has a dataset's layout."""
 
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
 """The pattern for the name of a study or variant, which must be a valid file name."""

@@ -129,6 +129,7 @@ def summarize_study(study: Path, step: int | None = None, store: bool = True) ->
         described["about"], numbers["against"] or earlier
     )
     numbers["note"] = described.get("note", "")
+    numbers["split_titles"] = dict(titles)
     for entry in numbers["runs"]:
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     name_missing(numbers, selection.missing)

@@ -36,8 +36,9 @@ class Highlight(NamedTuple):
     """The images of one pair, with the colors of its classes. `flow_scale_px` is None for a still image."""
 
     id: str
+    split: str
+    seed: int
     pictures: list[Picture]
-    caption: str
     flow_scale_px: float | None
     classes: list[tuple[str, str]]
     close_up: CloseUp | None
@@ -74,8 +75,9 @@ def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlig
     close_up = None if labels is None else draw_close_up(np.isin(labels, ids), versions, split, against)
     return Highlight(
         id=pair.id,
+        split=split,
+        seed=first.seed,
         pictures=_overview(shown, pairs, close_up.window) if close_up else _pictures(shown, pairs, flow_px),
-        caption=f"{pair.id} of {split}, seed {first.seed}",
         flow_scale_px=flow_px,
         classes=class_legend(list(versions.values())),
         close_up=close_up,

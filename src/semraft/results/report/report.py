@@ -179,7 +179,10 @@ def write_page(
     plotted = variants([*runs, *unfinished])
     marks = list(_marks(plotted, numbers))
     trades = list(trade_plot.trade_plots(score_tables, numbers["base"]))
-    main_charts = list(_main_charts(plotted, score_tables, marks, scored))[: MAIN_CHARTS - bool(trades)]
+    split_titles = {split: split for run in runs for split in run.pair_files}
+    split_titles |= {split: split for split in numbers["splits"]} | numbers.get("split_titles", {})
+    main_charts = list(_main_charts(plotted, score_tables, split_titles, marks, scored))
+    main_charts = main_charts[: MAIN_CHARTS - bool(trades)]
     if logits := logit_chart(plotted, marks):
         main_charts[1:] = [logits]
     values: dict[str, Any] = {
@@ -211,6 +214,7 @@ def write_page(
         "plotted": plotted,
         "numbers": numbers,
         "tables": score_tables,
+        "split_titles": split_titles,
         "forests": {split: forest.forests(numbers, split) for split in numbers["splits"]},
         "maps": [
             (split, metric, strata)
@@ -315,14 +319,19 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
 
 
 def _main_charts(
-    groups: dict[str, list[Run]], score_tables: Sequence[Table], marks: Sequence[Mark], scored: Sequence[Run]
+    groups: dict[str, list[Run]],
+    score_tables: Sequence[Table],
+    split_titles: dict[str, str],
+    marks: Sequence[Mark],
+    scored: Sequence[Run],
 ) -> Iterator[Chart]:
     """Yield the chart of each validation set's main metric. The consistency accompanies the mIoU."""
     for table in score_tables:
         measured = {name: value for row in table.rows for name, value in row.metrics.items()}
         main = main_metric(measured, table.deciding) or table.deciding
         for metric in (MIOU, CONSISTENCY) if main in (MIOU, CONSISTENCY) else (main,):
-            title = f"{'Endpoint error' if metric == 'epe' else metric_label(metric)} on {table.split}"
+            measure = "Endpoint error" if metric == "epe" else metric_label(metric)
+            title = f"{measure} on {split_titles[table.split]}"
             curves = _validation_curves(groups, table, metric, scored)
             if chart := make_chart(title, "step", metric, curves, marks):
                 better = f"{'lower' if lower_is_better(metric) else 'higher'} is better"

@@ -1,6 +1,7 @@
 """Every comparison is between like things, and the answer names what it leaves out."""
 
 import json
+import re
 from dataclasses import replace
 
 import numpy as np
@@ -15,6 +16,7 @@ from semraft.results.analysis.summary import compare, finished_runs, summarize_s
 from semraft.results.analysis.wording import describe_difference
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.pair_pictures import pair_pictures
+from semraft.results.report.report import write_page
 from semraft.results.report.tables import tables
 from semraft.runs.scores import zero_flow_name
 from tests.unit.results.analysis.fake_runs import (
@@ -92,14 +94,28 @@ def test_the_weighted_classes_are_described_as_the_loss_reads_them(classes, word
     assert describe_difference(run, two_runs[0]).endswith(f"on {words}")
 
 
-def test_the_demo_does_not_call_its_frames_vipers(tmp_path, monkeypatch):
+@pytest.fixture
+def demo_study(tmp_path, monkeypatch):
     monkeypatch.setattr("tests.unit.results.analysis.fake_runs.SPLIT", "viper-val")
     study = make_study(tmp_path, {"base": [0], "objects": [-0.3]}, scenes=2)
     file = study / study_file.STUDY
     file.write_text(json.dumps(json.loads(file.read_text("utf-8")) | {"name": "viper-demo"}), "utf-8")
-    answer = summarize_study(study)[1]["verdict"]["headline"]
+    return study
+
+
+def test_the_demo_does_not_call_its_frames_vipers(demo_study):
+    answer = summarize_study(demo_study)[1]["verdict"]["headline"]
     assert "viper" not in answer
     assert 'lower with "objects" than with "base"' in answer
+
+
+def test_the_first_screen_of_the_demo_does_not_call_its_frames_vipers(tmp_path, demo_study):
+    write_page(*summarize_study(demo_study), tmp_path / "page.html")
+    header = (tmp_path / "page.html").read_text("utf-8").partition("<header>")[2].partition("</header>")[0]
+    text = re.sub(r"<[^>]+>", " ", header)
+    assert "viper-val" not in text
+    assert "Endpoint error on generated frames" in text
+    assert "of generated frames, seed" in text
 
 
 @pytest.mark.parametrize("size", [(37, 53), (40, 60)])
