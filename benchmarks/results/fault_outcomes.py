@@ -4,8 +4,8 @@
 
 This extends `faults.py`. Each group samples one short run, and repeats it on the same batches with each of
 COURSES, whose strengths are sampled too. Two of three groups fine-tune the included weights, and the others
-start from scratch. A run with a fault has truly broken if its validation error ends at 1.5 times that of the
-group's sound run, or if it had to stop. Below 1.1 times, the fault was harmless.
+start from scratch. A run with a fault has truly broken if it had to stop, or if it ends with 1.5 times the
+validation error of the group's sound run. Below 1.1 times, the fault was harmless.
 
 A group takes about a minute of one core. Finished runs are not repeated. The command prints a row per run and
 the counts.
@@ -88,7 +88,8 @@ def main(options: Options) -> None:
                 train_once(drawn_course(number, course), run)
             times = final_error(run) / final_error(options.out / f"sound-{number:02d}")
             harm = "broken" if times >= BROKEN_TIMES else "harmed" if times >= HARMLESS_TIMES else "harmless"
-            truth, kind = course if course in WITHOUT_FAULT else harm, outcome_of(run)
+            truth = course if course in WITHOUT_FAULT else harm
+            kind = outcome_of(run)
             counts[truth, kind in BROKEN_KINDS] += 1
             print(f"| {run.name} | {times:.2f} | {truth} | {kind} |")
     print("\n| truth | runs | reported as broken |\n| --- | --- | --- |")

@@ -40,7 +40,7 @@ def train_undisturbed(data, run, *options):
 
 
 def write_staging_scripts(folder, data):
-    """Write the scripts with the page's lines for a local copy. Each copy replaces those of earlier jobs."""
+    """Write the scripts with the page's lines for a local copy. Each job deletes the earlier copies."""
     options = f'{OPTIONS} --data.root "$data"'
     write_scripts(folder, f"viper-baseline {options}", f"shared.py {options} --out study --jobs 1")
     (folder / "shared.py").write_text(STUDY)

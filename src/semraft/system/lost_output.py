@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdo
 from typing import Any, TextIO
 
 NO_READER = (errno.EPIPE, errno.EIO, errno.ECONNRESET, errno.EINVAL)
-"""The errors of a pipe, a terminal and a socket without a reader. The last one is that of Windows."""
+"""The errors of a pipe, a terminal and a socket without a reader. Windows uses the last one."""
 
 
 class TolerantStream:

@@ -17,7 +17,8 @@ from semraft.results.analysis.records import Summary
 
 def complete_answer(numbers: Summary, further: Sequence[Outcome], states_fit: bool) -> None:
     """Extend the verdict with what it shows about labels and about the initial weights."""
-    conclusion, splits = numbers["verdict"], numbers["splits"]
+    conclusion = numbers["verdict"]
+    splits = numbers["splits"]
     changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
     for result in conclusion["results"]:
         change = changes.get((result["variant"], result["split"]))

@@ -98,9 +98,11 @@ def _schedule_of(run: Run) -> tuple[list[int], float]:
 
 def find_break(run: Run, errors: RunErrors, scored: Sequence[Run] = ()) -> Break | None:
     """Apply the module's table to a run. `scored` holds the runs that have only scored initial weights."""
-    state, findings = health_of(run).state, _find_findings(run, errors)
+    state = health_of(run).state
+    findings = _find_findings(run, errors)
     faults = {name: step for name, step in findings.items() if name not in VALIDATION_FINDINGS}
-    divergence, rises = find_divergence(errors), list(errors.validation_rises())
+    divergence = find_divergence(errors)
+    rises = list(errors.validation_rises())
     training_rise = errors.training_rise(1 + (SLIGHT_RISE if faults else LARGE_RISE))
     if training_rise and not (faults or training_rise.is_clear):
         training_rise = None

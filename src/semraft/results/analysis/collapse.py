@@ -56,7 +56,8 @@ def find_collapse(errors: RunErrors, run: Circumstances) -> Collapse | None:
         return Collapse(min(run.faults.values()), []) if blames_fault and lacks_fit else None
     lost = []
     for split, curve in curves.items():
-        error, start = curve.errors[-1], run.starts.get(split, math.inf)
+        error = curve.errors[-1]
+        start = run.starts.get(split, math.inf)
         has_risen = error > max((1 + LARGE_RISE) * start, start + MIN_RISE_PX)
         # Where little moves, a sound run may stay above zero flow, or as close to it as its trained start.
         keeps_start = run.is_pretrained and split in run.starts and error < (1 + CLEAR_RISE) * start

@@ -240,7 +240,7 @@ class BrokenRun(TypedDict):
 
 
 class RunOutcome(TypedDict):
-    """The outcome of a planned run. `first_step` and `splits` are those of its `BrokenRun`, if it has one."""
+    """The outcome of a planned run. `first_step` and `splits` come from its `BrokenRun`, if it has one."""
 
     run: str
     variant: str

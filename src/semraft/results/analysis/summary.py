@@ -106,7 +106,8 @@ def summarize_study(study: Path, step: int | None = None, store: bool = True) ->
     described = read_study(study)
     titles = SPLIT_TITLES.get(described["name"], {})
     selection = select_runs(study, step)
-    runs, breakdown = selection.runs, selection.breakdown
+    runs = selection.runs
+    breakdown = selection.breakdown
     if selection.base is None:
         lack = f"no run of {described['base']!r} to compare with" if runs else "no run has finished yet"
         broken = " ".join(describe_broken(breakdown, titles))

@@ -88,7 +88,7 @@ class RunErrors:
         return (find_rise(curve, 1 + LARGE_RISE) or settled) if self.settled_step else settled
 
     def after_start(self) -> dict[str, Curve]:
-        """Return the validations without those of the initial weights."""
+        """Return the validations that follow the first training step."""
         curves = {split: curve.since(1) for split, curve in self.validation.items()}
         return {split: curve for split, curve in curves.items() if len(curve.steps)}
 

@@ -96,7 +96,8 @@ class Monitor:
     def observe(self, result: StepResult, batch: FlowBatch) -> None:
         """Record the statistics of the step that has just finished, and periodically update the verdict."""
         started = time.perf_counter()
-        is_done, maxima = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
+        is_done = result.ending is not StopReason.NOT_FINITE
+        maxima = self.ranges.take()
         self._record_step(result, batch, maxima | self._masks.take())
         if is_done and has_statistics(self.config, result.step):
             self._record_gradients(result, batch, maxima)

@@ -24,7 +24,7 @@ def record_video_encoder(run: Path, config: DataConfig, step: int) -> None:
     if recorded:
         warn(
             f"the video encoder has changed from {recorded[-1]['name']} to {encoder} after step {step}, so "
-            "the compressed pairs may differ from those of an uninterrupted run"
+            "an uninterrupted run may compress its pairs differently"
         )
     environment["video_encoders"] = [*recorded, VideoEncoder(after_step=step, name=encoder)]
     write_text(path, json.dumps(environment, indent=2))
