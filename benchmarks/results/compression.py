@@ -34,6 +34,7 @@ NETWORKS = {
     "v1": "`v1`, compressed",
     "v1-no-labels": "`v1-no-labels`, compressed",
 }
+SEEDS = 0, 1, 2
 DECIDING = "epe_road"
 DASHCAM_METRICS = DECIDING, "fl_road", "epe_wall", "epe_sky", "epe_hood"
 OTHER_COLUMNS = {"epe_wall": "walls", "epe_sky": "sky", "epe_hood": "hoods", "fl_kitti": "KITTI 2012: Fl, %"}
@@ -73,11 +74,12 @@ def build_table(results: Results) -> Table:
     rows = []
     for variant, title in NETWORKS.items():
         if runs := [run for run in results["runs"] if run["variant"] == variant]:
-            by_seed = ", ".join(f"{run[DECIDING]:.1f}" for run in runs if run["seed"] is not None)
+            by_seed = {run["seed"]: run[DECIDING] for run in runs}
             change = format_change(results["against_base"].get(variant))
             roads, *others = (fmean(run[metric] for run in runs) for metric in (DECIDING, *OTHER_COLUMNS))
-            rows.append([title, roads, by_seed, change, *others])
-    columns = "EPE, px", "roads", "roads, each seed", "roads, against `base`", *OTHER_COLUMNS.values()
+            rows.append([title, roads, *(by_seed.get(seed, "") for seed in SEEDS), change, *others])
+    seed_columns = (f"roads, seed {seed}" for seed in SEEDS)
+    columns = "EPE, px", "roads", *seed_columns, "roads, against `base`", *OTHER_COLUMNS.values()
     return Table(dict.fromkeys(columns, ".1f"), rows)
 
 
