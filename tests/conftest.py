@@ -130,7 +130,7 @@ def no_notice_of_waiting() -> Iterator[None]:
 def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
     """Print the notices in tests that train, because most tiny runs cause some. Elsewhere they are errors."""
     from semraft.cli.messages import show_warning
-    from semraft.notices import SemraftWarning
+    from semraft.system.notices import SemraftWarning
 
     with warnings.catch_warnings():
         if TRAINS.search(request.node.nodeid):

@@ -19,18 +19,15 @@ MODULES = {
     for file in sorted(SOURCE.rglob("*.py"))
 }
 LAYERS = [
-    ["notices"],
     ["system"],
-    ["extras"],
     ["storage"],
     ["imaging"],
-    ["shipped", "geometry"],
+    ["geometry"],
     ["sample", "distributed"],
     ["config"],
-    ["ops", "engine"],
+    ["ops"],
     ["metrics"],
     ["runs"],
-    ["outputs"],
     ["data", "models", "losses"],
     ["runtime", "plugins"],
     ["inference", "results"],
@@ -130,7 +127,7 @@ def forbidden_imports(module: str) -> set[str]:
     package = package_of(module)
     layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
-    allowed = READS_FILES_ONLY.get(part_of(module), below) | {"notices", "system"}
+    allowed = READS_FILES_ONLY.get(part_of(module), below) | {"system"}
     imported = imports_of(MODULES[module])
     return {name for name in imported if name not in MODULES or package_of(name) not in allowed}
 
@@ -189,7 +186,7 @@ def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast
 @pytest.mark.extended
 def test_the_library_names_no_flags() -> None:
     """Messages use `notices.option`. A whole command in backticks and the words of a command are allowed."""
-    nodes = nodes_outside((*TEXT_OF_COMMANDS, "semraft.notices"), "--[a-z{]")
+    nodes = nodes_outside((*TEXT_OF_COMMANDS, "semraft.system.notices"), "--[a-z{]")
     allowed = {node.value for _, node in nodes if isinstance(node, ast.Expr)}
     allowed |= {item for _, node in nodes for item in getattr(node, "elts", [])}
     for _, node in nodes:
@@ -204,7 +201,9 @@ def test_the_library_names_no_flags() -> None:
 
 def test_the_library_addresses_its_caller_through_notices() -> None:
     printers = "print", "print_result", "tqdm.write", "warnings.warn"
-    for name, node in nodes_outside(("semraft.cli", "semraft.notices"), r"\bprint\w*\(|tqdm.write|\.warn\("):
+    for name, node in nodes_outside(
+        ("semraft.cli", "semraft.system.notices"), r"\bprint\w*\(|tqdm.write|\.warn\("
+    ):
         if isinstance(node, ast.Call) and ast.unparse(node.func) in printers:
             assert name in WRITES_RESULTS
             assert not re.search("stderr|warn", ast.unparse(node)), name

@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from semraft.models.refinement import Refinement as Refinement
     from semraft.models.sea_raft import sea_raft_m as sea_raft_m
     from semraft.models.sea_raft import sea_raft_s as sea_raft_s
-    from semraft.notices import SemraftWarning as SemraftWarning
     from semraft.ops.user_arrays import flow_to_image as flow_to_image
     from semraft.ops.user_arrays import resize_flow as resize_flow
     from semraft.ops.user_arrays import warp as warp
@@ -47,6 +46,7 @@ if TYPE_CHECKING:
     from semraft.sample import FlowSample as FlowSample
     from semraft.sample import Pair as Pair
     from semraft.sample import Prediction as Prediction
+    from semraft.system.notices import SemraftWarning as SemraftWarning
     from semraft.video.adaptation.adapt import adapt as adapt
     from semraft.video.sequence.calibration.calibrate import calibrate as calibrate
     from semraft.video.sequence.predict_files import predict_files as predict_files
@@ -69,7 +69,7 @@ _HOMES = {
     "Refinement": "semraft.models.refinement",
     "Scene": "semraft.geometry.types",
     "SceneOptions": "semraft.geometry.types",
-    "SemraftWarning": "semraft.notices",
+    "SemraftWarning": "semraft.system.notices",
     "Stream": "semraft.video.sequence.stream",
     "Term": "semraft.losses.auxiliary_term",
     "adapt": "semraft.video.adaptation.adapt",

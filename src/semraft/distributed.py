@@ -23,9 +23,9 @@ import torch.distributed
 from jaxtyping import Float
 from torch import Tensor
 
-from semraft.notices import option
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.connections import probing_new_connections
+from semraft.system.notices import option
 from semraft.system.quoting import shell_command
 
 Item = TypeVar("Item")

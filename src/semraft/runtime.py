@@ -22,17 +22,17 @@ from torch import Tensor
 import semraft
 from semraft.config import ModelConfig, Precision
 from semraft.distributed import Processes
-from semraft.engine.tasks import SlotFailed
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
-from semraft.notices import inform, option, warn
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.ops.kernels.conv2d import exact_float32
 from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
+from semraft.system.engine.tasks import SlotFailed
 from semraft.system.full_memory import FREE_THE_GPU, is_gpu_full
 from semraft.system.limits import CORES, usable_cores, usable_memory
 from semraft.system.memory import keep_freed_memory as keep_freed_memory
+from semraft.system.notices import inform, option, warn
 from semraft.system.shared_state import recorded_warnings
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from semraft.config.resumable import RESUMABLE_FIELDS
-from semraft.notices import flag_of
 from semraft.studies.job import Job, last_error, run_job
+from semraft.system.notices import flag_of
 from tests.e2e.commands import lines
 from tests.e2e.running import WHOLE, family, logged
 from tests.manual import ROOT

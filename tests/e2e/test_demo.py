@@ -19,14 +19,14 @@ from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.data.frames import frame_pairs
 from semraft.data.synthetic.world.drive import video_flows
-from semraft.engine.local import share_cores
-from semraft.engine.worker import Worker, WorkerLost
 from semraft.results.analysis.conclusion import MIN_SEEDS
 from semraft.results.analysis.statistics import MIN_SCENES
 from semraft.studies import runner
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.plan import prepare
 from semraft.studies.study import override
+from semraft.system.engine.local import share_cores
+from semraft.system.engine.worker import Worker, WorkerLost
 from semraft.system.quoting import split_command
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.patience import PATIENCE_S

@@ -22,7 +22,10 @@ from semraft.studies import runner
 from semraft.studies.job import training_command
 from tests.e2e.small_study import write_inputs
 
-pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.filterwarnings("ignore::semraft.SemraftWarning"),
+]
 
 STUDY = """
 import semraft

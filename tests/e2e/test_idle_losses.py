@@ -9,11 +9,11 @@ import torch
 from semraft.cli import main, study_commands
 from semraft.config.loss_warmup import describe_untested_terms
 from semraft.config.term import parse_term
-from semraft.notices import warn
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare, finished_runs, summarize_study
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report.short_summary import short_summary
+from semraft.system.notices import warn
 from tests.e2e.small_study import STUDY, enter, run_study, write_inputs
 from tests.manual import TOY
 from tests.unit.results.analysis.fake_studies import plant

@@ -9,8 +9,8 @@ import pytest
 
 import semraft
 from semraft.config import RunConfig
-from semraft.engine.ray_cluster import available_cores
 from semraft.studies import Study, runner
+from semraft.system.engine.ray_cluster import available_cores
 from tests.e2e.commands import lines
 from tests.e2e.ray_cluster import cluster
 from tests.e2e.study_file import mine, study_command

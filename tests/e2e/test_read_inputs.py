@@ -16,7 +16,10 @@ from semraft.studies.plan import jobs_of
 from semraft.studies.study import load_study
 from tests.e2e.small_study import RUN, STUDY, enter, environment, report_of, run_study, train, write_inputs
 
-pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.filterwarnings("ignore::semraft.SemraftWarning"),
+]
 
 TABLE = Path("yard/pairs.csv")
 WEIGHTED = {"terms": ["class-weight:0.2,classes=forklift"]}

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from semraft.engine import bytecode
+from semraft.system.engine import bytecode
 from tests.patience import PATIENCE_S
 
 TRAIN_AND_RESUME = """

@@ -13,16 +13,19 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.config.resumable import RESUMABLE_FIELDS
-from semraft.notices import flag_of
 from semraft.results.analysis.summary import summarize_study
 from semraft.studies.data_checks import check_data
 from semraft.studies.plan import jobs_of, prepare_initial
 from semraft.studies.status import states
 from semraft.studies.study import load_study
+from semraft.system.notices import flag_of
 from semraft.training import loop
 from tests.e2e.small_study import RUN, STUDY, enter, run_study, write_inputs
 
-pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.filterwarnings("ignore::semraft.SemraftWarning"),
+]
 
 WEIGHTED = Path("st/runs/weighted-seed0")
 REMEDIES = {

@@ -16,7 +16,7 @@ from semraft.studies.status import states
 from semraft.training.state import TrainingState
 from tests.e2e.small_study import RUN, enter, run_study, write_inputs
 
-pytestmark = pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")
+pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
 FOREIGN = ("notes.txt", "checkpoints/mine.pt", "checkpoints/step-000002 copy.pt", "checkpoints/old/best.pt")
 COMMANDS = (

@@ -15,9 +15,9 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft import distributed, runtime
-from semraft.notices import SemraftWarning
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import Prediction
+from semraft.system.notices import SemraftWarning
 from tests.systems import needs_symlinks
 
 CPU = torch.device("cpu")

@@ -11,9 +11,9 @@ from benchmarks.tools.footage import Footage, Motion, drive
 from benchmarks.tools.gpu_check.setting import Row, Setting
 
 import semraft
-from semraft import shipped
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.inference.objects.sources import objects_of_sample
+from semraft.storage import shipped
 from semraft.video.adaptation import targets
 
 SPARE_FRAMES = 4

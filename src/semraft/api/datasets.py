@@ -10,11 +10,11 @@ from semraft.config import (
 from semraft.config.data import IdTable
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
-from semraft.notices import warn
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
 from semraft.sample import FlowDataset
 from semraft.storage.paths import PathName
+from semraft.system.notices import warn
 
 
 def open_dataset(

@@ -22,13 +22,13 @@ from semraft.evaluation.baselines import BASELINES
 from semraft.evaluation.score_files import ScoreFiles
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.kernel_choice import use_kernels
-from semraft.notices import warn
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
 from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
 from semraft.sample import FlowDataset
 from semraft.storage.paths import PathName, expand_home, optional_path
 from semraft.studies.scoring import compare_evaluations, expand_folders, warn_of_runs
+from semraft.system.notices import warn
 
 Method = nn.Module | PathName
 

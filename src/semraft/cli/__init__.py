@@ -10,7 +10,7 @@ from contextlib import suppress
 from traceback import walk_stack
 from types import FrameType
 
-from semraft.engine.imports import fast_imports
+from semraft.system.engine.imports import fast_imports
 from semraft.system.interrupts import raise_interrupt
 from semraft.system.signals import absorb_repeated_requests, free_signals
 

@@ -15,10 +15,10 @@ from semraft.cli.options import DatasetName, Json, LabelTable
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split
 from semraft.config.ranges import require
-from semraft.notices import warn
-from semraft.outputs.checks import require_output_folder, require_writable_text
+from semraft.runs.outputs.checks import require_output_folder, require_writable_text
 from semraft.storage.atomic import trial_folder, write_text
 from semraft.storage.paths import STANDARD_OUTPUT
+from semraft.system.notices import warn
 
 TRAIN_PAIRS = 100
 VAL_PAIRS = 20
@@ -113,7 +113,7 @@ def check(
     from semraft.data.checks.check import as_text, check_dataset
     from semraft.data.checks.own_splits import check_splits
     from semraft.data.input_files import input_files
-    from semraft.outputs.opened_files import recording_opened_files
+    from semraft.runs.outputs.opened_files import recording_opened_files
     from semraft.system.progress_bar import ProgressBar
 
     where = Path(root) if root else None

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import TypedDict
 
 from semraft.cli import data_commands, fast_imports
-from semraft.notices import logger
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 from semraft.system.files import replace_file
 from semraft.system.full_memory import naming_memory_remedies
+from semraft.system.notices import logger
 
 VIDEO = "drive.mp4"
 OVERLAY = "flow.mp4"

@@ -11,7 +11,7 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppres
 from pathlib import Path
 
 from semraft.config import RunConfig, changed
-from semraft.engine.worker import Worker, start_early
+from semraft.system.engine.worker import Worker, start_early
 from semraft.system.limits import usable_cores
 
 POLL_S = 0.2

@@ -11,9 +11,9 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.options import Json
-from semraft.notices import warn
-from semraft.outputs.checks import require_writable_folder, require_writable_text
+from semraft.runs.outputs.checks import require_writable_folder, require_writable_text
 from semraft.storage.paths import expand_home
+from semraft.system.notices import warn
 
 if TYPE_CHECKING:
     from semraft.cli.diagnose_paths import Targets

@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from semraft.config import load_config
-from semraft.notices import warn
 from semraft.runs.directory import CONFIG, ENVIRONMENT, PULSE
 from semraft.runs.find import find_runs, is_run
 from semraft.runs.request import WEIGHTS_SUFFIXES
-from semraft.shipped import hugging_face, shipped_names
-from semraft.shipped.public import find_downloadable
 from semraft.storage.paths import expand_home
+from semraft.storage.shipped import hugging_face, shipped_names
+from semraft.storage.shipped.public import find_downloadable
+from semraft.system.notices import warn
 
 WEIGHTS_ENDINGS = (*WEIGHTS_SUFFIXES, ".pth.tar", *hugging_face.FILES)
 

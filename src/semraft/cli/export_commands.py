@@ -9,8 +9,8 @@ from semraft.cli.frame_options import CarShape, ObjectFlags, Objects, object_opt
 from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, Weights
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.config.ranges import require
-from semraft.notices import inform, warn
-from semraft.outputs.checks import require_writable
+from semraft.runs.outputs.checks import require_writable
+from semraft.system.notices import inform, warn
 
 MIX_FRAC = 0.7
 

@@ -8,7 +8,7 @@ from tyro.conf import arg
 
 from semraft.config.data import IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, ObjectReading, stated_reading
-from semraft.notices import limit_lines
+from semraft.system.notices import limit_lines
 
 if TYPE_CHECKING:
     from semraft.data.frames import Cut

@@ -16,7 +16,7 @@ from semraft.config.label_models import (
     ObjectClasses,
     ObjectOptions,
 )
-from semraft.outputs.checks import require_output_folder
+from semraft.runs.outputs.checks import require_output_folder
 
 
 def label(

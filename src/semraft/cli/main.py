@@ -36,7 +36,7 @@ from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
-from semraft.outputs.checks import require_writable_text
+from semraft.runs.outputs.checks import require_writable_text
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.lost_output import NO_READER, tolerating_lost_output
 from semraft.system.signals import TERMINATING_SIGNALS, free_signals, listen_for_stop

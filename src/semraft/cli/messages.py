@@ -6,7 +6,7 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from semraft import notices
+from semraft.system import notices
 from semraft.system.full_memory import is_out_of_memory, naming_memory_remedies
 
 

@@ -151,7 +151,7 @@ def evaluate(
 def weights(json: Json = False) -> None:
     """List the included weights and the public weights that are downloaded by name."""
     from semraft.cli.weights_table import format_weights
-    from semraft.shipped import weights_table
+    from semraft.storage.shipped import weights_table
 
     rows = weights_table()
     if json:

@@ -46,11 +46,11 @@ from semraft.cli.options import (
 )
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
-from semraft.engine.worker import start_early
-from semraft.notices import inform, join_some
 from semraft.runs.find import is_run, spell_weights
 from semraft.runs.request import WEIGHTS_SUFFIXES
+from semraft.system.engine.worker import start_early
 from semraft.system.limits import usable_cores, usable_memory
+from semraft.system.notices import inform, join_some
 
 if TYPE_CHECKING:
     from semraft.video.sequence.jobs.summary import JobResult

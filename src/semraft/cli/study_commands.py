@@ -16,11 +16,11 @@ from semraft.compat.stored_runs import study_as_begun, with_begun_variants
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
-from semraft.notices import warn
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.study_file import STUDY
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override
+from semraft.system.notices import warn
 from semraft.system.quoting import split_command
 
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from semraft.cli.command_help import Argument, command_help, format_section, list_arguments, wrap
 from semraft.cli.study_commands import RunOptions
-from semraft.notices import warn
 from semraft.studies.study import Study, differing_fields, load_study, settings_of
+from semraft.system.notices import warn
 
 
 def study_help(arguments: Sequence[str]) -> str:

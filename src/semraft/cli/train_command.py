@@ -17,10 +17,10 @@ from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, list_resumable_options
 from semraft.config.superseded import announce_successor
-from semraft.notices import flag_of
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
 from semraft.runs.study_layout import study_of
+from semraft.system.notices import flag_of
 from semraft.training.records.resuming import extend_run, plan_resumption
 
 OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map(flag_of, RESUMABLE_FIELDS))

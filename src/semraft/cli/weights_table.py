@@ -6,7 +6,7 @@ from itertools import zip_longest
 from typing import Any
 
 from semraft.config.architectures import ARCHITECTURES
-from semraft.shipped.catalog import ADVICE
+from semraft.storage.shipped.catalog import ADVICE
 
 COLUMNS = {
     "name": 17,

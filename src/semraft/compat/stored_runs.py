@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from semraft.config import RunConfig, changed, term_text
-from semraft.notices import warn
 from semraft.plugins.loading import registries
 from semraft.plugins.other_networks import GRADIENT_SCALES, without_feature_terms
 from semraft.plugins.registry import defines_network
 from semraft.results.analysis.study_file import STUDY, read_study
 from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.study import START, OptionalReferences, Study, with_seeds
+from semraft.system.notices import warn
 from semraft.training.records.release import ReleaseRules, rules_of_study
 
 

@@ -8,8 +8,8 @@ from semraft.config.data import MADE, WITH_IDS, DataConfig, IdTable, parse_augme
 from semraft.config.per_dataset import SAME_FOLDER, by_name, is_by_name, own_roots, parse_mixture, parse_roots
 from semraft.config.recipes import RECIPES
 from semraft.config.run import RunConfig
-from semraft.notices import option, warn
 from semraft.storage.paths import user_path
+from semraft.system.notices import option, warn
 
 ALL = ""
 """The dataset of an entry that applies to all datasets."""

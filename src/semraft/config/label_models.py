@@ -8,8 +8,8 @@ from tyro.conf import arg
 
 from semraft.config.data import IdTable
 from semraft.config.values import plain_value
-from semraft.notices import option, warn
 from semraft.storage.pickles import accepts_old_pickles
+from semraft.system.notices import option, warn
 
 DETECTOR = "facebook/detr-resnet-50"
 """The detector that finds the bounding boxes of people and vehicles."""

@@ -4,9 +4,9 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from semraft import notices
 from semraft.storage.pack_layout import is_pack
 from semraft.storage.paths import user_path
+from semraft.system import notices
 
 SAME_FOLDER = {
     "kitti-raw": "kitti-raw-moving",

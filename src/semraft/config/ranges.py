@@ -2,7 +2,7 @@
 
 import math
 
-from semraft import notices
+from semraft.system import notices
 
 
 def require(ok: bool, option: str, value: object, expected: str) -> None:

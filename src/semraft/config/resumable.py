@@ -5,7 +5,7 @@ from typing import Any
 
 from semraft.config.architectures import architecture_of
 from semraft.config.run import RunConfig, changed
-from semraft.notices import option
+from semraft.system.notices import option
 
 MICRO_BATCH = "optim.micro_batch"
 

@@ -18,10 +18,10 @@ from semraft.config.data import DataConfig
 from semraft.config.ranges import require, require_range
 from semraft.config.term import TermConfig, parse_term
 from semraft.config.values import store_plain_values
-from semraft.notices import option
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import validate_schema
+from semraft.system.notices import option
 
 Precision = Literal["float32", "bfloat16", "float16"]
 

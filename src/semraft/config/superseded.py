@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from semraft.config.run import Head, RunConfig
-from semraft.notices import warn
+from semraft.system.notices import warn
 
 HEAD_SUCCESSORS: dict[Head, Head] = {
     "decoder": "segmentation",

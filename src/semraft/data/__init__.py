@@ -31,11 +31,11 @@ from semraft.data.incomplete import keep_incomplete
 from semraft.data.stills import declare_stills
 from semraft.data.synthetic.shapes import shapes_dataset as shapes_scenes
 from semraft.data.synthetic.world import world_dataset
-from semraft.notices import SemraftWarning
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset
 from semraft.storage.pack_layout import is_pack
 from semraft.storage.paths import optional_path, user_path
 from semraft.storage.user_code import describe_missing
+from semraft.system.notices import SemraftWarning
 
 
 def _accepting_strings(index: Callable[..., FlowDataset]) -> Callable[..., FlowDataset]:

@@ -14,8 +14,8 @@ import numpy as np
 from av.video.reformatter import VideoReformatter
 
 from semraft.config import AugmentConfig
-from semraft.notices import option
 from semraft.sample import FlowSample, Image
+from semraft.system.notices import option
 
 DECODERS = {"libx264": "h264", "libopenh264": "h264", "libvpx-vp9": "vp9"}
 """The decoder of each encoder. The first encoder that PyAV has is used."""

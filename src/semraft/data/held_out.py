@@ -12,7 +12,6 @@ from typing import Literal
 from semraft.data.files.locate import fold_name
 from semraft.data.frames import IMAGES
 from semraft.data.identity import Identities
-from semraft.notices import option
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
 from semraft.storage.pack_layout import unpacked_name
@@ -26,6 +25,7 @@ from semraft.storage.table_rows import (
     read_records,
     rows_below,
 )
+from semraft.system.notices import option
 
 LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")
 """Titles of the column that holds the names in a held-out list with a header, in the order of preference."""

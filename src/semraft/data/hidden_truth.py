@@ -8,9 +8,9 @@ from typing import Any, Literal
 import numpy as np
 
 from semraft.data.subsets import limit_pairs
-from semraft.notices import option
 from semraft.runs.schema import condition_of
 from semraft.sample import IGNORE_LABEL, OPTIONAL_FIELDS, FlowDataset, FlowSample, required
+from semraft.system.notices import option
 
 
 def hide_truth(

@@ -8,8 +8,8 @@ import numpy as np
 import scipy
 
 from semraft.data.lidar_beams import GAP_RAD, is_behind, wide_gaps
-from semraft.notices import warn
 from semraft.sample import Flow, Image, Mask
+from semraft.system.notices import warn
 
 NEAR_M, FAR_M = 2.0, 80.0
 """The range of depths that is used. Nearer points belong to the vehicle itself."""

@@ -29,7 +29,6 @@ from semraft.data.loader_processes import load_items, make_loader
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
 from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.still_motion import move_still
-from semraft.notices import option, warn
 from semraft.sample import (
     OPTIONAL_FIELDS,
     ClassList,
@@ -44,6 +43,7 @@ from semraft.sample import (
 from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
 from semraft.system.clocks import Cost, read_clocks
+from semraft.system.notices import option, warn
 from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked
 
 CPU = torch.device("cpu")

@@ -9,7 +9,7 @@ import torch
 from torch.utils.data import DataLoader, Dataset
 
 from semraft.data import shared_memory
-from semraft.notices import option
+from semraft.system.notices import option
 from semraft.system.signals import ignore_stop_signals, keeping_child_handler
 from semraft.system.workers import SendingFailed, use_short_socket_folder, worker_context
 

@@ -3,8 +3,8 @@
 import hashlib
 from dataclasses import replace
 
-from semraft.notices import inform
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset, Pair
+from semraft.system.notices import inform
 
 KNOWN_ROLES = frozenset({"image1", "image2", "flow", "valid", "invalid", *OPTIONAL_FIELDS})
 """The roles whose meaning is known. A plugin's file with another role may hold labels."""

@@ -17,11 +17,11 @@ from semraft.data.labels.native_classes import count_id_pairs
 from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
 from semraft.data.labels.stale_ids import has_stale_ids
 from semraft.data.shared_memory import REMEDY
-from semraft.notices import warn
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowDataset, FlowSample, Pair
 from semraft.sample.samples import join_class_names, map_fields
 from semraft.storage.pickles import accepts_old_pickles
+from semraft.system.notices import warn
 
 Transform = Callable[[FlowSample], FlowSample]
 

@@ -21,9 +21,9 @@ from semraft.describe.splits import split_of_file, split_of_folder
 from semraft.describe.unread_formats import describe_unread
 from semraft.inference.objects.detections import Detection, DetectionFile, exact_region
 from semraft.inference.objects.readers.json_files import read_json_file
-from semraft.notices import join_some
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels
 from semraft.sample.classes import MAX_CLASSES
+from semraft.system.notices import join_some
 
 _OUTLINE_KEYS = re.compile(rb'"(segmentation|shapes)"\s*:')
 

@@ -13,11 +13,11 @@ from semraft.data.labels.label_images import ClassGuess
 from semraft.data.labels.public_classes import CAMVID_32_CLASSES
 from semraft.describe.name_lists import ListedClass, NameList
 from semraft.inference.objects.labeling.class_names import common_class
-from semraft.notices import join_some
 from semraft.ops.class_lists import BLACK, MAX_NAMED, require_capacity
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, SourceClass
 from semraft.storage.table_rows import keyword
+from semraft.system.notices import join_some
 
 BACKGROUND = "background"
 MAX_STRAY_PIXELS = 100

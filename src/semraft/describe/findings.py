@@ -20,7 +20,7 @@ from semraft.describe.pairing import (
 from semraft.describe.roles import Roles
 from semraft.describe.series import Series
 from semraft.describe.stated import Stated
-from semraft.notices import join_some
+from semraft.system.notices import join_some
 
 
 def guess_of_frames(series: Series, bits: int | None, stated: Stated) -> Guess:

@@ -28,10 +28,10 @@ from semraft.data.frames import consecutive
 from semraft.describe.excluded_scenes import ExcludedScenes
 from semraft.describe.kinds import Kind
 from semraft.describe.other_scenes import role_words, within_scenes
-from semraft.notices import join_some
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile, spread
+from semraft.system.notices import join_some
 
 TRIED = 4
 """Number of flow files, spread evenly, whose fit is measured."""

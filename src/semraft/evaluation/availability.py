@@ -7,10 +7,10 @@ from semraft.evaluation.head_scores import CLASS_NAMES
 from semraft.evaluation.strata import measure_sample, native_strata, scored_classes
 from semraft.evaluation.validate import Validation
 from semraft.metrics import ALL, OBJECTS, OF_HEADS, STRATA, split_metric_name
-from semraft.notices import join_some
 from semraft.ops.class_lists import MAX_NAMED, advise_common_classes
 from semraft.runs.schema import condition_of
 from semraft.sample import FlowDataset
+from semraft.system.notices import join_some
 
 
 def unavailable_on(metric: str, validation: Validation) -> dict[str, str]:

@@ -16,7 +16,7 @@ from semraft.results.diagnosis.upsampling import INITIAL_WEIGHTS, UpsamplingCurv
 from semraft.results.diagnosis.upsampling_checks import initial_weights, may_round
 from semraft.runs.find import resolve_checkpoint
 from semraft.sample import Image
-from semraft.shipped import weights_file
+from semraft.storage.shipped import weights_file
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.notices import option
+from semraft.system.notices import option
 
 
 def equalize(

@@ -45,10 +45,10 @@ from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
-from semraft.outputs.opened_files import recording_opened_files
+from semraft.runs.outputs.opened_files import recording_opened_files
 from semraft.sample import FlowDataset
 from semraft.storage.paths import expand_home
+from semraft.system.notices import option, warn
 
 
 def score(

@@ -14,10 +14,10 @@ from semraft.data.files.formats import read_flow
 from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
 from semraft.evaluation.scene_names import SceneNames
-from semraft.notices import option
 from semraft.sample import FlowDataset, FlowSample, Pair, require_size
 from semraft.storage.pack_layout import unpacked_name
 from semraft.storage.paths import below_common_folder
+from semraft.system.notices import option
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
 """If a folder holds several kinds of flow files, as `semraft predict` writes them, the first kind is read."""

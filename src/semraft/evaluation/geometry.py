@@ -18,10 +18,10 @@ from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
 from semraft.inference.settings import Finish, Settings, resolve_finish, settings_without_network
 from semraft.models.network import FlowNetwork
-from semraft.notices import option
 from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.sample.datasets import is_still
 from semraft.storage.pack_layout import unpacked_name
+from semraft.system.notices import option
 
 
 class SampleObjects(NamedTuple):

@@ -11,10 +11,10 @@ from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.subsets import validation_draw
 from semraft.models.tensor_files import read_tensors
 from semraft.models.training_history import UNREADABLE, history_of
-from semraft.notices import option, warn
 from semraft.runs.find import own_weights_file
 from semraft.runs.schema import Stage
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset
+from semraft.system.notices import option, warn
 
 
 def held_out_rule(split: str, dataset_name: str) -> str:

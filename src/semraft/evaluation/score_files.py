@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.per_sample import format_per_sample, write_per_sample
-from semraft.outputs.checks import require_distinct, require_writable_text
+from semraft.runs.outputs.checks import require_distinct, require_writable_text
 from semraft.storage.atomic import write_text
 from semraft.storage.paths import STANDARD_OUTPUT
 

@@ -13,12 +13,12 @@ from semraft.data.identity import Identities, scene_digests
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs
 from semraft.models.training_history import UNREADABLE, data_of, history_of
-from semraft.notices import option
 from semraft.runs.schema import Stage, TrainedScenes
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
 from semraft.storage.hashes import digest_name
 from semraft.storage.paths import user_path
+from semraft.system.notices import option
 
 SINGLE_SPLIT = (
     "kitti",

@@ -29,7 +29,6 @@ from semraft.inference.settings import (
     resolve_settings,
 )
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.notices import option
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
@@ -39,6 +38,7 @@ from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, 
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
 from semraft.storage.paths import portable_name
+from semraft.system.notices import option
 
 PADDED_BELOW = ("kitti", "kitti-2012")
 """Datasets whose published results were computed with all of the padding below the image."""

@@ -22,9 +22,9 @@ from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
 from semraft.models.training_history import HISTORY
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
-from semraft.notices import inform, option
 from semraft.ops.classes import CLASSES
 from semraft.storage.atomic import trial_path, write_bytes
+from semraft.system.notices import inform, option
 
 ENDINGS = (".pt", ".pth", ".safetensors")
 PARITY_PX = 1e-3

@@ -14,17 +14,17 @@ from jaxtyping import UInt8
 from torch import Tensor, nn
 
 from semraft.export.conversion import made_pair
-from semraft.extras import install_command
 from semraft.models.encoder import STRIDE
 from semraft.models.heads import given_by
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.kernel_choice import describe_error
 from semraft.models.network import FlowNetwork, copy_network, get_class_list
-from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
 from semraft.storage.atomic import trial_path, write_bytes
+from semraft.system.extras import install_command
+from semraft.system.notices import inform, option, warn
 
 ExportFormat = Literal["onnx", "torch-export"]
 EXTENSIONS: dict[str, ExportFormat] = {".onnx": "onnx", ".pt2": "torch-export"}

@@ -11,9 +11,9 @@ from torch import Tensor
 from semraft.data.identity import scene_digests
 from semraft.models.training_history import history_of
 from semraft.runs.schema import TrainedScenes
-from semraft.shipped.hugging_face import is_repository
-from semraft.shipped.public import identify
 from semraft.storage.hashes import digest_name
+from semraft.storage.shipped.hugging_face import is_repository
+from semraft.storage.shipped.public import identify
 from semraft.storage.user_code import PluginRecord
 
 BACKBONE = "backbone.description"

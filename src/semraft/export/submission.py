@@ -36,12 +36,12 @@ from semraft.inference.objects import InputFrames, ObjectOptions
 from semraft.inference.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, option, warn
-from semraft.outputs.checks import require_output_folder, require_writable
+from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write
 from semraft.storage.paths import user_path
 from semraft.system.files import remove_file, remove_folder
+from semraft.system.notices import inform, option, warn
 from semraft.system.progress_bar import ProgressBar
 from semraft.system.quoting import shell_command
 

@@ -19,10 +19,10 @@ from semraft.inference.objects import ObjectSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.notices import warn
-from semraft.outputs.checks import require_empty_folder
+from semraft.runs.outputs.checks import require_empty_folder
 from semraft.storage.atomic import write_text
 from semraft.storage.records import DamagedFile, parse_json
+from semraft.system.notices import warn
 
 RECORD = ".semraft.json"
 """The file that identifies the request which has written a folder."""

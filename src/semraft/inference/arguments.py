@@ -18,8 +18,8 @@ from semraft.inference.optics.frames import FrameShape
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.optics.stated_lens import StatedLens
 from semraft.models.inputs import MIN_SIZE_PX
-from semraft.notices import warn
 from semraft.sample import Image, Mask
+from semraft.system.notices import warn
 
 ASPECT_TOLERANCE = 0.05
 """The relative difference of aspect ratios that rounding the sides of a reduced image can explain."""

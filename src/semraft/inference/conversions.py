@@ -10,11 +10,11 @@ from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
 from semraft.imaging.sizes import MAX_SIDE_PX, reduced_size
-from semraft.notices import option
 from semraft.ops.color import flow_to_color
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Flow, Image
 from semraft.storage.npz import MAX_PIXELS
+from semraft.system.notices import option
 
 MAX_OVERSHOOT = 64
 """The gray levels by which a float image may leave 0..255, as after bicubic resizing."""

@@ -19,10 +19,10 @@ from semraft.inference.segmentation import (
 )
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, get_class_list, reference_tensor
-from semraft.notices import option
 from semraft.ops.class_lists import common_lookup, find_class, quote_names
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import ClassList, Image, Mask
+from semraft.system.notices import option
 
 MIN_AREA_FRAC = 0.0005
 """A region that covers a smaller fraction of the frame is not an object."""

@@ -6,7 +6,7 @@ from typing import Any
 
 import torch
 
-from semraft import runtime, shipped
+from semraft import runtime
 from semraft.config import CorrelationKind
 from semraft.config.architectures import ARCHITECTURES
 from semraft.inference.settings import require_one_of
@@ -16,12 +16,13 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, get_architecture, reference_tensor
 from semraft.models.plugin_facts import inspect_network
 from semraft.models.weights import load_model
-from semraft.notices import option, warn
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.runs.find import spell_weights
+from semraft.storage import shipped
 from semraft.storage.paths import PathName
+from semraft.system.notices import option, warn
 
 
 def load(

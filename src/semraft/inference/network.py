@@ -19,7 +19,6 @@ from semraft.models.encoder import STRIDE
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.notices import option, warn
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.backends import NETWORK_TURN, autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
@@ -27,6 +26,7 @@ from semraft.runtime import has_automatic_gpu
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 from semraft.sample.samples import map_fields
 from semraft.system.full_memory import naming_memory_remedies
+from semraft.system.notices import option, warn
 
 EARLY_UPDATES = 6
 """The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.

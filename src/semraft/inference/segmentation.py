@@ -14,8 +14,8 @@ from semraft.models.custom import unwrap_module
 from semraft.models.inputs import size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.notices import option
 from semraft.sample import IGNORE_LABEL, Image, Labels
+from semraft.system.notices import option
 
 ClassScores = Float32[np.ndarray, "_ _ _"]
 """One map (h, w) per class, and a last one for black bars. The maps span the frame at any resolution."""

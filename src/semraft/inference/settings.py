@@ -13,7 +13,7 @@ from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.weights import allows_short_pass
-from semraft.notices import option
+from semraft.system.notices import option
 
 TopPadding = Literal["half", "none"]
 """How much of the vertical padding goes above the image: half (RAFT on Sintel) or none (on KITTI)."""

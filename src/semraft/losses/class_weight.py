@@ -17,9 +17,9 @@ from semraft.losses.auxiliary_term import Term, TermInputs
 from semraft.losses.chosen_classes import Weights, class_weight_tables
 from semraft.losses.flow_loss import pixel_losses, supervised_pixels, uses_mixture
 from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
-from semraft.notices import warn
 from semraft.ops.classes import THINGS
 from semraft.sample import MAX_FLOW_PX, required, trusted_pixels
+from semraft.system.notices import warn
 
 MIN_FRAC = 0.01
 """The divisor is at least this fraction of the supervised pixels, which limits the weight of one pixel."""

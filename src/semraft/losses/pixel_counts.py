@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from jaxtyping import Int64
 from torch import Tensor
 
-from semraft.notices import option
+from semraft.system.notices import option
 
 Counts = list[Int64[Tensor, "..."]]
 """The number of pixels of each masked mean, in the order of the calls."""

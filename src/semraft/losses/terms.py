@@ -15,7 +15,7 @@ from semraft.losses.photometric import CENSUS
 from semraft.losses.segmentation import SEGMENTATION, TEMPORAL_CONSISTENCY
 from semraft.losses.self_supervised import TRANSFORM_CONSISTENCY, ZERO_FORCING
 from semraft.losses.smoothness import GRADIENT_MATCHING, SEMANTIC_V1, SMOOTHNESS
-from semraft.notices import option
+from semraft.system.notices import option
 
 TERMS: dict[str, Term] = {
     "semantic-v1": SEMANTIC_V1,

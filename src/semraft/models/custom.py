@@ -19,10 +19,10 @@ from semraft.models.inputs import check_call, reject_keywords, size_multiple_of
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.models.with_heads import NetworkWithHeads
-from semraft.notices import option
 from semraft.ops.mixture import expected_error
 from semraft.sample import Prediction, required
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
+from semraft.system.notices import option
 
 CUSTOM_ARCHITECTURES: dict[str, Callable[[], FlowNetwork]] = {}
 """The architectures of the active plugins (`semraft.plugins.use_plugins`), by name."""

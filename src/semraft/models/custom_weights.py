@@ -12,10 +12,10 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES, with_names_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import add_extras, extras_of
 from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
 from semraft.runs.find import is_run
-from semraft.shipped import TORCHVISION, public
+from semraft.storage.shipped import TORCHVISION, public
 from semraft.storage.user_code import PluginError, PluginRecord, describe_missing, describe_plugin_change
+from semraft.system.notices import option, warn
 
 
 def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:

@@ -13,17 +13,17 @@ from typing import Any, TypeVar
 import torch
 from safetensors import SafetensorError
 
-from semraft.extras import install_command
-from semraft.notices import inform
-from semraft.shipped.hugging_face import (
+from semraft.storage.paths import expand_home
+from semraft.storage.shipped.hugging_face import (
     cached_file,
     find_file,
     first_sentence,
     looks_like_path,
     quiet_loggers,
 )
-from semraft.shipped.public import TIMEOUT_S
-from semraft.storage.paths import expand_home
+from semraft.storage.shipped.public import TIMEOUT_S
+from semraft.system.extras import install_command
+from semraft.system.notices import inform
 
 Loaded = TypeVar("Loaded")
 SETTINGS = "config.json"

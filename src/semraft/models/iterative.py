@@ -45,7 +45,6 @@ from semraft.models.refinement import (
     with_padded_cells,
 )
 from semraft.models.with_heads import NetworkWithHeads
-from semraft.notices import option, warn
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.kernels.conv2d import in_fast_format
@@ -53,6 +52,7 @@ from semraft.ops.kernels.switch import is_tracing, is_transformed
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
+from semraft.system.notices import option, warn
 
 
 class IterativeNetwork(NetworkWithHeads):

@@ -17,8 +17,8 @@ import torch
 from torch import Tensor
 
 from semraft.config import KernelChoice
-from semraft.notices import option, warn
 from semraft.ops.kernels.switch import choose_for_process, needs_plain
+from semraft.system.notices import option, warn
 from semraft.system.shared_state import process_lock
 
 TOLERANCE = 1e-4

@@ -22,9 +22,9 @@ from semraft.models.conditioning import conditioning_of
 from semraft.models.heads import INTEGER_TENSORS, backbone_of, heads_of, is_of_head
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.state_dicts import shorten
-from semraft.notices import option
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.sample import ClassList
+from semraft.system.notices import option
 
 CANDIDATES: tuple[tuple[Layout, str], ...] = tuple(
     (layout, arch)

@@ -14,9 +14,9 @@ from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
 from semraft.models.own_members import reject_hidden_layer, replaceable
-from semraft.notices import option
 from semraft.sample import ClassList, NamedClass, Prediction, required
 from semraft.storage.user_code import PluginRecord
+from semraft.system.notices import option
 from semraft.system.shared_state import process_lock
 
 Module = TypeVar("Module", bound=nn.Module)

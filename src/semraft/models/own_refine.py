@@ -17,8 +17,8 @@ import torch
 from torch import Tensor, nn
 
 from semraft.models.refinement import EncodedPair, Refinement, WatchedPair, watch_as
-from semraft.notices import warn
 from semraft.sample import Prediction
+from semraft.system.notices import warn
 
 
 class _DescribedPair(WatchedPair):

@@ -12,7 +12,7 @@ from semraft.models.batch_norm import batch_norms, has_statistics
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, get_architecture, get_flow_loss
-from semraft.notices import inform, warn
+from semraft.system.notices import inform, warn
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)

@@ -6,7 +6,7 @@ from typing import Any
 
 from torch import Tensor
 
-from semraft.notices import join_some, warn
+from semraft.system.notices import join_some, warn
 
 WRAPPERS = ("model", "state_dict", "model_state_dict", "model_state", "net", "network", "module")
 """The usual keys of the state dict. They are preferred to others, such as the key of a moving average."""

@@ -11,10 +11,10 @@ from semraft.models.tensor_files import read_tensors
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import own_weights_file, run_of
 from semraft.runs.schema import Environment, Stage
-from semraft.shipped import shipped_names
-from semraft.shipped.public import identify
 from semraft.storage.hashes import file_sha256
 from semraft.storage.records import DamagedFile, parse_json, read_json, validate_schema
+from semraft.storage.shipped import shipped_names
+from semraft.storage.shipped.public import identify
 
 HISTORY = "history"
 """The entry of a checkpoint with its stages as JSON text."""

@@ -32,13 +32,13 @@ from semraft.models.layouts import (
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.models.tensor_files import read_tensors
-from semraft.notices import option
 from semraft.runs.find import resolve_checkpoint
-from semraft.shipped import card, is_shipped, weights_file
 from semraft.storage.hashes import digest_name
 from semraft.storage.records import DamagedFile, validate_schema
+from semraft.storage.shipped import card, is_shipped, weights_file
 from semraft.storage.user_code import PluginError, PluginRecord
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
+from semraft.system.notices import option
 
 CHECKPOINT_VERSION = FORMAT_VERSIONS["checkpoint"]
 """The format version of a checkpoint. It is stored under the key `semraft`, which identifies the file."""

@@ -10,10 +10,10 @@ import numpy as np
 from jaxtyping import UInt8
 
 from semraft.config.class_names import find_name
-from semraft.notices import join_some
 from semraft.ops.classes import CLASSES, THINGS, Color
 from semraft.sample import IGNORE_LABEL, ClassList, NamedClass
 from semraft.sample.classes import MAX_CLASSES
+from semraft.system.notices import join_some
 
 Lookup = UInt8[np.ndarray, " 256"]
 """A table from the ids of one list to those of another, with 255 for ids that have no counterpart."""

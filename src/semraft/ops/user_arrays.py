@@ -8,10 +8,10 @@ import torch
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.notices import warn
 from semraft.ops import warp as warping
 from semraft.ops.bounds import in_frame
 from semraft.ops.color import UNKNOWN_FLOW_PX, flow_to_color
+from semraft.system.notices import warn
 
 MAX_FEW_VALUES = 32
 """A channel with at most this many values is a map of ids."""

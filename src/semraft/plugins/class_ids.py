@@ -4,9 +4,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from semraft.data.labels.stale_ids import has_stale_ids
-from semraft.notices import warn
 from semraft.ops.class_lists import has_other_ids
 from semraft.sample import ClassList, DamagedFile, FlowDataset, FlowSample
+from semraft.system.notices import warn
 
 
 def without_stale_ids(sample: FlowSample, classes: ClassList, dataset: str) -> FlowSample:

@@ -10,12 +10,12 @@ import numpy as np
 from semraft.data.checks.sample_checks import find_sample_fault
 from semraft.data.datasets.pairs import read_whole
 from semraft.data.stills import has_one_frame
-from semraft.notices import option
 from semraft.plugins.class_ids import without_stale_ids, without_unused_classes
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.loading import Plugin, import_in_worker
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.storage.user_code import PluginError, locate, report_errors
+from semraft.system.notices import option
 from semraft.system.workers import PackedFunction
 
 _FUNCTIONS = ("read", "read_window", "hide", "origin")

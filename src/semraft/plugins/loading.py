@@ -15,12 +15,12 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from semraft.notices import option, warn
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.neighbors import Neighborhood
 from semraft.plugins.plugin_code import PluginCode
 from semraft.storage.paths import PathName, user_path
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, report_errors
+from semraft.system.notices import option, warn
 from semraft.system.shared_state import process_lock
 
 PluginSource = PathName | ModuleType

@@ -16,12 +16,12 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
-from semraft.notices import warn
 from semraft.plugins.folders import root_of
 from semraft.plugins.importlib_bootstrap import import_in_context
 from semraft.plugins.namesakes import Namesakes, family_of
 from semraft.plugins.plugin_code import PluginCode, file_of
 from semraft.plugins.source_code import imports_in_function
+from semraft.system.notices import warn
 
 _importing: ContextVar[tuple["Neighborhood", ExitStack] | None] = ContextVar("importing", default=None)
 """The plugin for which this thread is importing, and what must be undone afterwards."""

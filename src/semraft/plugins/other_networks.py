@@ -6,10 +6,10 @@ from dataclasses import replace
 from semraft.config import LossConfig, ModelConfig, RunConfig, TermConfig, changed, term_text
 from semraft.config.architectures import Architecture, FlowLoss, architecture_of
 from semraft.config.recipes import RECIPES
-from semraft.notices import inform, warn
 from semraft.plugins.loading import registries
 from semraft.plugins.registry import defines_network
-from semraft.shipped.public import find_downloadable
+from semraft.storage.shipped.public import find_downloadable
+from semraft.system.notices import inform, warn
 
 GRADIENT_SCALES: dict[FlowLoss, float] = {"l1": 1.0, "laplace-mixture": 0.5}
 """The size of each flow loss's gradient where the flow is certain. The mixture averages the two components of

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 from semraft.config import ModelConfig, RunConfig
 from semraft.config.run import PLUGIN_WEIGHTS
-from semraft.notices import inform, option
 from semraft.plugins.registry import defines_network
-from semraft.shipped import shipped_names
-from semraft.shipped.public import find_downloadable
+from semraft.storage.shipped import shipped_names
+from semraft.storage.shipped.public import find_downloadable
+from semraft.system.notices import inform, option
 
 
 def select_own_weights(

@@ -6,7 +6,6 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from semraft.notices import warn
 from semraft.plugins.loading import (
     KINDS,
     REGISTRY_LOCK,
@@ -17,6 +16,7 @@ from semraft.plugins.loading import (
     registries,
 )
 from semraft.storage.user_code import PluginError, changed_files
+from semraft.system.notices import warn
 
 _NAME = re.compile(r"[a-z][\w-]*")
 """The form of a part's name. Commas, colons and equal signs separate values on the command line."""

@@ -7,8 +7,8 @@ from pathlib import Path
 from semraft.config import ModelConfig, RunConfig, changed
 from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
-from semraft.shipped import hugging_face, public, shipped_names
 from semraft.storage.paths import expand_home
+from semraft.storage.shipped import hugging_face, public, shipped_names
 
 
 def resolve_config(

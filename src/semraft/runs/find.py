@@ -5,13 +5,13 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from semraft.notices import warn
 from semraft.runs.checkpoints import LAST, kept_checkpoints
 from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
 from semraft.runs.study_layout import STUDY
-from semraft.shipped import hugging_face, shipped_names
-from semraft.shipped.public import find_downloadable
 from semraft.storage.paths import PathName, absolute_path, expand_home
+from semraft.storage.shipped import hugging_face, shipped_names
+from semraft.storage.shipped.public import find_downloadable
+from semraft.system.notices import warn
 
 
 def find_runs(folder: Path) -> list[Path]:

@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import IO
 
-from semraft.notices import warn
 from semraft.system.locks import NO_LOCKS, LockHeld, take_signed
+from semraft.system.notices import warn
 
 LOCK = "training.lock"
 """The lock file in a run directory. It names the process that holds the lock, and remains after it exits."""

@@ -6,8 +6,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.notices import warn
 from semraft.storage.table_rows import ListEntry, read_list
+from semraft.system.notices import warn
 
 _RGB = r"(?P<color>\d+[\s,]+\d+[\s,]+\d+)"
 _COLORED_LINES = (

@@ -3,10 +3,10 @@
 from pathlib import Path
 from typing import TypedDict, TypeVar
 
-from semraft.notices import option
 from semraft.storage.atomic import append_to, open_shared
 from semraft.storage.records import read_lines
 from semraft.system.files import when_closed
+from semraft.system.notices import option
 
 RECORD = ".semraft-predict.jsonl"
 """The file in an output folder that lists what semraft has written there, one name per line."""

@@ -12,8 +12,8 @@ from functools import cache
 from importlib import resources
 from pathlib import Path
 
-from semraft.notices import warn
 from semraft.storage.code_digests import code_digest
+from semraft.system.notices import warn
 
 PACKAGE = Path(__file__).parents[1]
 RELEASED_CODE = Path(__file__).with_name("released_code.json")

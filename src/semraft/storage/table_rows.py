@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
-from semraft.notices import warn
 from semraft.storage.records import DamagedFile, parse_json
 from semraft.storage.spreadsheet import decode_text, unescape_formula
+from semraft.system.notices import warn
 
 Choice = TypeVar("Choice")
 DELIMITERS = ",;\t|"

@@ -8,10 +8,10 @@ from pathlib import PureWindowsPath
 from traceback import extract_tb
 from typing import NamedTuple, NotRequired, TypedDict
 
-from semraft import notices
-from semraft.notices import option
 from semraft.storage.hashes import digest_name
+from semraft.system import notices
 from semraft.system.full_memory import is_out_of_memory
+from semraft.system.notices import option
 from semraft.system.quoting import shell_command
 
 OWN_FILE = "."

@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from semraft import notices
 from semraft.config import load_config
-from semraft.notices import flag_of, option
 from semraft.studies.job import Job
 from semraft.studies.precision import fixes_precision
 from semraft.studies.study import START, Study, protocol_changes, settings_of
+from semraft.system import notices
+from semraft.system.notices import flag_of, option
 from semraft.system.quoting import shell_command
 
 STEPS = "optim.steps"

@@ -15,7 +15,6 @@ from semraft.data import needs_root
 from semraft.data.incomplete import describe_incomplete
 from semraft.evaluation.availability import unavailable_on
 from semraft.evaluation.validate import Validation
-from semraft.notices import option, warn
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.schema import Environment, RequiredRoles
@@ -27,6 +26,7 @@ from semraft.studies.job import Job
 from semraft.studies.plan import jobs_of, plugin_changes
 from semraft.studies.preflight import started_jobs
 from semraft.studies.study import Study
+from semraft.system.notices import option, warn
 from semraft.training import run_data
 from semraft.training.head_training import adapt_to_heads
 from semraft.training.records.data_changes import find_changes, find_lost_scores

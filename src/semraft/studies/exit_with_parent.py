@@ -11,8 +11,8 @@ that has a checkpoint to save.
 
 import sys
 
-from semraft.engine.worker import GRACE_S
 from semraft.studies.slurm import terminate_job_steps
+from semraft.system.engine.worker import GRACE_S
 from semraft.system.processes import lead_group
 
 

@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import load_config
-from semraft.notices import option
-from semraft.outputs.checks import require_unused
 from semraft.results.analysis.study_file import RUNS, STUDY, read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results, write_text
+from semraft.runs.outputs.checks import require_unused
 from semraft.runs.study_layout import START
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
 from semraft.studies.study import JOBS, OptionalReferences, Study, settings_of, with_seeds
 from semraft.studies.weights import weights_checksums
+from semraft.system.notices import option
 from semraft.training.records.release import rules_of_study
 
 

@@ -9,17 +9,17 @@ from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.config.resumable import MICRO_BATCH
-from semraft.engine.local import local_engine, share_cores, visible_gpus
-from semraft.engine.ray_cluster import ray_engine, require_cluster
-from semraft.engine.tasks import Engine
-from semraft.notices import inform, option, warn
 from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
 from semraft.studies.plan import jobs_of
 from semraft.studies.study import Study
 from semraft.system import linux_needed
+from semraft.system.engine.local import local_engine, share_cores, visible_gpus
+from semraft.system.engine.ray_cluster import ray_engine, require_cluster
+from semraft.system.engine.tasks import Engine
 from semraft.system.limits import usable_cores, usable_memory
+from semraft.system.notices import inform, option, warn
 
 SLURM_LAUNCHERS = ("srun", "salloc", "sbatch")
 WORKERS_ON_RAY = 4

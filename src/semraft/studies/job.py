@@ -16,9 +16,6 @@ from pathlib import Path
 from typing import IO, Literal, TypedDict
 
 from semraft.config import RunConfig, load_config
-from semraft.engine.tasks import Slot
-from semraft.engine.worker import GRACE_S
-from semraft.notices import flag_of
 from semraft.results.analysis.study_file import RUNS
 from semraft.runs.checkpoints import BEST, LAST, checkpoint_name
 from semraft.runs.device_log import DEVICE_LOG
@@ -37,8 +34,11 @@ from semraft.runs.schema import MetricsLine
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS, settings_of
+from semraft.system.engine.tasks import Slot
+from semraft.system.engine.worker import GRACE_S
 from semraft.system.files import remove_file, when_closed
 from semraft.system.locks import NO_LOCKS, lock_file, take_inheritable
+from semraft.system.notices import flag_of
 from semraft.system.processes import ProcessGroup
 from semraft.system.quoting import shell_command
 from semraft.training.records.resuming import has_finished

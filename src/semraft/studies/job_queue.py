@@ -14,11 +14,11 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import fields, replace
 from time import sleep
 
-from semraft.engine.tasks import NoSlotLeft, Slot, SlotFailed, SlotUnsuitable, Submit
-from semraft.notices import inform, warn
 from semraft.runs.device_log import read_device_log
 from semraft.studies.hardware import gpu_index
 from semraft.studies.job import STOPPED, TAKEN, Job, device_log_of, is_running, last_error, run_job
+from semraft.system.engine.tasks import NoSlotLeft, Slot, SlotFailed, SlotUnsuitable, Submit
+from semraft.system.notices import inform, warn
 
 DEVICE_FAILED = TAKEN - 1
 """The result of a job whose device has failed, if Ray or a launcher chooses the devices."""

@@ -11,7 +11,6 @@ from typing import Any
 
 from semraft.config import LossConfig, RunConfig, changed, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS
-from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, describe_new_edits, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
@@ -26,6 +25,7 @@ from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
 from semraft.studies.study import START, Study, protocol_changes, settings_of
+from semraft.system.notices import option, warn
 from semraft.training.records.resuming import find_latest_checkpoint
 
 

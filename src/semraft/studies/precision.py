@@ -5,12 +5,12 @@ from contextlib import suppress
 from dataclasses import replace
 
 from semraft.config import load_config
-from semraft.notices import option
 from semraft.runs.device_log import read_device_log
 from semraft.runs.directory import CONFIG, has_results
 from semraft.storage.records import DamagedFile
 from semraft.studies.job import Job, clear_empty_run, device_log_of, if_idle, is_running
 from semraft.studies.study import Study
+from semraft.system.notices import option
 
 
 def fixes_precision(job: Job) -> bool:

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import load_config
-from semraft.notices import option
 from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
@@ -29,6 +28,7 @@ from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
 from semraft.studies.study import Study, protocol_changes, settings_of
+from semraft.system.notices import option
 
 SETTLED = ("precision", "model.batch_norm")
 """The fields whose value `auto` is resolved by each run, depending on its machine and weights."""

@@ -3,9 +3,6 @@
 from collections.abc import Sequence
 from contextlib import suppress
 
-from semraft.engine.bytecode import cache_bytecode
-from semraft.engine.tasks import Engine
-from semraft.notices import join_some, warn
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.study_file import INITIAL
 from semraft.runs.device_log import read_device_log
@@ -18,7 +15,10 @@ from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
 from semraft.studies.job_queue import NO_GPU, JobQueue
 from semraft.studies.precision import precision_warning
 from semraft.studies.preflight import check_comparable, find_versions, started_jobs
+from semraft.system.engine.bytecode import cache_bytecode
+from semraft.system.engine.tasks import Engine
 from semraft.system.files import remove_file
+from semraft.system.notices import join_some, warn
 from semraft.system.progress_bar import ProgressBar, print_result
 
 WATCH_S = 1.0

@@ -14,12 +14,10 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
-from semraft.engine.tasks import Engine
-from semraft.notices import collect_warnings, inform, join_some, option, warn
-from semraft.outputs.checks import require_output_folder
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
+from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.study_layout import StudyInputs
 from semraft.studies.folder import record_started_runs, require_same_study, started_variants
 from semraft.studies.hardware import engine, require_hardware, require_valid_options, study_gpus
@@ -31,6 +29,8 @@ from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_init
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import JOBS, START, OptionalReferences, Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
+from semraft.system.engine.tasks import Engine
+from semraft.system.notices import collect_warnings, inform, join_some, option, warn
 from semraft.training.records.resuming import restore_last_checkpoint
 
 

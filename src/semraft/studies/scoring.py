@@ -10,7 +10,6 @@ from semraft.evaluation.evaluate import Evaluation, logged_metrics
 from semraft.evaluation.score_files import describe_evaluations
 from semraft.evaluation.score_table import remarks_on_runs
 from semraft.models.custom_weights import names_plugin_network
-from semraft.notices import warn
 from semraft.results.analysis.break_wording import describe_broken
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import (
@@ -26,6 +25,7 @@ from semraft.results.report.score_grids import difference_grids, score_grids
 from semraft.results.report.tables import Row, tables
 from semraft.results.report.text_layout import wrap
 from semraft.runs.find import holds_runs, is_built_in_name
+from semraft.system.notices import warn
 
 SUMMARY_KEYS = (
     *("base", "against", "variants", "means", "comparisons", "further", "controls"),

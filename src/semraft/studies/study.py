@@ -11,7 +11,6 @@ from typing import Any
 
 from semraft.config import RunConfig, changed, flat, to_json
 from semraft.config.resumable import PLACES
-from semraft.notices import option
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
@@ -20,6 +19,7 @@ from semraft.runs.study_layout import START as START
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
+from semraft.system.notices import option
 
 NAMES = ("recipe", "seed", "output")
 """The configuration fields that identify a run. The study sets them for each job."""

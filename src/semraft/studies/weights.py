@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import TypedDict
 
 from semraft.config import changed, load_config
-from semraft.notices import option, warn
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.find import own_weights_file
@@ -17,6 +16,7 @@ from semraft.storage.records import read_json
 from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
 from semraft.studies.study import Study
+from semraft.system.notices import option, warn
 
 
 class _Record(TypedDict, total=False):

@@ -1,6 +1,6 @@
-"""What differs between Linux, macOS and Windows. No other package asks which system it runs on.
+"""What semraft needs from the machine: processes, signals, limits, optional packages and notices.
 
-This package does not import torch.
+No other package asks whether it runs on Linux, macOS or Windows. This package does not import torch.
 """
 
 import sys

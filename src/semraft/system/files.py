@@ -19,8 +19,8 @@ from time import sleep
 from typing import BinaryIO, TypeVar
 
 from semraft import system
-from semraft.notices import warn
 from semraft.system.locks import lock_file
+from semraft.system.notices import warn
 
 Result = TypeVar("Result")
 

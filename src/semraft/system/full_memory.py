@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from semraft.notices import option
+from semraft.system.notices import option
 
 _OF_CPU = re.compile(r"CPUAllocator")
 _OF_GPU = re.compile(

@@ -18,7 +18,7 @@ from multiprocessing import queues, util
 from multiprocessing.context import BaseContext, SpawnContext, SpawnProcess
 from typing import Any, Generic, TypeVar
 
-from semraft import notices
+from semraft.system import notices
 from semraft.system.shared_state import process_lock
 from semraft.system.signals import ignore_stop_signals
 

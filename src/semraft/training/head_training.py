@@ -12,8 +12,8 @@ from semraft.losses.terms import TERMS
 from semraft.models.decoder import UNetDecoder
 from semraft.models.heads import given_by
 from semraft.models.network import FlowNetwork
-from semraft.notices import option
 from semraft.sample import DamagedFile, FlowBatch, FlowDataset, spread
+from semraft.system.notices import option
 
 MEASURED_FRAMES = 5
 """Number of frames per dataset whose height is read."""

@@ -12,8 +12,8 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
-from semraft.notices import collect_warnings
 from semraft.ops.kernels.backends import cpu_by_default, has_autocast, without_autocast
+from semraft.system.notices import collect_warnings
 from semraft.system.workers import is_spawned_worker
 from semraft.training.device import training_device
 from semraft.training.monitor.gradient_stats import separates_terms

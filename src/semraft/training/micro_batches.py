@@ -15,9 +15,9 @@ from semraft.losses.objective import Objective
 from semraft.losses.pixel_counts import Counts, MicroBatchCounts, add_counts, using_counts
 from semraft.losses.terms import TERMS
 from semraft.models.encoder import STRIDE
-from semraft.notices import option
 from semraft.sample import FlowBatch, Prediction
 from semraft.system.full_memory import naming_memory_remedies
+from semraft.system.notices import option
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 

@@ -7,9 +7,9 @@ from functools import partial
 from semraft.config import RunConfig
 from semraft.data.datasets.pairs import UNKNOWN, placeholders
 from semraft.losses.terms import TERMS, suggest_option
-from semraft.notices import warn
 from semraft.sample import FlowDataset, FlowSample, required
 from semraft.sample.samples import CLASS_FIELDS
+from semraft.system.notices import warn
 
 
 def complete_mixture(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:

@@ -17,25 +17,25 @@ from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
-from semraft.extras import install_command
 from semraft.losses.terms import TERMS
 from semraft.models.network import get_class_list
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
 from semraft.models.training_history import history_of, history_of_run
-from semraft.notices import collect_warnings, inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
-from semraft.outputs.checks import require_output_folder
 from semraft.plugins.records import recorded_plugins, require_parts, used_plugins
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
+from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.schema import CodeEdits, Environment, RunData, warnings_of
 from semraft.runs.study_layout import study_of
 from semraft.storage.hashes import file_sha256
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
+from semraft.system.extras import install_command
+from semraft.system.notices import collect_warnings, inform, option, warn
 from semraft.system.progress_bar import ProgressBar
 from semraft.training import run_data
 from semraft.training.checks.decoder_classes import label_warnings, settle_classes

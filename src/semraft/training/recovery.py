@@ -7,7 +7,6 @@ import torch
 
 from semraft.config import RunConfig
 from semraft.distributed import TrainingFailed, largest_over_processes
-from semraft.notices import option, warn
 from semraft.results.diagnosis.rollback import (
     GOES_BACK,
     MAX_ROLLBACKS,
@@ -22,6 +21,7 @@ from semraft.runs import directory
 from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, numbered_checkpoints
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.files import remove_file, stays_open
+from semraft.system.notices import option, warn
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, link_checkpoint
 

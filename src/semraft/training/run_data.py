@@ -31,9 +31,9 @@ from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
-from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RequiredRoles, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset
+from semraft.system.notices import option, warn
 from semraft.training.checks.weighted_classes import check_weighted_classes
 from semraft.training.head_training import adapt_to_heads, check_head_training
 from semraft.training.mixed_fields import complete_mixture

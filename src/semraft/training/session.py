@@ -14,7 +14,6 @@ from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.models.network import reference_tensor
-from semraft.notices import inform, option, warn
 from semraft.runs import directory
 from semraft.runs.checkpoints import LAST, checkpoint_name
 from semraft.runs.device_log import logging_validation
@@ -23,6 +22,7 @@ from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.system.files import remove_file, stays_open
 from semraft.system.full_memory import naming_memory_remedies
+from semraft.system.notices import inform, option, warn
 from semraft.system.progress_bar import print_result
 from semraft.system.quoting import shell_command
 from semraft.system.stop_requests import catching_stop_signals, interruptible_wait

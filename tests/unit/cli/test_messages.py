@@ -1,7 +1,8 @@
 import pytest
 
-from semraft import SemraftWarning, notices
+from semraft import SemraftWarning
 from semraft.cli import main
+from semraft.system import notices
 
 
 def speak() -> None:

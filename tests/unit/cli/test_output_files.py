@@ -12,7 +12,7 @@ import pytest
 
 from semraft.cli.main import main, run
 from semraft.data.synthetic.world import export
-from semraft.outputs.checks import require_writable
+from semraft.runs.outputs.checks import require_writable
 from semraft.system.signals import TERMINATING_SIGNALS
 from tests.e2e.small_study import write_inputs
 
@@ -132,7 +132,7 @@ def test_a_terminated_command_removes_its_partial_output(
 def test_a_read_only_folder_leads_to_the_option(command, flag, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     refusal = PermissionError(errno.EACCES, "Permission denied")  # Permissions would not stop root.
-    monkeypatch.setattr("semraft.outputs.checks.TemporaryFile", Mock(side_effect=refusal))
+    monkeypatch.setattr("semraft.runs.outputs.checks.TemporaryFile", Mock(side_effect=refusal))
     assert run(command.split()) == 2
     assert capsys.readouterr().err.endswith(f"{flag}\n")
 

@@ -7,8 +7,8 @@ from semraft.cli import study_commands
 from semraft.cli.main import run
 from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
-from semraft.notices import SemraftWarning
 from semraft.studies.experiments.catalog import STUDIES
+from semraft.system.notices import SemraftWarning
 
 
 @pytest.mark.parametrize(

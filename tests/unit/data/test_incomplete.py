@@ -43,7 +43,7 @@ def test_a_pair_stays_without_the_fields_of_its_missing_file(lost, split, comple
 
 
 @pytest.mark.parametrize(("archive", "role"), [("instance", "moving1"), ("class", "labels1")])
-@pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_a_baseline_resumes_and_names_the_scored_files_that_are_gone(archive, role, complete, tmp_path):
     def opened(root):
         train, val = (open_dataset("virtual-kitti", root, split, WorldConfig()) for split in ("train", "val"))

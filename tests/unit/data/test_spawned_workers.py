@@ -22,8 +22,8 @@ from semraft.data.loader import training_batches
 from semraft.data.sample_cache import keep_in_memory
 from semraft.data.subsets import limit_pairs
 from semraft.data.synthetic.world.export import synthesize
-from semraft.notices import SemraftWarning
 from semraft.sample import FlowDataset
+from semraft.system.notices import SemraftWarning
 from tests.patience import PATIENCE_S
 from tests.preloaded import start_python, wait_for_exit
 from tests.systems import needs_signals

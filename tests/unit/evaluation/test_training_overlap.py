@@ -17,7 +17,7 @@ from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.models import correlation
 from semraft.models.raft import raft_tiny
-from semraft.shipped import public, weights_file
+from semraft.storage.shipped import public, weights_file
 from semraft.training import loop
 from semraft.training.checks.weight_warnings import weight_warnings
 from tests.unit.data.fake_trees import enlarge_frames, write_sintel

@@ -13,7 +13,7 @@ import semraft
 from semraft.cli import main
 from semraft.inference.identity.networks import fingerprint_of
 from semraft.inference.loading import describe_network
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 
 NETWORKS = """
 import torch

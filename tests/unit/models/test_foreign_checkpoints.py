@@ -19,8 +19,8 @@ import semraft
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.models.tensor_files import digest_of, read_tensors
-from semraft.notices import SemraftWarning
 from semraft.storage.records import DamagedFile
+from semraft.system.notices import SemraftWarning
 
 WRAPPERS = {
     "parallel": nn.DataParallel,

@@ -9,10 +9,10 @@ from semraft.compat.stored_runs import study_as_begun
 from semraft.config import changed, to_json
 from semraft.config.recipes import RECIPES
 from semraft.losses.terms import TERMS
-from semraft.notices import SemraftWarning
 from semraft.plugins.registry import use_plugins
 from semraft.studies import runner
 from semraft.studies.study import Study, override
+from semraft.system.notices import SemraftWarning
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
 

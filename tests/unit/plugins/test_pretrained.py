@@ -93,7 +93,7 @@ def test_a_network_states_whether_it_is_pretrained_or_the_inference_is_reported(
         return network
 
     notices = []
-    monkeypatch.setattr("semraft.notices.logger.info", notices.append)
+    monkeypatch.setattr("semraft.system.notices.logger.info", notices.append)
     expected = arch != "random" if stated is None else stated
     assert bool(weights_of(build)) == expected
     assert sum(f"is_pretrained = {not expected}" in text for text in notices) == (stated is None)

@@ -12,7 +12,6 @@ from semraft.cli.main import run
 from semraft.compat.stored_runs import study_as_begun
 from semraft.config import changed, to_json, with_terms
 from semraft.losses.terms import TERMS
-from semraft.notices import SemraftWarning
 from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.study_file import read_study
 from semraft.runs.directory import clear_records
@@ -23,6 +22,7 @@ from semraft.studies.hardware import local_engine
 from semraft.studies.job import run_job
 from semraft.studies.study import START, override
 from semraft.system.locks import take_inheritable
+from semraft.system.notices import SemraftWarning
 from semraft.training.records.release import rules_of_run
 from tests.unit.plugins.made import plugin_of
 from tests.unit.studies.fake_study import BASE, FAKE, STUDY, prints
@@ -154,7 +154,7 @@ def test_a_run_that_starts_again_follows_the_release_of_its_study(release, monke
     assert rules_of_run(job.run, resume=False).release == read_study(FOLDER)["release"] == release
 
 
-@pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.mark.parametrize(("release", "factor"), [("0.8.0", 0.5), ("0.9.0", 1.0), ("0.10.0", 1.0)])
 def test_only_release_0_8_halved_a_plugins_weighted_flow_loss_on_sea_raft(release, factor, monkeypatch):
     base = changed(BASE, model={"arch": "sea-raft-s"}, loss={"flow": "laplace-mixture"})

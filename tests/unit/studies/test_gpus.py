@@ -19,9 +19,6 @@ import pytest
 
 from semraft.cli import main, stop
 from semraft.config import changed
-from semraft.engine.local import local_engine
-from semraft.engine.tasks import Slot
-from semraft.notices import SemraftWarning
 from semraft.runs.times import write_times
 from semraft.studies import job as job_module
 from semraft.studies import progress, runner
@@ -30,6 +27,9 @@ from semraft.studies.job import is_done, is_running, training_command
 from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
 from semraft.studies.study import override
+from semraft.system.engine.local import local_engine
+from semraft.system.engine.tasks import Slot
+from semraft.system.notices import SemraftWarning
 from tests.patience import PATIENCE_S
 from tests.unit.studies.fake_study import BASE, STUDY, wait_for
 

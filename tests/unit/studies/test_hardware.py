@@ -9,13 +9,13 @@ import pytest
 import torch
 
 from semraft.config import changed
-from semraft.notices import SemraftWarning
 from semraft.studies import hardware, run_memory
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.plan import jobs_of
 from semraft.studies.run_memory import estimate_run_bytes
 from semraft.studies.study import override
 from semraft.system import limits
+from semraft.system.notices import SemraftWarning
 
 VIPER = STUDIES["viper"]
 V1 = replace(

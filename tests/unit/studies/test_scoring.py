@@ -10,7 +10,7 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 from tests.e2e import small_study
 
 pytestmark = pytest.mark.extended

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from semraft import system
-from semraft.notices import SemraftWarning
 from semraft.storage import atomic
 from semraft.system import files
+from semraft.system.notices import SemraftWarning
 
 LONG = 3 * files.QUIET_ATTEMPTS
 

@@ -9,8 +9,8 @@ import torch
 
 import semraft
 from semraft import runtime
-from semraft.notices import SemraftWarning
 from semraft.system import limits
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.scheduling.workers import choose_workers
 
 GB = 2**30

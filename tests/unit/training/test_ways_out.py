@@ -21,10 +21,10 @@ from semraft.cli import main
 from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.distributed import Processes, TrainingFailed, TrainingStopped, lost_processes_named
-from semraft.notices import SemraftWarning
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
 from semraft.sample import DamagedFile
+from semraft.system.notices import SemraftWarning
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult

@@ -22,7 +22,6 @@ from semraft.data.identity import Identities
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
-from semraft.notices import join_some, limit_lines, option
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import (
     IGNORE_LABEL,
@@ -38,6 +37,7 @@ from semraft.sample import (
 from semraft.sample.datasets import count_text
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.limits import usable_cores
+from semraft.system.notices import join_some, limit_lines, option
 
 LABEL_FILES = 50
 """Number of evenly spaced label files that are read to identify the label table."""

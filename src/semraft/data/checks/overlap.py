@@ -15,9 +15,9 @@ from semraft.data import kind_of
 from semraft.data.files.locate import fold_name
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.identity import Identities
-from semraft.notices import join_some
 from semraft.sample import DamagedFile, FlowDataset, Pair, spread
 from semraft.storage.hashes import file_sha256
+from semraft.system.notices import join_some
 
 THUMBNAIL_SIZE = (64, 48)
 """Width and height at which frames are compared."""

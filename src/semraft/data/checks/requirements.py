@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from semraft.config import Conditioning
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
-from semraft.notices import option
 from semraft.sample import DamagedFile, FlowDataset
+from semraft.system.notices import option
 
 
 def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: str = "") -> None:

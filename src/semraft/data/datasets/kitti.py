@@ -15,8 +15,8 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
 from semraft.data.files.pictures import holds_ids
 from semraft.data.labels.taxonomy import kitti_instances
-from semraft.notices import warn
 from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
+from semraft.system.notices import warn
 
 IMAGES = {"kitti": "image_2", "kitti-2012": "colored_0"}
 OPTIONAL_FOLDERS = {

@@ -24,11 +24,11 @@ from semraft.data.datasets import pairs
 from semraft.data.files.pictures import read_image, whole
 from semraft.data.labels.taxonomy import read_labels
 from semraft.data.lidar import LidarFlow, lidar_flow, rigid, transform, vehicle_flow
-from semraft.notices import warn
 from semraft.ops.classes import with_background
 from semraft.sample import Choose, DamagedFile, Flow, FlowDataset, FramePart, Image, Mask, Pair, require_size
 from semraft.sample.datasets import files_to_read
 from semraft.storage.records import read_bytes, read_text
+from semraft.system.notices import warn
 
 IMAGES = "image_02/data"
 SCANS = "velodyne_points/data"

@@ -35,7 +35,6 @@ from semraft.data.labels.label_sizes import RESIZE_THEM, is_rescaled, resize_lab
 from semraft.data.labels.label_tables import LOOKED_AT
 from semraft.data.labels.native_classes import label_fields, native_classes
 from semraft.data.labels.taxonomy import read_source_ids
-from semraft.notices import option
 from semraft.sample import (
     AnyTable,
     Choose,
@@ -50,6 +49,7 @@ from semraft.sample import (
 )
 from semraft.sample.datasets import files_to_read
 from semraft.storage.table_rows import notify_once
+from semraft.system.notices import option
 from semraft.system.quoting import shell_command
 
 CLASSES_FILE = "classes.csv"

@@ -9,9 +9,9 @@ from semraft.data.files.masks import MaskGrid, grid_of_mask
 from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import read_grid
 from semraft.data.labels.converted import CONVERTED
-from semraft.notices import join_some, warn
 from semraft.sample import DamagedFile, Pair
 from semraft.storage.table_rows import notify_once
+from semraft.system.notices import join_some, warn
 
 MAX_NAMED = 20
 IN_DOUBT = (

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from semraft.data.datasets import pairs
 from semraft.data.labels.taxonomy import viper_instances
-from semraft.notices import join_some, warn
 from semraft.sample import FlowDataset, LabelTable, Pair, Problem
 from semraft.storage.paths import absolute_path
+from semraft.system.notices import join_some, warn
 
 WITHOUT_SECOND_FRAME = {
     *("train/006_00950", "train/008_01320", "train/014_02520", "train/026_00850"),

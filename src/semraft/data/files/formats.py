@@ -17,7 +17,6 @@ from jaxtyping import Bool, Float, Float32
 from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
-from semraft.extras import install_command
 from semraft.ops.color import UNKNOWN_FLOW_PX
 from semraft.sample import Choose, DamagedFile, FramePart
 from semraft.sample import require_size as require_same_size
@@ -25,6 +24,7 @@ from semraft.storage.atomic import atomic_write, write_bytes
 from semraft.storage.npz import npz_keys, read_npz, require_size
 from semraft.storage.paths import user_path
 from semraft.storage.records import read_bytes
+from semraft.system.extras import install_command
 
 Encoding = Literal["kitti", "virtual-kitti"]
 ENCODINGS: tuple[Encoding, ...] = get_args(Encoding)

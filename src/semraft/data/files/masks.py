@@ -10,9 +10,9 @@ from semraft.data.files import png
 from semraft.data.files.orientation import UPRIGHT, upright_size
 from semraft.data.files.pictures import holds_ids, is_grayscale, read_colors, read_grid, read_ids, write_ids
 from semraft.data.labels.label_sizes import is_rescaled
-from semraft.notices import warn
 from semraft.sample import FramePart
 from semraft.storage.records import read_bytes
+from semraft.system.notices import warn
 
 MaskGrid = Literal["upright", "stored", "unknown"]
 """The pixels of a photograph on which its mask was drawn."""

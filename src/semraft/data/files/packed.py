@@ -26,8 +26,7 @@ from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, r
 from semraft.data.files.locate import fold_name
 from semraft.data.files.packed_arrays import PackedFile
 from semraft.data.files.packed_pairs import ROLES, Images, PackedPair, pack_pair, stored_files
-from semraft.notices import inform, option
-from semraft.outputs.checks import require_empty_folder
+from semraft.runs.outputs.checks import require_empty_folder
 from semraft.sample import (
     OPTIONAL_FIELDS,
     Choose,
@@ -46,6 +45,7 @@ from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, array_fil
 from semraft.storage.paths import absolute_path, user_path
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
+from semraft.system.notices import inform, option
 
 VERIFIED_PAIRS = 8
 """The number of packed pairs per split that are read again before an unfinished pack is continued."""

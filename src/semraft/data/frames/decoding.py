@@ -13,8 +13,8 @@ from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 
 from semraft.data.frames.video import WHOLE, Cut, VideoIndex, is_leading, open_video, read_packets
-from semraft.notices import warn
 from semraft.sample import Image
+from semraft.system.notices import warn
 
 
 def read_frames(

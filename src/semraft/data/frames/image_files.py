@@ -23,8 +23,8 @@ from semraft.data.frames.sequences import (
 from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import WHOLE, Cut
-from semraft.notices import option
 from semraft.sample import DamagedFile, Image
+from semraft.system.notices import option
 
 
 def name_files(paths: Sequence[Path]) -> list[str]:

@@ -23,8 +23,8 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import MAX_PAIR_S, Timing
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, holds_video, index_video, join_chapters
-from semraft.notices import join_some, option
 from semraft.storage.paths import PathName, user_paths
+from semraft.system.notices import join_some, option
 
 MAX_NAMED_PAIRS = 5
 

@@ -20,8 +20,8 @@ from semraft.data.frames.sequences import (
     is_slower_rate,
 )
 from semraft.data.frames.time_lists import TIME_LISTS, read_times
-from semraft.notices import option
 from semraft.storage.paths import find_in_any_case
+from semraft.system.notices import option
 
 MIN_FRAMES_PER_S, MAX_FRAMES_PER_S = 1.0, 500.0
 """The range of the frame rates at which cameras record a drive."""

@@ -23,9 +23,9 @@ from jaxtyping import Float64, Int
 
 from semraft.data.frames.damage import captured_errors, has_lost_packets, is_cut_off, is_seam
 from semraft.data.frames.times import Gap, Timing, continuous_times, find_gaps
-from semraft.notices import option
 from semraft.storage.npz import MAX_PIXELS, require_size
 from semraft.storage.pickles import accepts_old_pickles
+from semraft.system.notices import option
 
 VIDEOS = (
     *(".mp4", ".avi", ".mov", ".mkv", ".webm", ".m4v", ".mts", ".m2ts", ".ts", ".mpg", ".mpeg"),

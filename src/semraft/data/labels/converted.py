@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from semraft.outputs.checks import require_unused
+from semraft.runs.outputs.checks import require_unused
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import relative_path

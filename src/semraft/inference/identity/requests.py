@@ -15,11 +15,11 @@ from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
 from semraft.inference.objects.labeling.label_folder import LabelRequest
 from semraft.inference.objects.readers.file_source import FileSource
-from semraft.notices import option, warn
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
 from semraft.storage.own_code import differing_files
 from semraft.storage.paths import user_path
+from semraft.system.notices import option, warn
 
 Request = dict[str, Any]
 USER_PARTS = "network code or settings"

@@ -20,9 +20,9 @@ from semraft.data.labels.taxonomy import LABEL_TABLES
 from semraft.inference.objects.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC
-from semraft.notices import option, warn
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL
+from semraft.system.notices import option, warn
 
 MAX_METERS = 5
 """The width and the height of a road user in meters stay below this number, which few boxes in pixels do."""

@@ -38,8 +38,8 @@ from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.readers.matching import InputFrames
 from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.readers.stacks import decode_scores
-from semraft.notices import warn, warn_once
 from semraft.storage.paths import user_path
+from semraft.system.notices import warn, warn_once
 
 AnyObjects = Any
 """The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""

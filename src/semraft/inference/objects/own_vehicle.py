@@ -6,8 +6,8 @@ import numpy as np
 
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
-from semraft.notices import warn
 from semraft.sample import Mask
+from semraft.system.notices import warn
 
 MAX_FIXED_FRAC = 0.5
 """A box of which this fraction is fixed to the camera shows the own vehicle."""

@@ -16,10 +16,10 @@ from semraft.inference.objects.labeling.labeler import instances_of_classes, sha
 from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_vehicle
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames
-from semraft.notices import inform, option, warn
 from semraft.runtime import choose_precision
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
 from semraft.storage.paths import user_path
+from semraft.system.notices import inform, option, warn
 
 DRIVE_SIDE_PX = 960
 """The longer side at which the models see the whole of a key frame. A smaller one misses distant cars."""

@@ -14,8 +14,8 @@ from semraft.inference.objects.instances import Instances, box_overlaps, match_g
 from semraft.inference.objects.labeling.class_names import is_car
 from semraft.inference.objects.readers.matching import FrameKey
 from semraft.inference.objects.sources import ObjectSource
-from semraft.notices import warn
 from semraft.sample import Flow, Image, Mask
+from semraft.system.notices import warn
 
 FIRST_SPARE_ID = 500_001
 """The first generated id in a sequence whose labels have track ids, so that it equals no later label's id."""

@@ -27,8 +27,8 @@ from semraft.inference.optics.camera_syntax import (
     reject_unsupported_format,
 )
 from semraft.inference.optics.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_principal_point
-from semraft.notices import inform, option, warn
 from semraft.storage.atomic import write_text
+from semraft.system.notices import inform, option, warn
 
 MODELS: dict[str, LensModel] = {
     "plumbbob": "plumb_bob",

@@ -9,8 +9,8 @@ from semraft.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Ca
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
 from semraft.imaging.sizes import scaling
 from semraft.inference.scene.picture.bars import find_picture
-from semraft.notices import warn
 from semraft.sample import Image
+from semraft.system.notices import warn
 
 PHONE_DEG = 68.0
 """Portrait video is assumed to come from a phone, whose lens spans this angle along the longer side."""

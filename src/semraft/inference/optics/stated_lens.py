@@ -18,9 +18,9 @@ from semraft.inference.optics.frames import (
     check_principal_point,
     scale_camera,
 )
-from semraft.notices import option, warn
 from semraft.sample import required
 from semraft.storage.paths import user_path
+from semraft.system.notices import option, warn
 
 FIELD_OF_VIEW_RANGE_DEG = 5, 170
 MAX_PINHOLE_DEG = 95.0

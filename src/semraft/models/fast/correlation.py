@@ -9,10 +9,10 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from semraft.notices import inform
 from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.first_order import kernel_backward
+from semraft.system.notices import inform
 
 Tensors = tuple[Tensor, ...]
 

@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 import torch
 
-from semraft.notices import inform
 from semraft.ops.kernels.switch import needs_plain
+from semraft.system.notices import inform
 
 Equations = TypeVar("Equations", bound=Callable[..., Any])
 

@@ -18,10 +18,10 @@ from typing import Any
 import numba
 from numba.core.caching import FunctionCache, IndexDataCacheFile, NullCache
 
-from semraft.notices import warn
 from semraft.ops.kernels.cache_stamps import digest_imports
 from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
+from semraft.system.notices import warn
 
 CHECKSUM_BYTES = 4
 TRITON_KERNEL_BYTES = 1 << 20

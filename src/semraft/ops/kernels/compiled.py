@@ -14,11 +14,11 @@ from numba import njit as njit
 from numba.core import event
 from torch import Tensor
 
-from semraft.notices import inform
 from semraft.ops.kernels.cache_files import open_cache, require_cache
 from semraft.ops.kernels.cache_files import require_triton_cache as require_triton_cache
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.ops.kernels.switch import has_own_memory, needs_plain
+from semraft.system.notices import inform
 
 # Numba creates its settings at run time, so mypy cannot see them.
 _IS_JIT_DISABLED = numba.config.DISABLE_JIT  # type: ignore[attr-defined]

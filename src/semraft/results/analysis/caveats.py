@@ -8,7 +8,6 @@ from typing import Literal, NamedTuple
 
 from semraft.config.loss_warmup import describe_idle_terms, describe_untested_terms
 from semraft.metrics import split_metric_name
-from semraft.notices import join_some
 from semraft.results.analysis.conclusion import counted, list_words, name_variants, quoted
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
@@ -31,6 +30,7 @@ from semraft.results.analysis.runs import (
 from semraft.results.analysis.variants import covers_same_pixels, variants
 from semraft.runs.data_records import validation_record
 from semraft.runs.schema import warnings_of
+from semraft.system.notices import join_some
 
 MAX_NAMED = 10
 """The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.config.run import read_settings
-from semraft.notices import join_some
 from semraft.results.analysis.answer_forms import name_missing
 from semraft.results.analysis.break_wording import describe_broken
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
@@ -26,6 +25,7 @@ from semraft.results.analysis.variants import variants
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import find_compared_runs
+from semraft.system.notices import join_some
 
 MAX_NAMED = 10
 """The number of runs that an error lists."""

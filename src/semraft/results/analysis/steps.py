@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 
-from semraft.notices import option
 from semraft.results.analysis.conclusion import MIN_SEEDS, judged
 from semraft.results.analysis.outcome import answer_metrics, change_of, find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
@@ -12,6 +11,7 @@ from semraft.results.analysis.records import Basis, Comparison, DecidingInterval
 from semraft.results.analysis.runs import Run, add_conditions, load_step_scores
 from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.runs.pair_scores import scored_steps
+from semraft.system.notices import option
 
 ONLY_SEEDS: Basis = "only-seeds"
 """The basis of an interval that ignores the variation between scenes, and therefore decides nothing."""

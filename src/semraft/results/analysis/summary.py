@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
-from semraft.notices import warn
 from semraft.results.analysis.answer_forms import complete_answer, frame_answer, name_missing
 from semraft.results.analysis.break_wording import (
     describe_broken,
@@ -67,6 +66,7 @@ from semraft.results.analysis.variants import Counted, comparable, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.study_layout import read_inputs
 from semraft.storage.atomic import json_ready, write_text
+from semraft.system.notices import warn
 
 SUMMARY = "summary.json"
 

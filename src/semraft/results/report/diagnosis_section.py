@@ -7,7 +7,6 @@ from pathlib import Path
 import numpy as np
 
 from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
-from semraft.notices import limit_lines
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import Diagnosis
@@ -30,6 +29,7 @@ from semraft.results.report.page import write_html
 from semraft.runs.directory import METRICS
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
+from semraft.system.notices import limit_lines
 from semraft.system.quoting import shell_command
 
 WIDTH = 96

@@ -11,7 +11,6 @@ from typing import Any
 import numpy as np
 
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
-from semraft.notices import option, warn
 from semraft.ops.color import color_wheel_legend
 from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.comparability import FINGERPRINTS
@@ -64,6 +63,7 @@ from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_compared_runs
 from semraft.storage.atomic import write_text
+from semraft.system.notices import option, warn
 from semraft.system.quoting import shell_command
 
 PAGE_SUFFIXES = (".html", ".htm", "")

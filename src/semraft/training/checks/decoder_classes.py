@@ -14,7 +14,6 @@ from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import (
     COMMON_LIST,
     background_of,
@@ -25,6 +24,7 @@ from semraft.ops.class_lists import (
     training_lookup,
 )
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
+from semraft.system.notices import inform, option, warn
 from semraft.training.checks.weighted_classes import (
     describe_weighted_classes,
     named_classes,

@@ -13,8 +13,8 @@ from semraft.losses.matching import MATCHING
 from semraft.losses.objective import Objective
 from semraft.losses.shares import FLOW, gradients_of, never_acting, require_shared_parameters
 from semraft.losses.terms import TERMS
-from semraft.notices import option, warn
 from semraft.sample import FlowBatch
+from semraft.system.notices import option, warn
 from semraft.training.micro_batches import explain_out_of_memory, split_batch
 from semraft.training.state import TrainingState
 from semraft.training.step import predict, seeded_step, select_loss_function

@@ -10,8 +10,8 @@ from semraft.models.batch_norm import batch_norms, has_statistics
 from semraft.models.heads import given_by
 from semraft.models.network import FlowNetwork
 from semraft.models.plugin_facts import inspect_network
-from semraft.notices import option
 from semraft.runs.schema import TRAIN_SUFFIX
+from semraft.system.notices import option
 
 
 def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validation) -> list[str]:

@@ -14,9 +14,9 @@ from semraft.losses.chosen_classes import (
     describe_choices,
     unknown_names,
 )
-from semraft.notices import join_some, option
 from semraft.ops.class_lists import COMMON_LIST, MAX_NAMED, advise_common_classes, join_lists
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, spread
+from semraft.system.notices import join_some, option
 
 TERM = "class-weight"
 SEARCHED_PAIRS = 300

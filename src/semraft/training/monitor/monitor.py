@@ -12,13 +12,13 @@ import torch
 from semraft.config import RunConfig
 from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, option, warn
 from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.record import RecordReader
 from semraft.results.diagnosis.rollback import acted_on, read_rollbacks
 from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
 from semraft.sample import FlowBatch
+from semraft.system.notices import inform, option, warn
 from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
 from semraft.training.monitor.backlog import Backlog, postponed

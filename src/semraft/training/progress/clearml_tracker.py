@@ -16,8 +16,6 @@ from pathlib import Path
 from typing import Any, Literal
 
 from semraft.distributed import TrainingFailed, TrainingStopped
-from semraft.extras import install_command
-from semraft.notices import option, warn
 from semraft.runs.directory import (
     CHECKPOINTS,
     CONFIG,
@@ -30,6 +28,8 @@ from semraft.runs.directory import (
 )
 from semraft.runs.schema import VerdictFile
 from semraft.storage.records import read_json, read_text
+from semraft.system.extras import install_command
+from semraft.system.notices import option, warn
 from semraft.training.progress.clearml_layout import flow_image, hyperparameters, plot_title, study_tags
 
 PROJECT = "semraft"

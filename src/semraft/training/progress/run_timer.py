@@ -12,9 +12,9 @@ import torch
 from semraft import runtime
 from semraft.data import MADE
 from semraft.data.loader import TimedBatch
-from semraft.notices import option, warn
 from semraft.runs.times import ACTIVITIES, Activity, read_times, shares_pct, write_times
 from semraft.sample import FlowDataset
+from semraft.system.notices import option, warn
 
 MAX_WAITING_PCT = 20.0
 """A run that waits for its data for more than this share of its time gets a warning."""

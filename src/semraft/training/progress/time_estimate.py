@@ -14,12 +14,12 @@ from semraft.config import RunConfig, changed, to_json
 from semraft.data.loader import TimedBatch, TrainingBatch
 from semraft.evaluation.evaluate import score_pairs
 from semraft.evaluation.validate import network_predictor
-from semraft.notices import warn
 from semraft.runs import directory
 from semraft.runs.checkpoints import LAST
 from semraft.sample import DamagedFile
 from semraft.storage.user_code import PluginError
 from semraft.system.clocks import Cost
+from semraft.system.notices import warn
 from semraft.training import run_data
 from semraft.training.decoded_fields import for_validation
 from semraft.training.monitor.backlog import Backlog

@@ -4,12 +4,12 @@ import json
 from pathlib import Path
 
 from semraft.config import RunConfig
-from semraft.notices import warn
 from semraft.plugins.records import describe_changes, describe_new_edits
 from semraft.runs import directory
 from semraft.runs.schema import CodeEdits, Environment, edits_of
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
+from semraft.system.notices import warn
 from semraft.training.state import TrainingState
 
 

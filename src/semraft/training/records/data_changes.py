@@ -8,7 +8,6 @@ from typing import Literal, NamedTuple
 from semraft.config import RunConfig
 from semraft.data import MADE
 from semraft.evaluation.validate import Validation
-from semraft.notices import warn
 from semraft.runs.data_records import (
     DataRecord,
     Difference,
@@ -21,6 +20,7 @@ from semraft.runs.schema import Environment, RunData, changed_checksums
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, OwnTable
 from semraft.storage.checksums import FRAME_ROLES
 from semraft.storage.records import read_json
+from semraft.system.notices import warn
 from semraft.training.records.data_fingerprints import (
     Use,
     classes_digest,

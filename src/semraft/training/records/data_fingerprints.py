@@ -12,11 +12,11 @@ from typing import Literal, NamedTuple
 from semraft.config import RunConfig
 from semraft.data import MADE, is_built_in, kind_of
 from semraft.data.files.channels import CHANNELS
-from semraft.notices import warn
 from semraft.runs.data_records import FLOW_ROLES, SHA256
 from semraft.runs.schema import ReadFiles, TruthChecksums
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair, spread
 from semraft.storage.checksums import FRAME_ROLES, file_checksum
+from semraft.system.notices import warn
 from semraft.training.read_fields import LABELS, deciding_fields, scored_fields, source_roles, trained_fields
 from semraft.training.records.refused_files import RefusedFile
 

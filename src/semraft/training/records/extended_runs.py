@@ -7,13 +7,13 @@ import torch
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, changed, load_config, to_json
-from semraft.notices import inform, option
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.checkpoints import LAST, checkpoint_name
 from semraft.runs.schema import Environment
 from semraft.runs.study_layout import study_of
 from semraft.storage.records import read_json
+from semraft.system.notices import inform, option
 from semraft.system.quoting import shell_command
 from semraft.training.records.resuming import has_finished
 from semraft.training.state import link_checkpoint

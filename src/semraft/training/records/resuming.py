@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Literal
 
 from semraft.config import RunConfig
-from semraft.notices import inform, option, warn
 from semraft.runs.checkpoints import (
     BEST,
     CHECKPOINTS,
@@ -24,6 +23,7 @@ from semraft.runs.study_layout import STUDY, Membership, outermost_study, study_
 from semraft.storage.hashes import file_sha256
 from semraft.storage.records import read_json, read_lines
 from semraft.system.files import link_file, when_closed
+from semraft.system.notices import inform, option, warn
 from semraft.system.quoting import copy_command, shell_command
 
 Resumption = Literal["finished", "continue", "restart"]

@@ -5,10 +5,10 @@ from pathlib import Path
 
 from semraft.config.data import DataConfig, uses_compression
 from semraft.data.compression import describe_encoder
-from semraft.notices import warn
 from semraft.runs.directory import ENVIRONMENT, write_text
 from semraft.runs.schema import Environment, VideoEncoder
 from semraft.storage.records import read_json
+from semraft.system.notices import warn
 
 
 def record_video_encoder(run: Path, config: DataConfig, step: int) -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
-from semraft import api, runtime, shipped
+from semraft import api, runtime
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
@@ -20,16 +20,17 @@ from semraft.geometry.camera import Camera
 from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
 from semraft.models.network import FlowNetwork, get_architecture
-from semraft.notices import inform, option, warn
 from semraft.ops.kernels.backends import cpu_by_default
-from semraft.outputs.checks import require_output_folder
 from semraft.runs.find import resolve_checkpoint, spell_weights
 from semraft.runs.lock import LOCK, lock_run
+from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
+from semraft.storage import shipped
 from semraft.storage.paths import PathName, expand_home, user_path
 from semraft.system.files import replace_file
 from semraft.system.full_memory import naming_memory_remedies
+from semraft.system.notices import inform, option, warn
 from semraft.video.adaptation.frames import (
     Drive,
     choose_stretches,

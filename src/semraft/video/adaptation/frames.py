@@ -21,11 +21,11 @@ from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.inference.objects import Instances, ObjectOptions, ObjectSource, Tracker, open_objects
 from semraft.inference.objects.labeling.class_names import common_class
-from semraft.notices import warn
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, spread
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, validate_schema
+from semraft.system.notices import warn
 from semraft.system.progress_bar import ProgressBar
 from semraft.video.adaptation.held_out import Moment, Span
 from semraft.video.sequence.jobs.clips import Clip

@@ -18,9 +18,9 @@ from semraft.inference.identity.requests import (
     stated_object_options,
 )
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform
 from semraft.storage.atomic import write_text
 from semraft.storage.records import DamagedFile, read_json
+from semraft.system.notices import inform
 from semraft.video.adaptation.frames import Drive, Stretch
 from semraft.video.sequence.jobs.identity import digest_calibration, stated_options
 from semraft.video.sequence.jobs.job_options import JobOptions

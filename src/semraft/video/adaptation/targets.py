@@ -19,12 +19,12 @@ from semraft.data.files.pictures import read_ids
 from semraft.data.frames import WHOLE
 from semraft.data.labels.class_table import write_classes
 from semraft.models.network import FlowNetwork, get_architecture
-from semraft.notices import inform
 from semraft.ops.classes import BACKGROUND, CLASSES, THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass, spread
 from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv
 from semraft.storage.table_rows import read_table
+from semraft.system.notices import inform
 from semraft.video.adaptation.frames import Drive, first_original, read_moments
 from semraft.video.adaptation.held_out import Moment, choose_held_out
 from semraft.video.sequence.calibration.automatic import find_camera

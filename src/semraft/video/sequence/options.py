@@ -20,9 +20,9 @@ from semraft.inference.objects import ObjectOptions
 from semraft.inference.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
 from semraft.sample import Mask
 from semraft.storage.paths import user_path
+from semraft.system.notices import option, warn
 
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6

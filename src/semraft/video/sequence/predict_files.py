@@ -18,12 +18,12 @@ from semraft.inference.identity.networks import identify_network
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, warn
-from semraft.outputs.checks import require_output_folder, require_writable
 from semraft.results.report.drive_index import INDEX, find_drives, render_index
+from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
+from semraft.system.notices import inform, warn
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions

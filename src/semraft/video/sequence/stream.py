@@ -21,10 +21,10 @@ from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectO
 from semraft.inference.optics.bending import describe_distortion
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
-from semraft.notices import inform, warn
 from semraft.sample import Estimate, Image
 from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
+from semraft.system.notices import inform, warn
 from semraft.video.drive.camera.travel import metric_depth
 from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.options import (

@@ -8,9 +8,9 @@ import numba
 import pytest
 from numba.core import caching
 
-from semraft.notices import SemraftWarning
 from semraft.ops.kernels import cache_files, compiled
 from semraft.ops.kernels.cpu.segments_numba import first_pixels
+from semraft.system.notices import SemraftWarning
 from tests.systems import limit_files
 
 

@@ -7,8 +7,8 @@ import os
 import pytest
 
 from semraft.cli import main
-from semraft.outputs import checks
 from semraft.results.analysis import summary
+from semraft.runs.outputs import checks
 from tests.unit.results.analysis.fake_runs import make_study
 from tests.unit.results.diagnosis.made_runs import pulse, write_run
 

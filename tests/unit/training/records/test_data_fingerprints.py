@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 from semraft.training.records.data_changes import find_changes
 from semraft.training.records.data_fingerprints import truth_checksums
 from tests.unit.data.memory_dataset import make_dataset, read

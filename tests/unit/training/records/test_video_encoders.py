@@ -9,7 +9,7 @@ import torch
 
 from semraft.config import changed
 from semraft.data.compression import choose_encoder
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 from semraft.training import loop
 from tests.unit.training.tiny_run import CONFIG, Killed, last, two_batches
 

@@ -5,12 +5,12 @@ import pytest
 import torch
 
 import semraft
-from semraft import shipped
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, read_image
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.notices import SemraftWarning
 from semraft.sample import Estimate, NamedClass
+from semraft.storage import shipped
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.jobs.against import name_networks
 from semraft.video.sequence.writers.class_comparison import compare_classes
 from semraft.video.sequence.writers.panels import LINE_PX

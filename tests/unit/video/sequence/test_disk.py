@@ -11,7 +11,7 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.data.frames import Cut
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence import lengths
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.drives import write_folder

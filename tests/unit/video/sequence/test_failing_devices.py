@@ -6,9 +6,9 @@ import pytest
 import torch
 
 import semraft
-from semraft.engine.worker import Worker, WorkerLost
 from semraft.models.custom import as_network
-from semraft.notices import SemraftWarning
+from semraft.system.engine.worker import Worker, WorkerLost
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.scheduling import dispatch, parallel
 from semraft.video.sequence.scheduling.meter import Journal

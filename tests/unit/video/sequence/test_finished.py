@@ -6,7 +6,7 @@ import os
 import pytest
 
 import semraft
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.jobs import identity
 from semraft.video.sequence.jobs.resume import PROGRESS, SETTINGS
 from tests.unit.data.frames.clips import frame, write_clip

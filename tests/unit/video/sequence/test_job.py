@@ -21,10 +21,10 @@ from semraft.data.files.pictures import read_ids, read_image, write_ids
 from semraft.data.frames import Cut, pictures_of
 from semraft.inference import finishing
 from semraft.inference.identity.networks import identify_network
-from semraft.notices import SemraftWarning
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.table_rows import read_table
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence import predict_files
 from semraft.video.sequence.jobs import identity, job_folder
 from semraft.video.sequence.jobs.clips import Clip

@@ -10,9 +10,9 @@ import semraft
 from semraft.data.frames import FramePairs
 from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
 from semraft.geometry.lens import centered_intrinsics
-from semraft.notices import SemraftWarning
 from semraft.results.report.drive_index import read_summary
 from semraft.results.report.drive_log import CAUSES, ROW
+from semraft.system.notices import SemraftWarning
 from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.writers import logbook
 from semraft.video.sequence.writers.trajectory import Waypoint, extend_path

@@ -14,9 +14,9 @@ from semraft.cli.main import run
 from semraft.cli.predict_command import predict
 from semraft.data.frames import FramePair
 from semraft.inference.optics.frames import FrameShape
-from semraft.notices import SemraftWarning
 from semraft.sample import Estimate
 from semraft.storage.table_rows import read_table
+from semraft.system.notices import SemraftWarning
 from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.jobs.job_options import JobOptions

@@ -10,7 +10,6 @@ import pytest
 import torch
 
 import semraft
-from semraft import shipped
 from semraft.cli import main
 from semraft.compat.retired import write_prediction
 from semraft.config import ModelConfig
@@ -22,6 +21,7 @@ from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate
 from semraft.models.weights import build_model
 from semraft.sample import Estimate
+from semraft.storage import shipped
 from semraft.storage.output_folder import written_before
 from semraft.video.sequence.writers.contact_sheet import contact_sheet, untrusted
 from semraft.video.sequence.writers.outputs import undone_refinements

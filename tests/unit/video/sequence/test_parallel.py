@@ -9,8 +9,8 @@ import torch
 
 import semraft
 from semraft.cli.main import run
-from semraft.engine import ray_cluster
-from semraft.notices import SemraftWarning
+from semraft.system.engine import ray_cluster
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.scheduling import dispatch, parallel, workers
 from semraft.video.sequence.scheduling.meter import Journal, PairBar

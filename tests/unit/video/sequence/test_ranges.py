@@ -4,8 +4,8 @@ import pytest
 
 import semraft
 from semraft.data.frames import Cut, frame_pairs, single_frames
-from semraft.notices import SemraftWarning
 from semraft.storage.table_rows import read_table
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.jobs.job_folder import EARLIER
 from tests.unit.data.frames.timed_clips import open_clip, write_files

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.notices import SemraftWarning
+from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.pairs.labels import LabelFollower
 from semraft.video.sequence.pairs.steps import Steps
 from tests.unit.data.frames.clips import frame

@@ -15,8 +15,8 @@ import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
 from semraft.data.files.pictures import read_image
-from semraft.notices import option
 from semraft.storage.paths import user_path
+from semraft.system.notices import option
 
 COUNT = 200
 """Number of procedural textures in a bank."""

@@ -22,7 +22,7 @@ from semraft.data.synthetic.world.example_street import draw_example_route
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.geometry.camera import STATED, Camera
-from semraft.outputs.checks import require_unused
+from semraft.runs.outputs.checks import require_unused
 from semraft.sample import Flow, Image, Mask
 from semraft.storage.atomic import atomic_write
 

@@ -6,7 +6,7 @@ from semraft.data.labels.taxonomy import PALETTE
 from semraft.inference.objects.labeling.label_folder import LabelFolder
 from semraft.inference.objects.labeling.labeler import Labeler
 from semraft.inference.objects.readers.label_folders import INSTANCES_FOLDER
-from semraft.notices import option, warn
+from semraft.system.notices import option, warn
 from semraft.system.progress_bar import ProgressBar
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import NamedTuple, NotRequired
 
 from semraft.inference.objects.readers.label_folders import INSTANCES_FOLDER
-from semraft.notices import option, warn
 from semraft.storage.atomic import append_to, open_shared
 from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile, read_record
+from semraft.system.notices import option, warn
 
 
 class LabelRequest(NamedTuple):

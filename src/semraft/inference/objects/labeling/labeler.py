@@ -15,10 +15,10 @@ from semraft.inference.objects.labeling.box_masks import masks_of_boxes
 from semraft.inference.objects.labeling.class_names import VEHICLES, class_lookup, common_class
 from semraft.inference.objects.labeling.fovea import Fovea
 from semraft.inference.objects.labeling.pretrained import load_pretrained
-from semraft.notices import join_some, option
 from semraft.ops.classes import THINGS
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
+from semraft.system.notices import join_some, option
 
 MIN_SCORE = 0.7
 """The default minimum score of DETR and YOLOS, whose softmax gives most true objects more than 0.9."""

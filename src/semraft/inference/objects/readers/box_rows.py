@@ -8,8 +8,8 @@ from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
 from semraft.inference.objects.detections import MAX_COORDINATE, Box, Detection, make_box
 from semraft.inference.objects.readers.box_columns import COORDINATES, DETAILS, NUMBER
 from semraft.inference.objects.readers.run_lengths import run_length_detection
-from semraft.notices import warn
 from semraft.sample import DamagedFile
+from semraft.system.notices import warn
 
 _MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
 _MOT_CLASSES = (

@@ -6,7 +6,7 @@ from semraft.data.labels.label_levels import find_plateaus
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
 from semraft.inference.objects.checks import check_loss
 from semraft.inference.objects.readers.scaled_ids import MAX_OVERSHOOT, find_scale
-from semraft.notices import warn
+from semraft.system.notices import warn
 
 MIN_CLAIMED_FRAC = 0.95
 """Class scores assign at least this fraction of the pixels, whereas instance masks leave a background."""

@@ -26,11 +26,11 @@ from semraft.inference.objects.readers.box_tables import LIST, TABLE
 from semraft.inference.objects.readers.json_files import read_json_file
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, find_named_labels
 from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
-from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
 from semraft.storage.class_names import read_class_names
 from semraft.storage.paths import absolute_path, find_in_any_case
 from semraft.storage.table_rows import as_damaged, report_unknown
+from semraft.system.notices import option, warn
 
 CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
 SAMPLED_FRAMES = 8

@@ -47,7 +47,7 @@ from semraft.inference.objects.readers.public_labels import (
     way_to_state,
 )
 from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map
-from semraft.notices import option, warn
+from semraft.system.notices import option, warn
 
 MIN_BORDER_FRAC = 0.75
 """A value other than 0 is the background only if it fills this fraction of the border."""

@@ -26,10 +26,10 @@ from semraft.inference.objects.readers.masks import read_pixels, to_values
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
 from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.readers.stacks import find_stack_reader
-from semraft.notices import option, warn, warn_once
 from semraft.sample import DamagedFile, spread
 from semraft.storage.output_folder import written_before
 from semraft.storage.records import read_bytes
+from semraft.system.notices import option, warn, warn_once
 
 
 class MaskFiles:

@@ -12,8 +12,8 @@ from semraft.data.frames import IMAGES, files_below
 from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_values
 from semraft.inference.objects.readers.matching import InputFrames
 from semraft.inference.objects.readers.text_files import NOT_XML
-from semraft.notices import option, warn
 from semraft.storage.output_folder import RECORD, written_before
+from semraft.system.notices import option, warn
 
 INSTANCES_FOLDER = "instances"
 """The folder in which `semraft label` writes the instance images."""

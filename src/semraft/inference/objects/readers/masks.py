@@ -16,9 +16,9 @@ from semraft.inference.objects.instances import number_values, split_into_parts
 from semraft.inference.objects.readers.class_scores import as_stack, without_batch_axes
 from semraft.inference.objects.readers.nesting import fills_box, has_void, holds_8_bit_scores
 from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map, interpret_floats
-from semraft.notices import warn
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
+from semraft.system.notices import warn
 
 COLOR = 1 << 24
 """The offset that marks a packed RGB color. Gray pixels keep their level, also in color images."""

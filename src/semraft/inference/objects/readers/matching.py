@@ -18,8 +18,8 @@ from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.readers.label_files import LabelFiles
 from semraft.inference.objects.readers.numbering import describe_ambiguity, label_numbers
-from semraft.notices import join_some, option, warn
 from semraft.storage.paths import absolute_path
+from semraft.system.notices import join_some, option, warn
 
 _DIGITS = re.compile(r"(\d+)")
 _STARTS_WITH_NUMBER = re.compile(r"(?<![^/])[-_. ]*\d[^/]*$")

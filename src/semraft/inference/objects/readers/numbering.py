@@ -1,6 +1,6 @@
 """The numbers that labels give to the frames of a sequence, whose names may count differently."""
 
-from semraft.notices import option, warn
+from semraft.system.notices import option, warn
 
 
 def label_numbers(

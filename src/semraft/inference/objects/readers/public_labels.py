@@ -25,10 +25,10 @@ from semraft.inference.objects.checks import check_table
 from semraft.inference.objects.instances import Instances, as_regions, number_values, split_into_parts
 from semraft.inference.objects.readers.masks import COLOR, read_pixels, to_values
 from semraft.inference.objects.readers.score_maps import Meaning
-from semraft.notices import join_some, option, warn
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass
 from semraft.storage.paths import absolute_path
+from semraft.system.notices import join_some, option, warn
 
 Reader = tuple[Callable[[Path], Instances], str]
 """A function that reads the objects of a label image, and a description of the encoding."""

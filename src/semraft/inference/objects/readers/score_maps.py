@@ -9,8 +9,8 @@ from semraft.inference.objects.checks import check_edges
 from semraft.inference.objects.instances import number_parts, number_values
 from semraft.inference.objects.readers.class_scores import is_gray
 from semraft.inference.objects.readers.scaled_ids import MAX_OVERSHOOT, ScaledIds, find_scaled_ids
-from semraft.notices import warn
 from semraft.sample import Mask
+from semraft.system.notices import warn
 
 Meaning = Literal["unknown", "probabilities", "logits", "log-probabilities", "ids", "classes", "stated ids"]
 """What is known about the floats of a source. With "classes", the user has named classes or their table."""

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft import notices
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_tables import IdCounts, count_by_thirds, count_classes, find_shift
@@ -25,8 +24,9 @@ from semraft.inference.objects.readers.public_labels import (
     has_background,
     labels_scenery,
 )
-from semraft.notices import option, warn
 from semraft.sample import IGNORE_LABEL
+from semraft.system import notices
+from semraft.system.notices import option, warn
 
 _decode_foreground = Encoding("classes on a background of 0", are_classes=True).decode
 _decode_first_class = Encoding("class 0 on a background of 1", background=1, are_classes=True).decode

@@ -12,7 +12,7 @@ import numpy as np
 from semraft.inference.objects.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
 from semraft.inference.objects.readers.box_columns import NUMBER
 from semraft.inference.objects.readers.box_rows import parse_score, parse_whole
-from semraft.notices import option, warn
+from semraft.system.notices import option, warn
 
 MIN_AGREEMENT = 0.75
 """Rows are poses only if this fraction of their points lies in the box of their first four values."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import torch
 
-from semraft.extras import torch_advice
+from semraft.system.extras import torch_advice
 
 DEVICE_FILES = Path("/dev")
 PCI_DEVICES = Path("/sys/bus/pci/devices")

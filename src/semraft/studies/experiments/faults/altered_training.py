@@ -15,7 +15,6 @@ from semraft.config.architectures import ARCHITECTURES
 from semraft.distributed import StopReason
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
-from semraft.notices import option, warn
 from semraft.sample import FlowBatch
 from semraft.studies.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.studies.experiments.faults.fault_config import (
@@ -32,6 +31,7 @@ from semraft.studies.experiments.faults.half_softmax import (
     upsampling_with,
 )
 from semraft.studies.experiments.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
+from semraft.system.notices import option, warn
 from semraft.training import loop
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step

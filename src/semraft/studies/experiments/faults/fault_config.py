@@ -7,7 +7,7 @@ diagnosis never reads which fault a run has.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from semraft.notices import option
+from semraft.system.notices import option
 
 Fault = str
 """A key of `FAULTS`, or `none`."""

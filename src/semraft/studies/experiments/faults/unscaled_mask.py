@@ -15,9 +15,9 @@ from semraft.config import ModelConfig
 from semraft.models.training_history import history_of
 from semraft.models.update import MaskHead
 from semraft.models.weights import build_model, resolve_arch
-from semraft.notices import option
 from semraft.ops.upsampling_stats import RAFT_FACTOR
 from semraft.studies.experiments.faults.fault_config import UNSCALED_MASK
+from semraft.system.notices import option
 from semraft.training.state import TrainingState
 
 

@@ -6,7 +6,7 @@ from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
 from semraft.inference.optics.frames import FrameShape
-from semraft.notices import inform
+from semraft.system.notices import inform
 from semraft.video.drive.camera.follower import WARM_UP_PAIRS
 from semraft.video.drive.camera_parameters.height import with_measured_height
 from semraft.video.sequence.calibration.distortion_search import measure_distortion

@@ -12,8 +12,8 @@ from semraft.inference.optics.bending import (
     is_distortion_unknown,
     with_bending,
 )
-from semraft.notices import inform
 from semraft.sample import Mask
+from semraft.system.notices import inform
 from semraft.video.sequence.calibration.footage import Footage
 
 PAIRS_PER_SAMPLE = 10

@@ -8,7 +8,7 @@ from semraft.inference.optics.frames import (
     FrameShape,
     scale_camera,
 )
-from semraft.notices import inform, option, warn
+from semraft.system.notices import inform, option, warn
 from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.options import StreamOptions
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from semraft.config.formats import IMAGE_FORMATS
 from semraft.config.label_models import warn_of_unused
 from semraft.inference.settings import Settings
-from semraft.notices import inform, option, warn
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.scheduling.recordings import Recording
 

@@ -5,7 +5,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft import shipped
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
 from semraft.inference.identity.requests import USER_PARTS, Request
@@ -13,9 +12,10 @@ from semraft.inference.network import HeadOutput
 from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
+from semraft.storage import shipped
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.writers.class_comparison import compare_classes
 from semraft.video.sequence.writers.comparison import Comparison

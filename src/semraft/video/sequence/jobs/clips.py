@@ -21,9 +21,9 @@ from semraft.data.frames.times import describe_unusual_rate
 from semraft.imaging.sizes import reduced_size, resize
 from semraft.inference.objects import InputFrames
 from semraft.inference.scene.correspondence.dense import opencv_flow
-from semraft.notices import inform, option, warn
 from semraft.storage.hashes import digest_files
 from semraft.storage.paths import absolute_path, below_common_folder
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.chapters import group_chapters
 from semraft.video.sequence.clip_names import parse_clip_name
 from semraft.video.sequence.jobs.job_options import JobOptions

@@ -15,7 +15,7 @@ from semraft.inference.identity.requests import EDITS, find_changes
 from semraft.inference.loading import load
 from semraft.inference.objects import ObjectSource
 from semraft.inference.settings import Settings
-from semraft.notices import option
+from semraft.system.notices import option
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.identity import Description, JobKey, versions_of
 from semraft.video.sequence.jobs.job_options import JobOptions

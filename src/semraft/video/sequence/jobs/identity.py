@@ -16,7 +16,7 @@ from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.notices import inform, warn
+from semraft.system.notices import inform, warn
 from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions

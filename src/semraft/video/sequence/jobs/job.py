@@ -20,7 +20,7 @@ from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
-from semraft.notices import inform, option, warn
+from semraft.system.notices import inform, option, warn
 from semraft.video.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.calibration.footage import Footage

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import BinaryIO
 
 from semraft.data.frames import Cut
-from semraft.notices import inform, option, warn
 from semraft.results.report.drive_log import ROW
 from semraft.storage.atomic import append_to, open_shared
 from semraft.storage.hashes import digest_files
@@ -16,6 +15,7 @@ from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
 from semraft.storage.records import lines_of
 from semraft.system.files import move_file, remove_file, when_closed
 from semraft.system.locks import is_held
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Workspace

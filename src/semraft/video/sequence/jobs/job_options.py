@@ -11,7 +11,7 @@ from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.segmentation import has_occlusion_head, require_decoder
 from semraft.inference.settings import Settings, require_one_of
 from semraft.models.network import FlowNetwork
-from semraft.notices import option
+from semraft.system.notices import option
 from semraft.video.sequence.options import StreamOptions, require_positive
 from semraft.video.sequence.writers.overlay import choose_codec
 

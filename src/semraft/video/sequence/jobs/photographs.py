@@ -17,8 +17,8 @@ from semraft.inference.segmentation import has_decoder, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.notices import inform, logger, option
 from semraft.sample import DamagedFile, required, spread
+from semraft.system.notices import inform, logger, option
 from semraft.system.progress_bar import ProgressBar
 from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_folder import JobFolder

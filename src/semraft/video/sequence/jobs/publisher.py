@@ -12,12 +12,12 @@ from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import Instances, ObjectSource
 from semraft.inference.optics.camera_file import write_camera
-from semraft.notices import option, warn
 from semraft.results.report.drive_log import ROW
 from semraft.sample import Estimate
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
 from semraft.system.files import move_file, when_closed
+from semraft.system.notices import option, warn
 from semraft.video.sequence.calibration.automatic import is_calibrated
 from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.jobs.clips import Clip

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from semraft.data.frames import FramePairs
 from semraft.data.frames.reading import describe_scene_changes
 from semraft.inference.settings import Settings
-from semraft.notices import option
+from semraft.system.notices import option
 from semraft.video.sequence.jobs.resume import Progress
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.overlay import Overlay

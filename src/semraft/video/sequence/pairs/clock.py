@@ -6,7 +6,7 @@ from numbers import Real
 from statistics import median
 
 from semraft.data.frames.times import MAX_FRAMES_PER_S, MIN_FRAMES_PER_S
-from semraft.notices import warn
+from semraft.system.notices import warn
 
 MIN_STEP_S, MAX_STEP_S = 1 / MAX_FRAMES_PER_S, 2 / MIN_FRAMES_PER_S
 """The range of the steps of a camera, which may also drop a frame at its lowest rate."""

@@ -9,8 +9,8 @@ from semraft.imaging.levels import Levels
 from semraft.inference.optics.bending import describe_distortion, is_distortion_unknown
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
 from semraft.inference.scene.picture.quality import measure_apart, measure_picture
-from semraft.notices import inform
 from semraft.sample import required
+from semraft.system.notices import inform
 
 FIRST_PAIRS = 3
 COMPARED_EVERY = 7

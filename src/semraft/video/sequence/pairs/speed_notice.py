@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from semraft.imaging.levels import Levels
-from semraft.notices import warn
+from semraft.system.notices import warn
 from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.road import MIN_FORWARD_COSINE
 from semraft.video.drive.camera.state import Step

@@ -29,9 +29,9 @@ from semraft.inference.scene.pipeline import precompute
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
 from semraft.sample import Estimate, Image, required
+from semraft.system.notices import option, warn
 from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.lenses import convert_state, restore_step
 from semraft.video.drive.camera.state import Step

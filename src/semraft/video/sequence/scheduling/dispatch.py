@@ -3,8 +3,8 @@
 from collections.abc import Generator, Sequence
 from dataclasses import replace
 
-from semraft.engine.worker import keep_early
-from semraft.notices import inform
+from semraft.system.engine.worker import keep_early
+from semraft.system.notices import inform
 from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.scheduling.meter import PairBar
 from semraft.video.sequence.scheduling.parallel import count_gpus, pack_method, predict_at_once

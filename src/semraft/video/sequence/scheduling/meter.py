@@ -11,8 +11,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
-from semraft.notices import SemraftWarning, inform, logger, warn
 from semraft.storage.atomic import append_line
+from semraft.system.notices import SemraftWarning, inform, logger, warn
 from semraft.system.progress_bar import ProgressBar
 
 REPORT_EVERY_S = 0.5

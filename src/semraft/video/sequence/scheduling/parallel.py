@@ -18,19 +18,20 @@ import cv2
 import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
-from semraft import notices, runtime
-from semraft.engine.local import local_engine, share_cores, visible_gpus
-from semraft.engine.ray_cluster import ray_engine
-from semraft.engine.tasks import NoSlotLeft, Slot, SlotFailed, Submit
-from semraft.engine.worker import WorkerLost
+from semraft import runtime
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.models.kernel_choice import prefers_plain, use_kernels
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.notices import inform, option, warn
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.loading import import_in_worker, require_distinct_neighbors
 from semraft.plugins.registry import active_plugins
+from semraft.system import notices
+from semraft.system.engine.local import local_engine, share_cores, visible_gpus
+from semraft.system.engine.ray_cluster import ray_engine
+from semraft.system.engine.tasks import NoSlotLeft, Slot, SlotFailed, Submit
+from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import is_out_of_memory
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions

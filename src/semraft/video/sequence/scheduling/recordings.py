@@ -15,14 +15,14 @@ from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
 from semraft.data.frames.image_files import name_files
 from semraft.data.frames.reading import name_selected, pairs_at
-from semraft.engine.worker import WorkerLost
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, option
-from semraft.outputs.checks import require_writable
+from semraft.runs.outputs.checks import require_writable
 from semraft.runtime import is_device_failure
+from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import error_line, is_out_of_memory
+from semraft.system.notices import inform, option
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job import Job

@@ -14,10 +14,10 @@ import torch
 
 from semraft.inference.network import is_reentrant
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.notices import option, warn
 from semraft.ops.kernels.switch import has_observing_mode
 from semraft.runtime import own_cores
 from semraft.system.limits import usable_memory
+from semraft.system.notices import option, warn
 from semraft.system.shared_state import process_lock
 from semraft.system.thread_limits import one_blas_thread, one_opencv_thread
 

@@ -19,10 +19,10 @@ from av.container import OutputContainer
 from semraft.data.files.pictures import decode
 from semraft.data.frames.video import open_container
 from semraft.inference.objects import moving_regions
-from semraft.notices import warn
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
 from semraft.storage.atomic import atomic_path, write_text
+from semraft.system.notices import warn
 from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, Rectangle, draw_captions
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]

@@ -8,10 +8,10 @@ import numpy as np
 
 from semraft.imaging.derived import to_gray
 from semraft.metrics import display_name
-from semraft.notices import warn
 from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.classes import Color
 from semraft.sample import ClassList, Image, Labels, Mask, required
+from semraft.system.notices import warn
 from semraft.video.sequence.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
 
 CLASS_FRAC = 0.65

@@ -7,9 +7,9 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.error import HTTPError
 
-from semraft.notices import inform
-from semraft.shipped import hugging_face
-from semraft.shipped.catalog import (
+from semraft.storage.hashes import file_sha256
+from semraft.storage.shipped import hugging_face
+from semraft.storage.shipped.catalog import (
     NAMED,
     PRINCETON_FILES,
     PTLFLOW_FILES,
@@ -17,7 +17,7 @@ from semraft.shipped.catalog import (
     TORCHVISION_FILES,
     PublicWeights,
 )
-from semraft.storage.hashes import file_sha256
+from semraft.system.notices import inform
 
 TORCHVISION_URL = "https://download.pytorch.org/models"
 MIRROR_VARIABLE = "SEMRAFT_WEIGHTS_URL"

@@ -12,9 +12,9 @@ import torch
 import semraft
 from semraft.cli import main
 from semraft.models.weights import revert
-from semraft.shipped import public, weights_file
+from semraft.storage.shipped import public, weights_file
 from tests.parity.torchvision_shim import optical_flow
-from tests.unit.shipped.server import QuietHandler, serve
+from tests.unit.storage.shipped.server import QuietHandler, serve
 
 
 @dataclass

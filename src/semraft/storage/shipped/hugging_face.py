@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from semraft.notices import inform
+from semraft.system.notices import inform
 
 FILES = ("model.safetensors", "pytorch_model.bin")
 """The names of the weights in a repository. Early versions of the mixin wrote the second one."""

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 
 from semraft.cli.main import run
-from semraft.engine import ray_cluster
+from semraft.system.engine import ray_cluster
 from tests.systems import needs_linux
 
 

@@ -7,7 +7,7 @@ import pytest
 
 PROGRAM = """
 import atexit, gc, sys, types
-from semraft.engine.imports import fast_imports
+from semraft.system.engine.imports import fast_imports
 
 atexit.register(lambda: print(gc.get_freeze_count() > 0))  # The first handler runs last.
 with fast_imports():

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from semraft import extras
-from semraft.extras import EXTRAS, install_command
+from semraft.system import extras
+from semraft.system.extras import EXTRAS, install_command
 from semraft.system.quoting import split_command
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 def test_the_extras_are_those_of_the_package():

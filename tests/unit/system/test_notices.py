@@ -2,7 +2,7 @@
 
 import pytest
 
-from semraft.notices import join_some, limit_lines
+from semraft.system.notices import join_some, limit_lines
 
 
 @pytest.mark.parametrize(

@@ -11,13 +11,13 @@ from semraft.cli import main
 from semraft.cli.weights_table import COLUMNS, table_cells
 from semraft.evaluation.pair_choice import draw_seeds_of
 from semraft.evaluation.training_overlap import training_overlap
-from semraft.shipped import catalog, public, weights_file, weights_table
 from semraft.storage.hashes import file_sha256
+from semraft.storage.shipped import catalog, public, weights_file, weights_table
 from tests.unit.evaluation.checkpoints import named
 
 
 def test_the_docs_have_the_table_of_the_command() -> None:
-    page = (Path(__file__).parents[3] / "docs" / "weights.md").read_text("utf-8")
+    page = (Path(__file__).parents[4] / "docs" / "weights.md").read_text("utf-8")
     table = next(block for block in page.split("\n\n") if block.startswith("| name |"))
     heading, _, *rows = (line.replace("`", "").strip("| ").split(" | ") for line in table.splitlines())
     assert heading == list(COLUMNS)

@@ -10,9 +10,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from semraft.engine import worker
-from semraft.engine.local import RETRIES, local_engine
 from semraft.system import IS_WINDOWS
+from semraft.system.engine import worker
+from semraft.system.engine.local import RETRIES, local_engine
 from tests.systems import kill_this_process
 
 PATIENCE_S = 120

@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from semraft.engine.tasks import NoSlotLeft, Slot, Task
+from semraft.system.engine.tasks import NoSlotLeft, Slot, Task
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,12 +9,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from semraft.engine.tasks import Slot, Submit, Task
-from semraft.engine.worker import GRACE_S
-from semraft.extras import install_command
-from semraft.notices import option, warn
 from semraft.system import linux_needed
+from semraft.system.engine.tasks import Slot, Submit, Task
+from semraft.system.engine.worker import GRACE_S
+from semraft.system.extras import install_command
 from semraft.system.limits import CORES
+from semraft.system.notices import option, warn
 
 KNOCK_S = 5.0
 """Time limit for the first connection. Ray itself retries an unreachable cluster for minutes."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
-from semraft.engine.worker import Worker, call_here
+from semraft.system.engine.worker import Worker, call_here
 
 Result = TypeVar("Result")
 

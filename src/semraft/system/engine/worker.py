@@ -19,7 +19,7 @@ from queue import SimpleQueue
 from types import FrameType
 from typing import IO, Any, TypeVar
 
-from semraft.engine.imports import fast_imports
+from semraft.system.engine.imports import fast_imports
 from semraft.system.interrupts import raise_interrupt
 from semraft.system.lost_output import tolerating_lost_output
 from semraft.system.signals import absorb_repeated_requests, ignore_stop_signals
@@ -32,7 +32,7 @@ training run, because they would otherwise outlive torchrun."""
 _START = (
     # Ctrl-C in a terminal reaches all processes, but only the parent should act on it.
     "import signal; signal.signal(signal.SIGINT, signal.SIG_IGN); "
-    "from semraft.engine.worker import serve; serve()"
+    "from semraft.system.engine.worker import serve; serve()"
 )
 _early: list["subprocess.Popen[bytes]"] = []
 """The processes of `start_early` that no worker has taken yet."""

@@ -20,7 +20,7 @@ EXTRAS = {
 PYTORCH_INDEX = "https://download.pytorch.org/whl"
 TESTED_TORCH = {"torch": "2.13.0", "torchvision": "0.28.0"}
 """The tested versions, as in pyproject.toml. The installed ones may have no build for an older CUDA."""
-CLONE = Path(__file__).parents[2]
+CLONE = Path(__file__).parents[3]
 """The root of the repository, if semraft runs from one."""
 
 

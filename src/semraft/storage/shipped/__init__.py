@@ -7,11 +7,11 @@ records the recipe, data, duration and scores of its training. Public weights ar
 from pathlib import Path
 from typing import Any
 
-from semraft.shipped import catalog, hugging_face, public
-from semraft.shipped.catalog import PRINCETON as PRINCETON
-from semraft.shipped.catalog import TORCHVISION as TORCHVISION
 from semraft.storage.hashes import file_sha256
 from semraft.storage.records import read_json
+from semraft.storage.shipped import catalog, hugging_face, public
+from semraft.storage.shipped.catalog import PRINCETON as PRINCETON
+from semraft.storage.shipped.catalog import TORCHVISION as TORCHVISION
 
 HERE = Path(__file__).parent
 DEFAULT = "small"

@@ -16,8 +16,8 @@ from semraft.config.per_dataset import PAIR_TABLES
 from semraft.runs import directory
 from semraft.runs.lock import LOCK
 from semraft.runs.study_layout import INITIAL, JOBS, STUDY
-from semraft.shipped import HERE
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, is_pack
+from semraft.storage.shipped import HERE
 from semraft.storage.table_rows import find_header, keyword, read_lines
 from semraft.system.shared_state import recorded_warnings
 

@@ -7,7 +7,7 @@ import pytest
 
 PROGRAM = """
 from pathlib import Path
-from semraft.engine.worker import Worker
+from semraft.system.engine.worker import Worker
 
 def show_progress():
     import multiprocessing, tqdm

@@ -7,11 +7,11 @@ from itertools import combinations
 from pathlib import Path
 from tempfile import TemporaryFile
 
-from semraft.notices import option
-from semraft.outputs.protected import describe_protected
-from semraft.shipped import hugging_face
+from semraft.runs.outputs.protected import describe_protected
 from semraft.storage.atomic import is_device
 from semraft.storage.paths import absolute_path, is_same_path
+from semraft.storage.shipped import hugging_face
+from semraft.system.notices import option
 
 LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""

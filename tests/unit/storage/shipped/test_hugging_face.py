@@ -15,9 +15,9 @@ from huggingface_hub import constants, file_download
 import semraft
 from semraft.cli import main
 from semraft.models.hub import load_from_hub
-from semraft.shipped import catalog, public, weights_file
+from semraft.storage.shipped import catalog, public, weights_file
 from tests.patience import PATIENCE_S
-from tests.unit.shipped.server import QuietHandler, serve
+from tests.unit.storage.shipped.server import QuietHandler, serve
 
 CONTENT = weights_file("small").read_bytes()
 SPRING = "MemorySlices/Tartan-C-T-TSKH-spring540x960-M"
@@ -101,7 +101,7 @@ def test_the_variables_of_hugging_face_apply(hub: Hub, tmp_path: Path) -> None:
         }
         variables |= {"HF_ENDPOINT": hub.url, "HF_HOME": str(tmp_path / "other"), "HF_HUB_OFFLINE": offline}
         variables["HF_HUB_DISABLE_TELEMETRY"] = "1"
-        code = "from semraft.shipped import weights_file; print(weights_file('sea-raft-things'))"
+        code = "from semraft.storage.shipped import weights_file; print(weights_file('sea-raft-things'))"
         command = [sys.executable, "-c", code]
         return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=PATIENCE_S)
 

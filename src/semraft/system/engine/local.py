@@ -11,11 +11,11 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from semraft.engine.slot_queue import SlotQueue
-from semraft.engine.tasks import Slot, SlotFailed, SlotUnsuitable, Submit, Task
-from semraft.engine.worker import Worker, WorkerLost
-from semraft.notices import inform
+from semraft.system.engine.slot_queue import SlotQueue
+from semraft.system.engine.tasks import Slot, SlotFailed, SlotUnsuitable, Submit, Task
+from semraft.system.engine.worker import Worker, WorkerLost
 from semraft.system.limits import CORES
+from semraft.system.notices import inform
 
 RETRIES = 2
 """Number of workers that a task may lose before it counts as failed."""

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-PACKAGE = Path(__file__).parents[1]
+PACKAGE = Path(__file__).parents[2]
 INSTALLED = Path(sysconfig.get_path("purelib"))
 SWITCH = "PYTHONDONTWRITEBYTECODE"
 

@@ -37,7 +37,8 @@ def warn(text: str) -> None:
     topic = _NUMBER_OR_FILE.sub("", text)
     if topic in issued:
         return
-    internal = str(Path(__file__).parent), contextlib.__file__  # A context may decorate a public function.
+    # A context may decorate a public function.
+    internal = str(Path(__file__).parents[1]), contextlib.__file__
     frame, level = inspect.currentframe(), 1
     while frame is not None and frame.f_code.co_filename.startswith(internal):
         frame, level = frame.f_back, level + 1
