@@ -41,7 +41,7 @@ from semraft.data.files.pictures import (
     write_palette,
 )
 from semraft.data.files.png import join_png, split_png
-from semraft.models.raft import ARCHITECTURES
+from semraft.models.layouts import build_empty_model
 from semraft.models.weights import load_model
 from semraft.results.analysis.runs import load_pair, load_run
 from semraft.results.analysis.study_file import read_study
@@ -146,7 +146,7 @@ def write_checkpoint(path: Path) -> None:
 
 def write_safetensors(path: Path) -> None:
     metadata = {"semraft": "1", "arch": "tiny", "validation_updates": "4"}
-    safetensors.torch.save_file(ARCHITECTURES["tiny"]().state_dict(), path, metadata=metadata)
+    safetensors.torch.save_file(build_empty_model("tiny").state_dict(), path, metadata=metadata)
 
 
 def write_study(path: Path) -> None:

@@ -69,7 +69,6 @@ READS_FILES_ONLY = {
 """Packages that may not import the code that trains or evaluates."""
 TEXT_OF_COMMANDS = (
     "semraft.cli",
-    "semraft.compat.options",
     *("semraft.config.recipes", "semraft.studies.experiments"),  # The listings of recipes and studies.
     *("semraft.describe", "semraft.data.labels.label_images"),
     *(

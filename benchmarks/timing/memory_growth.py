@@ -23,14 +23,14 @@ from benchmarks.tools.soak import OPTIONS, family
 
 import semraft
 from semraft import runtime
-from semraft.models.raft import ARCHITECTURES
+from semraft.models.layouts import build_empty_model
 
 
 def predictions(count: int) -> list[tuple[int, float]]:
     """Run `count` predictions, and return (predictions so far, resident MB) after every 50."""
     torch.set_num_threads(1)
     runtime.keep_freed_memory()
-    model = semraft.load(ARCHITECTURES["tiny"]().state_dict())
+    model = semraft.load(build_empty_model("tiny").state_dict())
     rng, measurements = np.random.default_rng(0), []
     for number in range(1, count + 1):
         size = int(rng.integers(64, 160)), int(rng.integers(64, 240))

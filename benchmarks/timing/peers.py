@@ -23,7 +23,7 @@ from benchmarks.timing.workloads import Work, build_network, images, prepare_sem
 from benchmarks.tools.torchvision_here import torchvision
 from torch import Tensor, nn
 
-from semraft.models.weights import revert
+from semraft.models.layouts import revert
 
 LARGE = Work("large", (376, 1248), 12)
 SMALL = Work("small", (376, 1248), 12)

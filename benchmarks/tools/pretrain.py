@@ -33,7 +33,9 @@ from torch import Tensor
 from semraft.cli.main import OUT_OF_TIME
 from semraft.config import load_config
 from semraft.config.pretraining import CHAINS
-from semraft.models.weights import Layout, revert, shorten
+from semraft.config.tensor_names import Layout
+from semraft.models.layouts import revert
+from semraft.models.state_dicts import shorten
 from semraft.runs import directory
 from semraft.runs.schema import MetricsLine
 from semraft.storage.atomic import atomic_write

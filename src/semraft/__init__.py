@@ -3,9 +3,6 @@
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from semraft.compat.modules import install_finder
-from semraft.compat.table import MOVED_MODULES as _MOVED_MODULES
-
 if TYPE_CHECKING:
     from semraft import losses as losses
     from semraft import metrics as metrics
@@ -52,9 +49,8 @@ if TYPE_CHECKING:
     from semraft.video.sequence.predict_files import predict_files as predict_files
     from semraft.video.sequence.stream import Stream as Stream
 
-install_finder()
 
-__version__ = "0.19.0"
+__version__ = "0.20.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",
@@ -108,7 +104,7 @@ if not TYPE_CHECKING:
     __all__ = ["__version__", *_HOMES]
 
     def __getattr__(name: str) -> Any:
-        if name in ("losses", "metrics") or f"semraft.{name}" in _MOVED_MODULES:
+        if name in ("losses", "metrics"):
             return import_module(f"semraft.{name}")
         if name not in _HOMES:
             raise AttributeError(f"module 'semraft' has no attribute {name!r}")

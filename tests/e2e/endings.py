@@ -30,7 +30,8 @@ from semraft.config import (
     WorldConfig,
 )
 from semraft.data.loader import TrainingBatch, training_batches
-from semraft.losses.objective import MEASURED_STEPS, Objective, objective
+from semraft.losses.objective import Objective, objective
+from semraft.losses.schedules import MEASURED_STEPS
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.sample import DamagedFile

@@ -326,7 +326,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
         """
         from dataclasses import fields, replace
         from semraft.config import parse_term
-        from semraft.ops.fetch import fetched
+        from semraft.ops.fetch import copy_to_cpu
         from semraft.config.recipes import RECIPES
         from semraft.training.monitor.gradient_stats import separates_terms
         from semraft.training.monitor.monitor import Monitor
@@ -341,7 +341,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
         from tests.helpers import collate, make_sample
 
         kinds = torch.ones(2, 3).to("standin"), torch.ones(2), torch.tensor([7, 2]).to("standin")
-        back = fetched(kinds)
+        back = copy_to_cpu(kinds)
         assert [(part.device.type, part.dtype, part.tolist()) for part in back] == [
             ("cpu", part.dtype, part.cpu().tolist()) for part in kinds
         ]

@@ -10,6 +10,7 @@ import pytest
 import semraft
 from semraft.config import RunConfig
 from semraft.studies import Study, runner
+from semraft.studies.status import states
 from semraft.system.engine.ray_cluster import available_cores
 from tests.e2e.commands import lines
 from tests.e2e.ray_cluster import cluster
@@ -53,7 +54,7 @@ def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
     if number == "SIGTERM":
         assert code == 1, (tmp_path / "study.log").read_text("utf-8")
     else:
-        wait_for(lambda: all(row["state"] != "running" for row in runner.states(tmp_path / "out").values()))
+        wait_for(lambda: all(row["state"] != "running" for row in states(tmp_path / "out").values()))
     assert [saved_step(run) for run in runs] == [5, 5]
 
 

@@ -12,8 +12,8 @@ import pytest
 import torch
 from torch import Tensor, nn
 
+from semraft.models.layouts import revert
 from semraft.models.raft import RAFT
-from semraft.models.weights import revert
 from semraft.ops.kernels.cpu.convolution import passes
 from tests.helpers import combinations_of
 from tests.parity import torchvision_shim

@@ -10,7 +10,8 @@ from benchmarks.tools.pretrain import half_precision
 from torch import Tensor, nn
 from torch.utils.flop_counter import FlopCounterMode
 
-from semraft.models.weights import convert, load_model, revert
+from semraft.models.layouts import revert
+from semraft.models.weights import convert, load_model
 from tests.helpers import combinations_of
 from tests.parity import torchvision_shim
 from tests.parity.twins import TORCHVISION, make_pair, real_frames, run_theirs, textures

@@ -6,7 +6,7 @@ import torch
 from torch.nn import functional as F
 
 import semraft
-from semraft.models.weights import revert
+from semraft.models.layouts import revert
 from tests.helpers import REAL_DATA, REAL_WEIGHTS, needs_real_data
 from tests.parity.twins import TORCHVISION, run_theirs
 

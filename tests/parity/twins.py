@@ -5,7 +5,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from semraft.models.raft import ARCHITECTURES, RAFT
+from semraft.models.layouts import build_empty_model
+from semraft.models.raft import RAFT
 from semraft.models.weights import convert
 from tests.helpers import REAL_DATA
 from tests.parity import torchvision_shim
@@ -31,7 +32,7 @@ def make_pair(arch: str, flow_scale: float = 10.0, seed: int = 7) -> tuple[nn.Mo
         theirs.update_block.flow_head.conv2.weight *= flow_scale
     found, state = convert(theirs.state_dict())
     assert found == arch
-    ours = ARCHITECTURES[arch]()
+    ours = build_empty_model(arch)
     ours.load_state_dict(state)
     return theirs, ours
 

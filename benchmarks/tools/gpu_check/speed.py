@@ -20,7 +20,7 @@ from benchmarks.tools.gpu_check.setting import (
 from torch import Tensor, nn
 
 from semraft.losses import sequence_loss
-from semraft.models.raft import ARCHITECTURES
+from semraft.models.layouts import build_empty_model
 from semraft.models.weights import convert
 from semraft.ops.kernels import conv2d
 
@@ -99,7 +99,7 @@ def contestants(case: Case, device: torch.device, compiled: bool) -> dict[str, F
     Each takes two images in the range 0 to 255 and returns the flows of its iterations.
     """
     torch.manual_seed(0)
-    ours = ARCHITECTURES[case.arch]().to(device).train(case.does == "training")
+    ours = build_empty_model(case.arch).to(device).train(case.does == "training")
     keep: Literal["all", "last"] = "all" if case.does == "training" else "last"
     networks: dict[str, Flows] = {"semraft": lambda a, b: ours(a, b, case.num_updates, keep=keep).flows}
     if importlib.util.find_spec("torchvision") is None:

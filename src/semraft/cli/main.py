@@ -34,7 +34,6 @@ from semraft.cli.spellings import translate_spellings
 from semraft.cli.streams import accept_any_text
 from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
-from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
 from semraft.runs.outputs.checks import require_writable_text
 from semraft.system.full_memory import is_out_of_memory
@@ -243,8 +242,6 @@ def _format_help(command: str, options: Sequence[str]) -> str:
         return study_help(options)
     return command_help(command, COMMANDS[command])
 
-
-make_callable(__name__)
 
 if __name__ == "__main__":
     main()

@@ -8,7 +8,6 @@ import tyro
 from tyro.conf import arg
 
 from semraft.cli.metavars import plain_metavars
-from semraft.compat.options import apply_retired_options, split_retired_options
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
 from semraft.plugins.resolution import resolve_config
@@ -115,7 +114,7 @@ def run_config(
     The fields in `fixed` keep their values even if the options select a network with other defaults.
     `is_stored` states that `default` was read from a file, such as the config.json of a run.
     """
-    options, retired = split_retired_options(_split_at_commas(options))
+    options = _split_at_commas(options)
     named = ""
     for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
         value = word
@@ -133,7 +132,6 @@ def run_config(
     registry = plain_metavars()
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
-    config = apply_retired_options(config, retired)
     flags = {word.partition("=")[0] for word in options if word.startswith("--")}
     stated_fields = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
     return resolve_config(default, config, stated_fields, is_stored)

@@ -14,7 +14,6 @@ from semraft.data.labels.taxonomy import (
     CLASSES,
     LABEL_TABLES,
     PALETTE,
-    SKY,
     VIPER_CLASSES,
     VIPER_PALETTE,
     VIRTUAL_KITTI_CLASSES,
@@ -24,6 +23,7 @@ from semraft.data.labels.taxonomy import (
     viper_instances,
     virtual_kitti_instances,
 )
+from semraft.ops.classes import SKY
 from semraft.sample import DamagedFile
 
 viper_labels = partial(read_labels, table="viper-ids")

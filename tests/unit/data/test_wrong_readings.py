@@ -14,6 +14,7 @@ import pytest
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.data.checks import alignment
+from semraft.data.checks.alignment_errors import measure
 from semraft.data.checks.check import Report, as_text, check_dataset
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import (
@@ -95,11 +96,11 @@ def test_weather_neither_raises_an_alarm_nor_hides_a_wrong_sign(weather: str, so
     dataset = open_dataset("flying-chairs", sound / "flying-chairs", "train", WorldConfig())
     for number in (1, 4):
         sample = with_weather(dataset[number], weather, seed=number)
-        assert alignment.judge(alignment.measure(sample, False, {})).verdict == "aligned"
+        assert alignment.judge(measure(sample, False, {})).verdict == "aligned"
         wrong = dataclasses.replace(sample, flow=sample.flow * np.float32([-1, 1]))
-        assert "sign of u flipped" in alignment.judge(alignment.measure(wrong, False, {})).reason
+        assert "sign of u flipped" in alignment.judge(measure(wrong, False, {})).reason
         standing = dataclasses.replace(dataset[number], image2=dataset[number].image1, flow=0 * sample.flow)
-        sums = alignment.measure(with_weather(standing, weather, seed=number), False, {})
+        sums = measure(with_weather(standing, weather, seed=number), False, {})
         assert alignment.judge(sums).verdict == "undecided"
 
 

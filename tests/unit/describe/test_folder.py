@@ -15,7 +15,8 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.labels.class_table import read_classes
 from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
-from semraft.describe.folder import Description, as_text, describe, write
+from semraft.describe.description import as_text, write
+from semraft.describe.folder import Description, describe
 from tests.unit.data.moving_trees import LABEL_IDS, TRAIN_IDS, VIPER_IDS, Sequence, make_sequence
 
 FRAMES = 6

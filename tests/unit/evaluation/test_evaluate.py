@@ -12,7 +12,6 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.baselines import BASELINES, baseline, best_constant
@@ -23,7 +22,7 @@ from semraft.evaluation.strata import derive_occlusion, sample_masks
 from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.ops.classes import CLASSES, THINGS
-from semraft.sample import DamagedFile, FlowSample, Pair
+from semraft.sample import DamagedFile, FlowSample, Pair, WrongSize
 from tests.helpers import REAL_DATA, make_sample, needs_real_data
 from tests.patience import PATIENCE_S
 from tests.unit.evaluation.samples import make_dataset

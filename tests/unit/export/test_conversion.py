@@ -11,7 +11,8 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.export.conversion import convert_weights
-from semraft.models.weights import build_model, load_state, revert
+from semraft.models.layouts import revert
+from semraft.models.weights import build_model, load_state
 from tests.parity.torchvision_shim import raft_small
 
 pytestmark = pytest.mark.extended

@@ -15,9 +15,13 @@ from semraft.losses.schedules import (
     is_measured,
     scheduled_frac,
 )
-from semraft.losses.shares import NoGradient, measure_shares, never_acting
+from semraft.losses.shares import NoGradient, never_acting, share_gradients, update_shares
 
 SHARED = TermConfig(name="label-warp", share=0.4)
+
+
+def measure_shares(weights, losses, parameters, config, step, loss_scale):
+    return update_shares(weights, share_gradients(losses, parameters, config, step, loss_scale), config, step)
 
 
 def test_schedules_are_functions_of_the_step() -> None:

@@ -16,7 +16,7 @@ from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.objective import objective, term_inputs
 from semraft.losses.terms import TERMS, check_terms, needed_passes
 from semraft.ops.classes import PLANAR, RIGID, THINGS
-from semraft.ops.labels import largest_segments, present, segment_ids
+from semraft.ops.labels import largest_segments, segment_ids, unique_labels
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, Prediction
 
 EVERYTHING = frozenset(OPTIONAL_FIELDS)
@@ -68,7 +68,7 @@ def test_segment_ids_and_present_classes() -> None:
     instances = torch.tensor([[[0, 5, 1], [2, 1, 1]], [[1, 2, 2], [1, 1, 0]]])
     ids = segment_ids(labels, instances)
     assert ids.tolist() == [[[0, 0, 266], [522, 264, 255]], [[3, 255, 522], [266, 266, 10]]]
-    found, places = present(ids)
+    found, places = unique_labels(ids)
     assert found.tolist() == [0, 3, 10, 264, 266, 522]
     known = ids != 255
     assert torch.equal(found[places][known], ids[known])

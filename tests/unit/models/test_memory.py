@@ -4,8 +4,9 @@ import pytest
 import torch
 
 from semraft.config import Recompute
+from semraft.config.architectures import ARCHITECTURES
 from semraft.models import correlation, memory
-from semraft.models.memory import KEPT_BYTES_PX, KEPT_FRAC, VOLUME_FRAC, choose_recompute
+from semraft.models.memory import KEPT_FRAC, VOLUME_FRAC, choose_recompute
 
 THERE = torch.device("meta", 0)
 """A stand-in for an accelerator. Its tensors have no values."""
@@ -17,7 +18,7 @@ def free(monkeypatch: pytest.MonkeyPatch, number: float | None) -> None:
 
 
 def kept(again: str, arch: str, pixels: float) -> float:
-    once, refinement = KEPT_BYTES_PX[again][arch]  # type: ignore[index]
+    once, refinement = ARCHITECTURES[arch].kept_bytes_px[again]
     return pixels * (once + UPDATES * refinement)
 
 

@@ -10,10 +10,13 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft.config import CorrelationKind, Recompute
 from semraft.models import correlation, raft
-from semraft.models.raft import ARCHITECTURES, cell_positions, check_inputs, raft_large, raft_small, raft_tiny
+from semraft.models.inputs import check_inputs
+from semraft.models.layouts import build_empty_model
+from semraft.models.raft import cell_positions, raft_large, raft_small, raft_tiny
 from tests.helpers import combinations_of
 
-ALL_ARCHS = pytest.mark.parametrize("arch", ARCHITECTURES)
+RAFTS = ("large", "small", "tiny")
+ALL_ARCHS = pytest.mark.parametrize("arch", RAFTS)
 HALF, DOUBLE = torch.bfloat16, torch.float64
 RECOMPUTED: tuple[Recompute, ...] = ("nothing", "ends", "everything")
 
@@ -44,7 +47,7 @@ def test_tiny_is_tiny_and_needs_no_batch() -> None:
 @pytest.mark.parametrize(
     ("arch", "size"),
     combinations_of(
-        ARCHITECTURES,
+        RAFTS,
         [(64, 64), (65, 71), (72, 127), (136, 64)],
         short=[("large", (64, 64)), ("small", (65, 71)), ("tiny", (72, 127)), ("tiny", (136, 64))],
     ),
@@ -52,7 +55,7 @@ def test_tiny_is_tiny_and_needs_no_batch() -> None:
 def test_any_size_from_64(arch: str, size: tuple[int, int]) -> None:
     """Public RAFT code returns NaN for images under 128 px."""
     torch.manual_seed(0)
-    model = ARCHITECTURES[arch]().eval()
+    model = build_empty_model(arch).eval()
     height, width = size
     with torch.no_grad():
         prediction = model(*make_images(height, width), num_updates=2)
@@ -111,7 +114,7 @@ def test_wrong_calls_say_what_is_wrong(
 @ALL_ARCHS
 def test_keeping_the_last_is_the_last(arch: str) -> None:
     torch.manual_seed(0)
-    model = ARCHITECTURES[arch]().eval()
+    model = build_empty_model(arch).eval()
     images = make_images(64, 80)
     calls = []
     if model.mask_head is not None:
@@ -132,7 +135,7 @@ def test_keeping_the_last_is_the_last(arch: str) -> None:
 @ALL_ARCHS
 def test_a_start_of_k_refinements(arch: str) -> None:
     torch.manual_seed(0)
-    model = ARCHITECTURES[arch]().eval()
+    model = build_empty_model(arch).eval()
     for parameter in model.update_block.flow_head[-1].parameters():
         nn.init.zeros_(parameter)
     start = torch.tensor([1.25, -0.5]).view(1, 2, 1, 1).expand(2, 2, 9, 12)
@@ -157,7 +160,7 @@ def test_gradient_is_cut_where_it_looked(arch: str, monkeypatch: pytest.MonkeyPa
         return look
 
     monkeypatch.setattr(raft, "make_lookup", watched)
-    model = ARCHITECTURES[arch]()
+    model = build_empty_model(arch)
     model.update_block.motion_encoder.register_forward_pre_hook(
         lambda _, inputs: seen.append(inputs[1].requires_grad)
     )
@@ -168,7 +171,7 @@ def test_gradient_is_cut_where_it_looked(arch: str, monkeypatch: pytest.MonkeyPa
 @ALL_ARCHS
 def test_every_parameter_learns_from_one_refinement(arch: str) -> None:
     """DistributedDataParallel needs a gradient for every parameter."""
-    model = ARCHITECTURES[arch]().train()
+    model = build_empty_model(arch).train()
     model(*make_images(64, 72), num_updates=1, keep="last").flow.abs().sum().backward()
     assert [name for name, parameter in model.named_parameters() if parameter.grad is None] == []
 
@@ -177,7 +180,7 @@ def test_every_parameter_learns_from_one_refinement(arch: str) -> None:
 @ALL_ARCHS
 def test_autocast_keeps_flow_in_float32(arch: str) -> None:
     torch.manual_seed(0)
-    model = ARCHITECTURES[arch]().train()
+    model = build_empty_model(arch).train()
     images = make_images(64, 72)
     with torch.no_grad():
         exact = model(*images, num_updates=2)
@@ -249,7 +252,7 @@ def test_cell_positions_are_x_then_y() -> None:
 @pytest.mark.parametrize(
     ("arch", "kind"),
     combinations_of(
-        ARCHITECTURES,
+        RAFTS,
         ("all-pairs", "on-demand"),
         short=[("large", "on-demand"), ("small", "all-pairs"), ("tiny", "on-demand")],
     ),
@@ -258,7 +261,7 @@ def test_recomputation_gives_the_same_gradients(arch: str, kind: CorrelationKind
     results = []
     for mode in RECOMPUTED:
         torch.manual_seed(0)
-        model = ARCHITECTURES[arch]().train()
+        model = build_empty_model(arch).train()
         model.recompute, model.correlation = mode, kind
         flows = model(*make_images(64, 72), num_updates=2).flows
         sum(flow.abs().sum() for flow in flows).backward()
@@ -271,16 +274,14 @@ def test_recomputation_gives_the_same_gradients(arch: str, kind: CorrelationKind
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("arch", "dtype"),
-    combinations_of(
-        ARCHITECTURES, (HALF, DOUBLE), short=[("large", DOUBLE), ("small", HALF), ("tiny", DOUBLE)]
-    ),
+    combinations_of(RAFTS, (HALF, DOUBLE), short=[("large", DOUBLE), ("small", HALF), ("tiny", DOUBLE)]),
 )
 def test_recomputation_gives_the_same_gradients_in_other_types(arch: str, dtype: torch.dtype) -> None:
     """In bfloat16, a weight that both frames share is rounded either once or twice."""
     gradients, statistics = [], []
     for mode in RECOMPUTED:
         torch.manual_seed(0)
-        model = ARCHITECTURES[arch]().train()
+        model = build_empty_model(arch).train()
         model.recompute = mode
         images = make_images(64, 72)
         if dtype == DOUBLE:
@@ -341,7 +342,7 @@ class _Layouts(TorchDispatchMode):
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_features_stay_in_one_memory_format(arch: str, dtype: torch.dtype) -> None:
     """Mixed memory formats cause copies that take half of the time in bfloat16."""
-    model = ARCHITECTURES[arch]().eval()
+    model = build_empty_model(arch).eval()
     images, flow = make_images(128, 136, batch=1), torch.zeros(1, 2, 16, 17)
     half = torch.autocast("cpu", dtype=torch.bfloat16, enabled=dtype == torch.bfloat16)
     with torch.no_grad(), half, _Layouts() as layouts:

@@ -12,8 +12,9 @@ import torch
 from torch import Tensor
 
 from semraft.config import ModelConfig
-from semraft.models.raft import ARCHITECTURES, raft_large
-from semraft.models.weights import aliases, build_model, convert, load_model, load_state, names, revert
+from semraft.models.layouts import aliases, build_empty_model, names, revert
+from semraft.models.raft import raft_large
+from semraft.models.weights import build_model, convert, load_model, load_state
 from semraft.sample import DamagedFile
 
 OFFICIAL = json.loads((Path(__file__).parent / "official_layout.json").read_text("utf-8"))
@@ -24,7 +25,7 @@ def make_state(arch: str) -> dict[str, Tensor]:
     torch.manual_seed(0)
     return {
         name: torch.randn(value.shape) if value.is_floating_point() else value + 3
-        for name, value in ARCHITECTURES[arch]().state_dict().items()
+        for name, value in build_empty_model(arch).state_dict().items()
     }
 
 
@@ -37,7 +38,7 @@ def test_official_names_and_shapes(arch: str) -> None:
 @pytest.mark.parametrize(("layout", "arch"), PUBLIC)
 def test_names_are_one_to_one_and_there_and_back(layout: str, arch: str) -> None:
     mapping = names(layout, arch)
-    assert len(set(mapping.values())) == len(mapping) == len(ARCHITECTURES[arch]().state_dict())
+    assert len(set(mapping.values())) == len(mapping) == len(build_empty_model(arch).state_dict())
     state = make_state(arch)
     for prefix in ("", "module."):
         foreign = {prefix + name: value for name, value in revert(state, layout, arch).items()}
@@ -47,7 +48,7 @@ def test_names_are_one_to_one_and_there_and_back(layout: str, arch: str) -> None
         assert all(ours[name] is state[name] for name in state)
 
 
-@pytest.mark.parametrize("arch", ARCHITECTURES)
+@pytest.mark.parametrize("arch", ["large", "small", "tiny"])
 def test_our_own_layout(arch: str) -> None:
     state = make_state(arch)
     found, ours = convert(state)

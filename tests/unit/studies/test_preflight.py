@@ -13,7 +13,7 @@ from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.runs import load_run
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.job import Job
-from semraft.studies.preflight import StudyStopped, begun, check_comparable
+from semraft.studies.preflight import StudyStopped, check_comparable, started_jobs
 from semraft.studies.study import START
 from tests.unit.studies.fake_study import prints
 
@@ -200,7 +200,7 @@ def test_variants_may_train_on_fewer_pairs_or_on_validation_pictures(
     one, other = ({"train": [{"name": "viper", "fingerprint": x}], "validation": validation} for x in "bc")
     jobs = [*good, begin(tmp_path, "few", 0, few, data=one)]
     check_comparable(jobs, "base")
-    require_one_protocol([load_run(job.run) for job in begun(jobs)], {})
+    require_one_protocol([load_run(job.run) for job in started_jobs(jobs)], {})
     with pytest.raises(ValueError, match=r"different data.*viper \(40 pairs\)"):
         check_comparable([*jobs, begin(tmp_path, "few", 1, few, data=other)], "base")
 

@@ -14,13 +14,8 @@ from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.data.loader import training_batches
 from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import IGNORE_LABEL, DamagedFile, required
-from semraft.training.run_data import (
-    data_record,
-    fingerprint,
-    require_same_data,
-    training_data,
-    validation_data,
-)
+from semraft.training.records.data_changes import require_same_data
+from semraft.training.run_data import data_record, fingerprint, training_data, validation_data
 
 
 @pytest.fixture(scope="module")

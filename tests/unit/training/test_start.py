@@ -24,6 +24,7 @@ from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
 from semraft.training.checks.weight_warnings import weight_warnings
+from semraft.training.records.data_changes import require_same_data
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
 from tests.unit.training.tiny_run import CONFIG
@@ -223,7 +224,7 @@ def test_a_start_on_viper_makes_one_stat_call_per_used_file(
         training, _ = run_data.training_data(config)
         validation, left_out = run_data.validation_data(config)
         record = run_data.data_record(training, validation, left_out)
-        run_data.require_same_data(record["data"], training, validation, "refuse")
+        require_same_data(record["data"], training, validation, "refuse")
     pairs = (*training[0].pairs, *validation["viper-val"][0].pairs)
     used = {str(path): 1 for pair in pairs for path in pair.files.values()}
     assert len(used) == 2 * 3 * 7

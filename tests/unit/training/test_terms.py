@@ -9,7 +9,8 @@ import pytest
 import torch
 
 from semraft.distributed import TrainingStopped
-from semraft.losses.objective import MEASURED_STEPS, Objective, objective
+from semraft.losses.objective import Objective, objective
+from semraft.losses.schedules import MEASURED_STEPS
 from semraft.training import gradient_sums, loop, step
 from tests.unit.training.tiny_run import config_of
 

@@ -17,8 +17,6 @@ HERE = Path(__file__).parent
 DEFAULT = "small"
 """The weights that are used if none are given."""
 
-PUBLIC_FILES = {known.file: known.about for known in (*catalog.PRINCETON_FILES, *catalog.TORCHVISION_FILES)}
-"""The public files of RAFT weights that semraft reads, and the data that they were trained on."""
 SHA256 = {known.file: known.sha256 for known in catalog.PRINCETON_FILES}
 """Digests of the RAFT authors' files. The names of torchvision's files end in their first eight digits."""
 

@@ -6,9 +6,8 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import flying_chairs
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import write_flow
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, WrongSize
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, write_flying_chairs

@@ -8,9 +8,8 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import flying_things
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import write_pfm
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, WrongSize
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_flying_things
 
 

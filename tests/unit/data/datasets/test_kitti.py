@@ -6,10 +6,9 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import kitti
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, WrongSize
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_kitti
 

@@ -6,9 +6,8 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import sintel
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.pictures import write_image
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, WrongSize
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_sintel
 
 

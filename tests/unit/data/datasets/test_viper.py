@@ -9,9 +9,8 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import viper
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.pictures import write_image
-from semraft.sample import DamagedFile, Pair
+from semraft.sample import DamagedFile, Pair, WrongSize
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_viper
 

@@ -6,10 +6,9 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import virtual_kitti
-from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import write_ids
-from semraft.sample import DamagedFile, FlowDataset
+from semraft.sample import DamagedFile, FlowDataset, WrongSize
 from tests.unit.data.fake_trees import (
     VIRTUAL_KITTI_MODALITIES,
     color_image,

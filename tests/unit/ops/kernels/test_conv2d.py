@@ -1,7 +1,6 @@
 """Every convolution algorithm against conv2d in float64, in values and gradients."""
 
 from collections.abc import Callable, Sequence
-from importlib import import_module
 
 import numpy as np
 import pytest
@@ -107,30 +106,6 @@ def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channe
     sums = (min(channels, panels.SUMMED) / 6 + channels / panels.SUMMED / 6) ** 0.5
     magnified = magnification(max(kernel)) ** (2 if min(kernel) > 1 else 1)
     assert error < 2**-24 * magnified * (sums + 2)
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("kernel", winograd.KERNELS)
-def test_the_steps_of_the_first_release_still_convolve(kernel):
-    transforms = import_module("semraft.kernels.cpu.winograd_transforms")
-    suffix = "3x3" if kernel == (3, 3) else "5"
-    x, weight, bias = make(kernel)
-    expected, (_, of_weight, _), gradient = in_float64(kernel)
-    spectrum = winograd.spectrum(weight)
-    tiles = winograd.count_tiles(x.shape, kernel)
-    count = BATCH * tiles[0] * tiles[1]
-    place = 0, tiles, kernel[1] == 1
-    inputs, slopes = (np.empty((len(spectrum), count, width), np.float32) for width in (IN, OUT))
-    result = torch.empty_like(expected)
-    pixels, of_pixels, written = (own.detach().permute(0, 2, 3, 1).numpy() for own in (x, gradient, result))
-    getattr(transforms, f"to_points_{suffix}")(0, count, pixels, inputs, 0, *place)
-    products = inputs @ spectrum.detach().numpy()
-    getattr(transforms, f"from_points_{suffix}")(0, count, products, written, bias.detach().numpy(), *place)
-    getattr(transforms, f"gradient_to_points_{suffix}")(0, count, of_pixels, slopes, *place)
-    (found,) = torch.autograd.grad(spectrum, weight, torch.from_numpy(inputs.swapaxes(1, 2) @ slopes))
-    assert (found - of_weight).norm() < 1e-5 * of_weight.norm()
-    for y in (result, winograd.convolve([x], kernel, spectrum, None, bias)):
-        assert (y - expected).norm() < 1e-5 * expected.norm()
 
 
 @pytest.mark.parametrize("stride", [1, 2])

@@ -8,8 +8,8 @@ from scipy import stats
 
 from semraft.results.analysis.statistics import (
     MIN_SCENES,
-    Estimate,
     Interval,
+    IntervalEstimate,
     Sums,
     area_under_curve,
     crossed_interval,
@@ -84,7 +84,10 @@ def test_the_interval_over_scenes_covers_scores_of_heads(rng: np.random.Generato
 
 
 def covered(
-    variant: Sums, base: Sums, truth: float, find: Callable[[Sums, Sums, np.ndarray], Interval | Estimate]
+    variant: Sums,
+    base: Sums,
+    truth: float,
+    find: Callable[[Sums, Sums, np.ndarray], Interval | IntervalEstimate],
 ) -> float:
     """Return the fraction of the intervals, one per column, that contain the true value."""
     found = []
@@ -104,7 +107,7 @@ def test_the_crossed_interval_by_hand() -> None:
     """MS_seed = 16, MS_scene = 16/7 and MS_rest = 0 give a variance of 8/7 with 1.3 degrees of freedom."""
     effects = np.array([1.0, -1.0] * 4)
 
-    def found(*means: float) -> Estimate:
+    def found(*means: float) -> IntervalEstimate:
         gains = np.stack([mean + effects for mean in means])[..., None]
         return crossed_interval(
             Sums(gains, np.ones_like(gains)), Sums(0 * gains, np.ones_like(gains)), np.eye(1)

@@ -11,7 +11,7 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.models.weights import revert
+from semraft.models.layouts import revert
 from semraft.storage.shipped import public, weights_file
 from tests.parity.torchvision_shim import optical_flow
 from tests.unit.storage.shipped.server import QuietHandler, serve

@@ -11,7 +11,6 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.compat.retired import write_prediction
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
@@ -22,9 +21,10 @@ from semraft.inference import carried_forward, estimate
 from semraft.models.weights import build_model
 from semraft.sample import Estimate
 from semraft.storage import shipped
-from semraft.storage.output_folder import written_before
+from semraft.storage.output_folder import OutputFolder, written_before
+from semraft.storage.shipped import catalog
 from semraft.video.sequence.writers.contact_sheet import contact_sheet, untrusted
-from semraft.video.sequence.writers.outputs import undone_refinements
+from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
 
 
 def picture(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.ndarray:
@@ -39,6 +39,10 @@ def shifted(rng: np.random.Generator, right_px: int) -> tuple[FramePair, np.ndar
     flow = np.zeros((72, 96, 2), np.float32)
     flow[..., 0] = right_px
     return pair, flow
+
+
+def write_prediction(out, pair, estimate, formats, replaceable):
+    write_files(PairOutput(pair, estimate, None), formats, OutputFolder(out, replaceable).claim)
 
 
 def test_files_can_be_read_back(tmp_path: Path, rng: np.random.Generator) -> None:
@@ -222,7 +226,10 @@ def test_public_weights_are_not_taken_for_shipped_ones() -> None:
 def test_weights_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["weights"]) == 0
     said = capsys.readouterr().out
-    for name in (*shipped.shipped_names(), *shipped.PUBLIC_FILES):
+    for name in (
+        *shipped.shipped_names(),
+        *(known.file for known in (*catalog.PRINCETON_FILES, *catalog.TORCHVISION_FILES)),
+    ):
         assert name in said
 
 

@@ -1,17 +1,13 @@
 """The Numba normalization kernels against torch in float64, in values, statistics and gradients."""
 
-from collections.abc import Callable
-
-import numpy as np
 import pytest
 import torch
-from numba import njit
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.models.encoder import convolved
+from semraft.models.fast.encoder import conv_norm_relu
 from semraft.ops.kernels.conv2d import Convolution
-from semraft.ops.kernels.cpu.normalization import as_array, close, normalize, opened, room
+from semraft.ops.kernels.cpu.normalization import normalize
 
 BATCH, CHANNELS, HEIGHT, WIDTH = 3, 13, 19, 22
 
@@ -114,7 +110,7 @@ def test_batch_norm_behind_a_convolution(training: bool, stride: int) -> None:
     expected = F.relu(norm(convolution(x)))
     parameters = (convolution.weight, norm.weight, norm.bias)
     gradients_expected = torch.autograd.grad(expected.square().sum(), parameters)
-    y = convolved(x.float(), convolution32, single)
+    y = conv_norm_relu(x.float(), convolution32, single)
     gradients = torch.autograd.grad(y.square().sum(), (convolution32.weight, single.weight, single.bias))
     torch.testing.assert_close(y, expected.float(), rtol=0, atol=1e-5)
     for found, value in zip(gradients, gradients_expected, strict=True):
@@ -122,32 +118,3 @@ def test_batch_norm_behind_a_convolution(training: bool, stride: int) -> None:
     torch.testing.assert_close(single.running_mean, norm.running_mean.float())
     torch.testing.assert_close(single.running_var, norm.running_var.float())
     assert single.num_batches_tracked == int(training)
-
-
-@njit
-def _copy(source, target):
-    bits = np.empty(source.size, np.uint32)
-    numbers, new = opened(source, bits), room(target, bits)
-    for row in range(len(numbers)):
-        for n in range(numbers.shape[1]):
-            new[row, n] = numbers[row, n]
-    close(target, bits)
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("copy", [_copy, _copy.py_func], ids=["compiled", "python"])
-def test_conversions_are_torchs(copy: Callable[[np.ndarray, np.ndarray], None]) -> None:
-    every = torch.arange(2**16, dtype=torch.int32).to(torch.uint16).view(torch.bfloat16).view(256, 256)
-    wide = torch.empty(256, 256)
-    copy(as_array(every), as_array(wide))
-    assert torch.equal(wide.view(torch.int32), every.float().view(torch.int32))
-
-    between = wide.view(torch.int32)[:, :, None] + torch.tensor([0, 1, 0x7FFF, 0x8000, 0x8001, 0xFFFF])
-    numbers = between.to(torch.int32).view(torch.float32).reshape(256, -1)
-    numbers = torch.where(numbers.isnan(), torch.nan, numbers)  # NaN payloads may differ.
-    small = torch.empty(numbers.shape, dtype=torch.bfloat16)
-    copy(as_array(numbers), as_array(small))
-    expected = numbers.bfloat16()
-    assert torch.equal(small.isnan(), expected.isnan())
-    there = ~expected.isnan()
-    assert torch.equal(small[there].view(torch.int16), expected[there].view(torch.int16))

@@ -1,1 +1,0 @@
-from semraft.video.adaptation.adapt import *  # noqa: F403

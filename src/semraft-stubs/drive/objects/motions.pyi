@@ -1,1 +1,0 @@
-from semraft.video.drive.objects.motions import *  # noqa: F403

@@ -1,1 +1,0 @@
-from semraft.ops.kernels.conv2d import *  # noqa: F403

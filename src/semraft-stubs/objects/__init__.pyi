@@ -1,1 +1,0 @@
-from semraft.inference.objects import *  # noqa: F403

@@ -1,1 +1,0 @@
-from semraft.inference.objects.instances import *  # noqa: F403

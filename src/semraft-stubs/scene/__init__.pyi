@@ -1,1 +1,0 @@
-from semraft.inference.scene import *  # noqa: F403

@@ -1,1 +1,0 @@
-from semraft.video.sequence.calibration.calibrate import *  # noqa: F403

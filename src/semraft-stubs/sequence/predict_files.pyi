@@ -1,1 +1,0 @@
-from semraft.video.sequence.predict_files import *  # noqa: F403

@@ -1,1 +1,0 @@
-from semraft.video.sequence.stream import *  # noqa: F403

@@ -1,1 +1,0 @@
-from semraft.video.sequence.writers.overlay import *  # noqa: F403
