@@ -55,8 +55,6 @@ class Processes:
         """Whether this process writes the run's files."""
         return self.rank == 0
 
-    leads = is_main  # Release 0.1.0 has this name.
-
 
 def join_processes(device: torch.device) -> Processes:
     """Join the process group that torchrun has started, or run as a single process without torchrun.

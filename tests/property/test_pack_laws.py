@@ -129,12 +129,11 @@ def test_flow_files_are_matched_to_the_frames_of_a_pack(tmp_path):
     assert objects[0](dataset[0]).count == 1
 
 
-def test_an_origin_serves_the_programs_of_all_releases():
+def test_an_origin_keeps_its_checksums():
     origin = pickle.loads(pickle.dumps(Origin({"flow": 3}, "ab", {"flow": "cd"})))
     sizes, digest = origin
     assert (sizes, digest) == origin == ({"flow": 3}, "ab")
-    _, _, checksums = origin
-    assert checksums == origin[2] == origin._replace(sizes={}).checksums == {"flow": "cd"}
+    assert origin.checksums == origin._replace(sizes={}).checksums == {"flow": "cd"}
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ from semraft.inference.settings import (
     TopPadding,
     resolve_settings,
 )
-from semraft.models.network import FlowNetwork, get_class_list
+from semraft.models.network import FlowNetwork
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
@@ -160,14 +160,12 @@ class _Segmenter:
     def estimate_still(self, sample: FlowSample) -> Estimate:
         """Return the labels of a still image, with zero flow."""
         zero = np.zeros_like(sample.flow)
-        return Estimate(
-            flows=[zero], labels1=self._segment(sample.image1), classes=get_class_list(self._model)
-        )
+        return Estimate(flows=[zero], labels1=self._segment(sample.image1), classes=self._model.class_list)
 
     def add_labels(self, sample: FlowSample, estimate: Estimate) -> Estimate:
         """Add the labels of both frames to an estimate."""
         labels1, labels2 = map(self._segment, (sample.image1, sample.image2))
-        return replace(estimate, labels1=labels1, labels2=labels2, classes=get_class_list(self._model))
+        return replace(estimate, labels1=labels1, labels2=labels2, classes=self._model.class_list)
 
     def _segment(self, image: Image) -> Labels:
         if self._last is None or not np.array_equal(self._last[0], image):

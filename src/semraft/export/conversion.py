@@ -19,7 +19,7 @@ from semraft.inference.network import run_model
 from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
-from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
+from semraft.models.network import FlowNetwork, copy_network
 from semraft.models.training_history import HISTORY
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES
@@ -55,7 +55,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     if model.arch != other.arch:
         raise ValueError(
             f"only weights of the same architecture can be mixed, but got "
-            f"{get_architecture(model).title} and {get_architecture(other).title}"
+            f"{model.architecture.title} and {other.architecture.title}"
         )
     if model.conditioning != other.conditioning:
         raise ValueError(
@@ -115,7 +115,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         **inference_settings(model),
     }
     if model.predicts_mixtures:
-        notes["flow_loss"] = get_flow_loss(model)
+        notes["flow_loss"] = model.flow_loss
     if model.plugin:
         plugins = [portable_plugin(model.plugin)]
         notes["plugins"] = json.dumps(plugins) if out.suffix == ".safetensors" else plugins
@@ -183,14 +183,14 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     parts += [] if model.conditioning == "none" else [f"label conditioning ({model.conditioning})"]
     if model.plugin or isinstance(model, CustomNetwork):
         parts.append(f"the custom network {model.arch}")
-    elif layout not in get_architecture(model).layouts:
-        parts.append(get_architecture(model).title)
+    elif layout not in model.architecture.layouts:
+        parts.append(model.architecture.title)
     if parts:
         remedy = option("layout", "semraft")
         if len(parts) == len(model.heads):
             remedy += f" or {option('drop_heads')}"
         raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use {remedy}")
-    prefix = get_architecture(model).layouts[layout].prefix
+    prefix = model.architecture.layouts[layout].prefix
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}
 
 

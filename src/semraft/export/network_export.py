@@ -19,7 +19,7 @@ from semraft.models.heads import given_by
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.kernel_choice import describe_error
-from semraft.models.network import FlowNetwork, copy_network, get_class_list
+from semraft.models.network import FlowNetwork, copy_network
 from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
 from semraft.storage.atomic import trial_path, write_bytes
@@ -132,7 +132,7 @@ def export_network(
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     height, width = size or (next(side for side in sides if side >= least) for least in (136, 168))
     frames = [torch.from_numpy(image)[None] for image in made_pair(height, width)]
-    classes = get_class_list(network) if heads else ()
+    classes = network.class_list if heads else ()
     with trial_path(out) as trial, warnings.catch_warnings(), torch.no_grad():
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))

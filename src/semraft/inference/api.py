@@ -51,7 +51,6 @@ from semraft.inference.settings import (
     resolve_settings,
 )
 from semraft.models.custom import as_network
-from semraft.models.network import get_class_list
 from semraft.sample import Estimate
 from semraft.storage.paths import PathName
 
@@ -251,7 +250,7 @@ def estimate(
     scores1, scores2 = (class_probabilities(network, image, settings) for image in (first, second))
     return replace(
         pair_estimate,
-        classes=get_class_list(network),
+        classes=network.class_list,
         labels1=to_labels(scores1, first.shape),
         labels2=to_labels(scores2, second.shape),
         probabilities1=to_probabilities(scores1, first.shape),

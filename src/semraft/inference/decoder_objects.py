@@ -18,7 +18,7 @@ from semraft.inference.segmentation import (
     to_labels,
 )
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork, get_class_list, reference_tensor
+from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.ops.class_lists import common_lookup, find_class, quote_names
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import ClassList, Image, Mask
@@ -54,16 +54,16 @@ class DecoderSource:
         self.network = network
         self._settings = settings
         self._min_score = MIN_SCORE if options.min_score is None else options.min_score
-        self._common = common_lookup(get_class_list(network))
+        self._common = common_lookup(network.class_list)
         things = np.flatnonzero(np.isin(self._common, THINGS)).tolist()
         if not things:
-            names = quote_names(get_class_list(network))
+            names = quote_names(network.class_list)
             raise ValueError(
                 f"{option('objects', 'decoder')}: none of the classes {names} is "
                 f"a person or a vehicle; use {option('objects', 'detect')}, or train with one of "
                 f"{', '.join(CLASSES[thing].name for thing in THINGS)} in the column `common` of classes.csv"
             )
-        named = (_parse_class(name, get_class_list(network)) for name in options.object_classes)
+        named = (_parse_class(name, network.class_list) for name in options.object_classes)
         self._wanted = [label for labels in named for label in labels] or things
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:

@@ -13,7 +13,7 @@ from semraft.inference.settings import require_one_of
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, as_network, unwrap_module
 from semraft.models.custom_weights import build_custom, names_plugin_network
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork, get_architecture, reference_tensor
+from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.plugin_facts import inspect_network
 from semraft.models.weights import load_model
 from semraft.ops.kernels.backends import cpu_by_default
@@ -96,7 +96,7 @@ def choose_network(weights: str = "", arch: str = "", device: str = "auto") -> F
 
 def describe_network(network: FlowNetwork) -> str:
     """Name the weights, the architecture and the device of a network, in one line."""
-    kind = network.arch if network.plugin else get_architecture(network).title
+    kind = network.arch if network.plugin else network.architecture.title
     source = "included weights" if network.source == shipped.DEFAULT else network.source
     return f"{kind}{f' ({source})' if source else ''} on {reference_tensor(network).device}"
 

@@ -26,7 +26,7 @@ from semraft.inference.settings import (
     Settings,
     working_size,
 )
-from semraft.models.network import FlowNetwork, get_class_list
+from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Image, required
 
 
@@ -80,7 +80,7 @@ def estimate_pair(
 
     if segmenter is not None:
         labels1, labels2 = (segment_frame(segmenter, image, settings) for image in images)
-        estimate = replace(estimate, labels1=labels1, labels2=labels2, classes=get_class_list(segmenter))
+        estimate = replace(estimate, labels1=labels1, labels2=labels2, classes=segmenter.class_list)
     return estimate
 
 

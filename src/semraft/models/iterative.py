@@ -26,15 +26,7 @@ from semraft.models.inputs import (
     size_multiple_of,
 )
 from semraft.models.memory import choose_recompute, maybe_checkpoint
-from semraft.models.network import (
-    evaluation_mode,
-    full_precision_of,
-    get_architecture,
-    get_class_list,
-    move_to_network,
-    reference_tensor,
-)
-from semraft.models.own_members import replaceable
+from semraft.models.network import evaluation_mode, full_precision_of, move_to_network, reference_tensor
 from semraft.models.refinement import (
     EncodedPair,
     Refinement,
@@ -87,7 +79,7 @@ class IterativeNetwork(NetworkWithHeads):
         self.label_conditioning: LabelConditioning | None = None
         self.correlation = correlation
         self.recompute = recompute
-        self.validation_updates = self._architecture.validation_updates
+        self.validation_updates = self.architecture.validation_updates
         self._has_checked_range = False
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
@@ -136,7 +128,7 @@ class IterativeNetwork(NetworkWithHeads):
                 missing.
         """
         reject_keywords(unknown)
-        num_updates = get_architecture(self).num_updates if num_updates is None else num_updates
+        num_updates = self.architecture.num_updates if num_updates is None else num_updates
         check_inputs(image1, image2, num_updates, flow_init)
         self._check_range(image1, image2)
         if not with_flow:
@@ -144,7 +136,7 @@ class IterativeNetwork(NetworkWithHeads):
             logits2 = logits1 if image2 is image1 else self.segment(image2)
             zero = torch.zeros_like(image1[:, :2])
             return Prediction(
-                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=get_class_list(self)
+                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=self.class_list
             )
         padded1, padded2 = self._prepare_images(image1), self._prepare_images(image2)
         recompute = choose_recompute(self.recompute, self.own_arch or self.arch, padded1, num_updates)
@@ -161,7 +153,7 @@ class IterativeNetwork(NetworkWithHeads):
             flows=[],
             features1=self._unpad_cells(features1, image1),
             features2=self._unpad_cells(features2, image1),
-            classes=get_class_list(self),
+            classes=self.class_list,
         )
         if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
             logits = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
@@ -180,7 +172,7 @@ class IterativeNetwork(NetworkWithHeads):
         )
         pair = self._pad_and_watch(pair)
         with self._reporting_errors(self.refine):
-            results = self._select_kept(self._call_own_refine(pair) or self.refine(pair), pair, image1)
+            results = self._select_kept(self.refine(pair), pair, image1)
         prediction.flows = [result.flow for result in results]
         if self.has_uncertainty:
             prediction.mixtures = [required(result.mixture) for result in results]
@@ -225,9 +217,8 @@ class IterativeNetwork(NetworkWithHeads):
         )
         pair = self._pad_and_watch(pair)
         with self._reporting_errors(self.refine):
-            return self._select_kept(self._call_own_refine(pair) or self.refine(pair), pair, image2)[-1].flow
+            return self._select_kept(self.refine(pair), pair, image2)[-1].flow
 
-    @replaceable
     def encode(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the features of RGB images in 0..255. In a video, two pairs can share them."""
         return self._checked_features(self._prepare_images(images))
@@ -295,10 +286,6 @@ class IterativeNetwork(NetworkWithHeads):
     def _pad_and_watch(self, pair: EncodedPair) -> EncodedPair:
         return watch_start(with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair)
 
-    def _call_own_refine(self, pair: EncodedPair) -> Iterator[Refinement] | None:
-        """Return None, except in a RAFT whose `refine` a program may have replaced (see `own_refine.py`)."""
-        return None
-
     def _select_kept(self, iterations: Any, pair: EncodedPair, images: Tensor) -> list[Refinement]:
         """Check what `refine` yields, and return the iterations of `pair.keep` at the size of `images`."""
         results = []
@@ -352,7 +339,7 @@ class IterativeNetwork(NetworkWithHeads):
             self._has_checked_range = bool(value_range) or not is_on_cpu
 
     @property
-    def _architecture(self) -> Architecture:
+    def architecture(self) -> Architecture:
         return architecture_of(self.own_arch or self.arch)
 
     def _feature_channels(self) -> int:
@@ -382,9 +369,7 @@ class IterativeNetwork(NetworkWithHeads):
             return []
         if self.conditioning == "decoder":
             decoded = prediction.segmentation1, prediction.segmentation2
-            return [
-                classes_of_logits(logits, get_class_list(self)) for logits in decoded if logits is not None
-            ]
+            return [classes_of_logits(logits, self.class_list) for logits in decoded if logits is not None]
         if labels1 is None or labels2 is None:
             raise ValueError(
                 "the network is conditioned on ground-truth labels "
@@ -403,7 +388,7 @@ class IterativeNetwork(NetworkWithHeads):
         return hidden_channels, self._feature_channels()
 
     @property
-    def _decoder_classes(self) -> ClassList:
+    def class_list(self) -> ClassList:
         # A program may attach a decoder of its own class.
         return () if self.decoder is None else getattr(self.decoder, "class_list", COMMON_LIST)
 

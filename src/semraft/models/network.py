@@ -13,8 +13,7 @@ from torch import Tensor, nn
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
-from semraft.models.own_members import reject_hidden_layer, replaceable
-from semraft.sample import ClassList, NamedClass, Prediction, required
+from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import PluginRecord
 from semraft.system.notices import option
 from semraft.system.shared_state import process_lock
@@ -75,7 +74,7 @@ class FlowNetwork(nn.Module):
 
     def __setattr__(self, name: str, value: Any) -> None:
         if isinstance(value, nn.Module):
-            reject_hidden_layer(self, name)
+            _reject_hidden_layer(self, name)
         super().__setattr__(name, value)
 
     @torch.no_grad()
@@ -96,12 +95,10 @@ class FlowNetwork(nn.Module):
         swapped: Prediction = self.forward(image2, required(image1), num_updates, flow_init)
         return swapped.flow
 
-    # mypy supports no decorator above a property, but keeps the property's type.
-    @replaceable  # type: ignore[prop-decorator]
     @property
     def architecture(self) -> Architecture:
         """The record of the network's architecture."""
-        return self._architecture
+        return Architecture(title=self.arch)
 
     @property
     def has_uncertainty(self) -> bool:
@@ -117,41 +114,30 @@ class FlowNetwork(nn.Module):
             )
         self.has_stale_mixtures = name == "l1"
 
-    @replaceable  # type: ignore[prop-decorator]
     @property
     def flow_loss(self) -> FlowLoss:
         """The supervised loss that suits the network's outputs."""
-        return get_flow_loss(self)
+        return "laplace-mixture" if self.has_uncertainty else "l1"
 
     @property
     def heads(self) -> tuple[Head, ...]:
         """The names of the network's built-in heads."""
         return ()
 
-    @replaceable  # type: ignore[prop-decorator]
     @property
     def class_list(self) -> ClassList:
         """The name, color and common class of each output of the decoder. It is empty without a decoder."""
-        return self._decoder_classes
+        return ()
 
-    @replaceable  # type: ignore[prop-decorator]
     @property
     def class_names(self) -> tuple[str, ...]:
         """The names of the decoder's classes, in the order of their ids."""
-        return tuple(entry.name for entry in get_class_list(self))
+        return tuple(entry.name for entry in self.class_list)
 
     @property
     def conditioning(self) -> Conditioning:
         """The source of the class labels that the network reads."""
         return "none"
-
-    @property
-    def _architecture(self) -> Architecture:
-        return Architecture(title=self.arch)
-
-    @property
-    def _decoder_classes(self) -> ClassList:
-        return ()
 
     def train_heads(self, fields: Collection[str]) -> None:
         """Enable gradients only for the heads that fill one of these fields of a prediction."""
@@ -185,23 +171,13 @@ class FlowNetwork(nn.Module):
         return self
 
 
-def get_architecture(network: FlowNetwork) -> Architecture:
-    """Return a network's `architecture`, even if a program uses that name for something else."""
-    stated: object = network.architecture
-    return stated if isinstance(stated, Architecture) else network._architecture
-
-
-def get_class_list(network: FlowNetwork) -> ClassList:
-    """Return a network's `class_list`, even if a program uses that name for something else."""
-    stated: object = network.class_list
-    if isinstance(stated, tuple) and all(isinstance(entry, NamedClass) for entry in stated):
-        return stated
-    return network._decoder_classes
-
-
-def get_flow_loss(network: FlowNetwork) -> FlowLoss:
-    """Return the supervised loss that suits a network's outputs."""
-    return "laplace-mixture" if network.has_uncertainty else "l1"
+def _reject_hidden_layer(network: nn.Module, name: str) -> None:
+    """Raise a ValueError if a member of one of semraft's classes would hide a layer of this name."""
+    owner = next((kind for kind in type(network).__mro__ if name in vars(kind)), object)
+    if owner.__module__.startswith("semraft."):
+        raise ValueError(
+            f"{type(network).__name__} has a module `{name}`, which is reserved by semraft: rename it"
+        )
 
 
 def copy_network(model: Module) -> Module:

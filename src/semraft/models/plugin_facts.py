@@ -11,7 +11,7 @@ from semraft.config.architectures import Architecture
 from semraft.models.batch_norm import batch_norms, has_statistics
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork, get_architecture, get_flow_loss
+from semraft.models.network import FlowNetwork
 from semraft.system.notices import inform, warn
 
 
@@ -91,7 +91,7 @@ def _inspect(build: Callable[[], FlowNetwork]) -> NetworkFacts:
         random = set(parameters)
     is_shared = bool(parameters) and set(model.parameters()) == set(other.parameters())
     return NetworkFacts(
-        architecture=replace(get_architecture(model), flow_loss=get_flow_loss(model)),
+        architecture=replace(model.architecture, flow_loss=model.flow_loss),
         is_iterative=isinstance(inner, IterativeNetwork),
         sizes={name: value.numel() for name, value in parameters.items()},
         random=frozenset(random),

@@ -23,8 +23,6 @@ from semraft.models.fast.update import Kernels
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import RecomputeMode, maybe_checkpoint
-from semraft.models.own_members import replaceable
-from semraft.models.own_refine import call_own_refine
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
 from semraft.models.update import MaskHead, MotionEncoder, UpdateBlock, upsample_bilinear, upsample_convex
 from semraft.ops.kernels.compiled import has_cpu_kernel
@@ -75,7 +73,6 @@ class RAFT(IterativeNetwork):
         self.radius = radius
         self.unit_features = unit_features
 
-    @replaceable
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""
         for output in self.refinements(
@@ -145,12 +142,6 @@ class RAFT(IterativeNetwork):
             return upsample_bilinear(cells)
         return (self._altered_upsampling or upsample_convex)(cells, self.mask_head(hidden, kernels))
 
-    def _call_own_refine(self, pair: EncodedPair) -> Iterator[Refinement] | None:
-        if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
-            return None
-        iterations = call_own_refine(self, pair)
-        return _refine_as_raft(self, pair) if iterations is None else iter(iterations)
-
     def _batches_small_frames(self, images: Tensor) -> bool:
         if not has_cpu_kernel(images) or images[:, 0].numel() > SMALL_BATCH_PX:
             return False
@@ -165,7 +156,6 @@ class RAFT(IterativeNetwork):
 
 
 _features_of_raft = RAFT.features
-_refine_as_raft = RAFT.refine  # torch.compile cannot trace this access inside a method.
 
 
 def raft_large(correlation: CorrelationKind = "auto") -> RAFT:

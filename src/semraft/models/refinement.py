@@ -86,12 +86,7 @@ def watch_start(pair: EncodedPair) -> EncodedPair:
     """Return an equal pair, for which `has_unread_start` can tell later whether its initial flow was used."""
     if pair.flow_init is None or torch.compiler.is_compiling():
         return pair
-    return watch_as(WatchedPair, pair)
-
-
-def watch_as(kind: type[WatchedPair], pair: EncodedPair) -> WatchedPair:
-    """Copy a pair into an instance of `kind` whose initial flow has not been read."""
-    watched = kind(**{field.name: getattr(pair, field.name) for field in fields(pair)})
+    watched = WatchedPair(**{field.name: getattr(pair, field.name) for field in fields(pair)})
     object.__setattr__(watched, "is_start_read", False)  # A type checker may have read every field.
     return watched
 

@@ -1,11 +1,6 @@
 """The record of a packed pair's original files."""
 
-import dis
-import sys
-from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
-
-_UNPACK_THREE = bytes([dis.opmap["UNPACK_SEQUENCE"], 3])
 
 
 class _Items(NamedTuple):
@@ -34,23 +29,5 @@ class Origin(_Items):
         origin.checksums = checksums
         return origin
 
-    def __iter__(self) -> Iterator[Any]:
-        yield from super().__iter__()
-        # Release 0.9.0 had the checksums as a third item. Only the caller's instruction shows whether a
-        # program assigns to three names or, as with all other releases, to two.
-        caller = sys._getframe(1)
-        if caller.f_code.co_code.startswith(_UNPACK_THREE, caller.f_lasti):
-            yield self.checksums
-
-    def __getitem__(self, index: Any) -> Any:
-        return self.checksums if index == 2 else super().__getitem__(index)
-
-    @classmethod
-    def _make(cls, values: Iterable[Any]) -> "Origin":  # type: ignore[override]
-        return cls(*values)
-
-    def _asdict(self) -> dict[str, Any]:
-        return super()._asdict() | {"checksums": self.checksums}
-
     def _replace(self, **changes: Any) -> "Origin":
-        return type(self)(**self._asdict() | changes)
+        return type(self)(**self._asdict() | {"checksums": self.checksums} | changes)

@@ -18,7 +18,6 @@ from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import TERMS
-from semraft.models.network import get_class_list
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
 from semraft.models.training_history import history_of, history_of_run
@@ -394,6 +393,6 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
 def _record_classes(run: Path, state: TrainingState) -> None:
     """Write a decoder's own classes to environment.json, with which a report draws the saved pairs."""
     path = run / directory.ENVIRONMENT
-    if has_other_ids(get_class_list(state.model)) and path.exists():
-        record = read_json(path, dict) | {"classes": class_records(get_class_list(state.model))}
+    if has_other_ids(state.model.class_list) and path.exists():
+        record = read_json(path, dict) | {"classes": class_records(state.model.class_list)}
         directory.write_text(path, json.dumps(record, indent=2))

@@ -311,11 +311,6 @@ class Session:
         resume = shell_command("semraft", "train", "--resume", self.run, *plugin_options(self.state.plugins))
         return f"stopped after step {self.state.step}{why}: resume with `{resume}`"
 
-    # Release 0.1.0 has these names.
-    own_ending = local_stop_reason
-    went_back = roll_back_if_needed
-    save_on_the_way_out = save_on_exit
-
 
 def _validation_remedy(config: RunConfig) -> str:
     """Say how a validation needs less memory. The correlation volume of a 1080p pair takes 5.6 GB."""

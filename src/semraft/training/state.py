@@ -18,7 +18,7 @@ from semraft.losses.schedules import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.heads import is_of_head
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork, copy_network, get_flow_loss
+from semraft.models.network import FlowNetwork, copy_network
 from semraft.models.tensor_files import read_tensors
 from semraft.models.training_history import HISTORY
 from semraft.models.weights import (
@@ -167,7 +167,7 @@ class TrainingState:
         if self.model.untrained_heads:
             saved["untrained_heads"] = list(self.model.untrained_heads)
         if self.model.predicts_mixtures:
-            saved["flow_loss"] = get_flow_loss(self.model)
+            saved["flow_loss"] = self.model.flow_loss
         if not self.has_earlier_batch_norm:
             saved["batch_norm_revision"] = 1
         if self.plugins:

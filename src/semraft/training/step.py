@@ -21,7 +21,6 @@ from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective, objective
 from semraft.losses.pixel_counts import Counts
 from semraft.models.memory import FrozenRunningStats
-from semraft.models.network import get_class_list
 from semraft.ops.classes import CLASSES
 from semraft.ops.kernels.conv2d import autocast, cudnn_benchmark, exact_float32
 from semraft.sample import FlowBatch, Prediction, join_predictions
@@ -137,7 +136,7 @@ def _count_batch_pixels(
     config = sums.config
     needs_network = counts_need_network(config.loss)
     state = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
-    num_classes = len(get_class_list(state.model) or CLASSES)
+    num_classes = len(state.model.class_list or CLASSES)
 
     def evaluate(micro_batch: FlowBatch) -> Objective:
         prediction = (

@@ -1,6 +1,5 @@
 """Whatever observes torch sees the whole network, and no kernel gets a tensor that it cannot read."""
 
-import jaxtyping
 import pytest
 import torch
 from torch._subclasses.fake_tensor import FakeTensorMode
@@ -67,23 +66,6 @@ def test_fake_tensors_pass_through_the_network_also_outside_their_mode():
         image = torch.empty(2, 3, 64, 72)
         assert model(image, image, 1).flow.shape == (2, 2, 64, 72)
     assert model.feature_encoder(image).shape[2:] == (8, 9)
-
-
-@pytest.mark.extended
-def test_a_replaceable_method_survives_a_graph_break(monkeypatch):
-    def encode(image):
-        for _ in range(1):  # After a break in a loop, torch compiles each function that is called separately.
-            torch._dynamo.graph_break()
-        return model.encode(image)
-
-    monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)
-    model = semraft.raft_tiny()
-    model.feature_encoder = torch.nn.AvgPool2d(8)
-    image, _ = frames()
-    try:
-        torch.testing.assert_close(torch.compile(encode, backend="eager")(image), encode(image))
-    finally:
-        torch.compiler.reset()
 
 
 def test_a_vectorized_jacobian_names_the_switch():

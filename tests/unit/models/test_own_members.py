@@ -1,6 +1,5 @@
-"""A program may use ordinary names on a RAFT, although semraft has members of these names."""
+"""A program may override RAFT's members and add its own, but no layer may be hidden by a member."""
 
-from contextlib import nullcontext
 from functools import partialmethod
 
 import numpy as np
@@ -9,9 +8,7 @@ import torch
 from torch import nn
 
 import semraft
-from semraft.data.files.pictures import write_image
 from semraft.inference.identity.networks import identify_network
-from semraft.inference.loading import describe_network
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model
 from semraft.plugins.registry import use_plugins
@@ -26,31 +23,6 @@ def frames(rng):
 def streamed(model, frames):
     _, result = map(semraft.Stream(model, finish="none", num_updates=1).push, frames)
     return result.flow
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    "name", ["refine", "encode", "architecture", "flow_loss", "class_names", "class_list"]
-)
-@pytest.mark.parametrize("value", [nn.Identity(), "mine"], ids=["layer", "text"])
-def test_a_layer_or_an_attribute_is_the_programs_own(name, value, frames):
-    model = semraft.raft_tiny().eval()
-    expected = streamed(model, frames)
-    setattr(model, name, value)
-    assert getattr(model, name) is value
-    with pytest.warns(semraft.SemraftWarning, match="refine") if name == "refine" else nullcontext():
-        np.testing.assert_array_equal(streamed(model, frames), expected)
-    assert describe_network(model).startswith("RAFT tiny")
-
-
-def test_an_own_class_list_does_not_replace_the_classes_of_the_decoder(frames, tmp_path):
-    model = semraft.raft_tiny().add_heads(["segmentation"], seed=0).eval()
-    classes = model.class_list
-    model.class_list = ["mine"]
-    write_image(tmp_path / "photo.png", frames[0])
-    assert semraft.predict_files(model, tmp_path / "photo.png", tmp_path / "out").written == 1
-    found = semraft.estimate(model, *frames, finish="none", num_updates=1, probabilities=True)
-    assert found.classes == classes
 
 
 def test_a_subclass_may_rename_the_classes(frames):
@@ -92,24 +64,6 @@ def test_an_override_of_refine_runs(method, frames):
 
 
 @pytest.mark.parametrize(
-    "method",
-    [
-        lambda self, flow: flow + 1,
-        lambda self, flow: flow.clamp(-9, 9),
-        lambda self, flow: nn.Conv2d(2, 2, 1)(flow),
-        lambda self, flow, pair: flow,
-        lambda self, flow: torch.ones(flow.shape, device=flow.device) * flow,
-    ],
-    ids=["operator", "method", "layer", "two arguments", "shape"],
-)
-def test_a_refine_with_another_purpose_is_bypassed_with_a_warning(method, frames):
-    model = semraft.raft_tiny().eval()
-    expected = streamed(model, frames)
-    with pytest.warns(semraft.SemraftWarning, match=r"Mine\.refine.*Error: "):
-        np.testing.assert_array_equal(streamed(with_refine(model, method), frames), expected)
-
-
-@pytest.mark.parametrize(
     ("method", "cause"),
     [
         (lambda self, x: x.misspelled, "misspelled"),
@@ -125,7 +79,9 @@ def test_a_mistake_in_an_override_is_raised(method, cause, frames):
         streamed(with_refine(semraft.raft_tiny(), method), frames)
 
 
-@pytest.mark.parametrize("name", ["backbone", "features", "heads", "levels", "refine"])
+@pytest.mark.parametrize(
+    "name", ["backbone", "features", "heads", "levels", "refine", "encode", "class_list"]
+)
 def test_a_layer_that_would_be_hidden_is_rejected_when_it_is_assigned(name):
     with pytest.raises(ValueError, match=f"`{name}`"):
         setattr(semraft.IterativeNetwork(), name, nn.Identity())

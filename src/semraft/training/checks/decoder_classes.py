@@ -13,7 +13,7 @@ from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_p
 from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
-from semraft.models.network import FlowNetwork, get_class_list
+from semraft.models.network import FlowNetwork
 from semraft.ops.class_lists import (
     COMMON_LIST,
     background_of,
@@ -50,7 +50,7 @@ def settle_classes(
     if reports and not resume:
         for line in describe_weighted_classes(config.loss, datasets):
             inform(line)
-    before = get_class_list(state.model)
+    before = state.model.class_list
     if not _trains_decoder(config):
         if config.data.classes == "native":
             raise ValueError(
@@ -135,7 +135,7 @@ def _extend_moments(optimizer: torch.optim.Optimizer) -> None:
 
 
 def _report(model: FlowNetwork, before: ClassList, datasets: Sequence[FlowDataset]) -> None:
-    classes = get_class_list(model)
+    classes = model.class_list
     if classes != COMMON_LIST:
         inform(f"the decoder learns {len(classes)} classes: {quote_names(classes)}")
     elif any(

@@ -19,7 +19,7 @@ from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
 from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
-from semraft.models.network import FlowNetwork, get_architecture
+from semraft.models.network import FlowNetwork
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.runs.find import resolve_checkpoint, spell_weights
 from semraft.runs.lock import LOCK, lock_run
@@ -295,7 +295,7 @@ def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: in
         config = changed(
             config, optim={"steps": 3000, "batch": 4}, model={"recompute": "auto"}, num_updates=12
         )
-    elif not get_architecture(network).is_light:
+    elif not network.architecture.is_light:
         config = changed(config, optim={"steps": config.optim.steps // 2})
     size = np.median([dataset[at].valid.shape for at in spread(range(len(dataset)), 9)], axis=0)
     crop = np.minimum(config.data.crop, np.maximum(size // 8 * 8, 64)).astype(int).tolist()

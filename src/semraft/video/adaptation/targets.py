@@ -18,7 +18,7 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids
 from semraft.data.frames import WHOLE
 from semraft.data.labels.class_table import write_classes
-from semraft.models.network import FlowNetwork, get_architecture
+from semraft.models.network import FlowNetwork
 from semraft.ops.classes import BACKGROUND, CLASSES, THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass, spread
 from semraft.storage.atomic import write_text
@@ -67,7 +67,7 @@ def refine_frames(network: FlowNetwork, drive: Drive, folder: Path, options: Job
         formats=_FORMATS,
         finish="rigid",
         # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
-        fast=get_architecture(network).is_light,
+        fast=network.architecture.is_light,
         objects=str(labels) if labels.is_dir() else "",
         mask=options.mask_for(first.image1.shape),
         # Only the input has its calibration files, its pixels' aspect and all of its turns.

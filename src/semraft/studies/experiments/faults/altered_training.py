@@ -102,7 +102,7 @@ def altered_step(
     batch: FlowBatch,
     config: RunConfig,
     separate_terms: bool = False,
-    own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
+    local_stop_reason: Callable[[], StopReason] = lambda: StopReason.NONE,
 ) -> StepResult:
     """Run `training_step` with the run's alterations."""
     losses = partial(objective_as_it_was, altered) if altered.difference(OF_UPSAMPLING) else None
@@ -112,7 +112,7 @@ def altered_step(
             held.enter_context(upsampling_with(state.model, upsample_with_half_softmax))
         if UNSCALED_MASK in altered:
             held.enter_context(without_factor(state))
-        return training_step(state, batch, config, separate_terms, own_ending, losses)
+        return training_step(state, batch, config, separate_terms, local_stop_reason, losses)
 
 
 def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunConfig:

@@ -11,7 +11,7 @@ from semraft.inference.identity.requests import USER_PARTS, Request
 from semraft.inference.network import HeadOutput
 from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork, get_class_list
+from semraft.models.network import FlowNetwork
 from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
 from semraft.storage import shipped
@@ -71,7 +71,7 @@ def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOption
         inform("the classes are not compared, because only one of the networks has a decoder")
     if not (has_decoder(network) and has_decoder(other)):
         return ()
-    first, second = get_class_list(network) or COMMON_LIST, get_class_list(other) or COMMON_LIST
+    first, second = network.class_list or COMMON_LIST, other.class_list or COMMON_LIST
     for ordinal, extra_names in (
         ("first", missing_from(second, first)),
         ("second", missing_from(first, second)),

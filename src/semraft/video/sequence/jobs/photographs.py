@@ -16,7 +16,7 @@ from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, is_scene_chan
 from semraft.inference.segmentation import has_decoder, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.inputs import MIN_SIZE_PX
-from semraft.models.network import FlowNetwork, get_class_list
+from semraft.models.network import FlowNetwork
 from semraft.sample import DamagedFile, required, spread
 from semraft.system.notices import inform, logger, option
 from semraft.system.progress_bar import ProgressBar
@@ -175,7 +175,7 @@ def _segment(
                 continue
             labels = segment_frame(network, image, settings)
             folder.path.mkdir(parents=True, exist_ok=True)
-            write_classes(name, image, labels, get_class_list(network), formats, place)
+            write_classes(name, image, labels, network.class_list, formats, place)
             count += 1
     report.damaged += frames.damaged
     report.notices += frames.notices

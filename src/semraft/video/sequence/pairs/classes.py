@@ -11,7 +11,7 @@ from semraft.data.frames import FramePair
 from semraft.imaging.sizes import reduced_size, resize, resize_flow, shrink
 from semraft.inference.segmentation import ClassScores, class_probabilities, to_labels
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork, get_class_list
+from semraft.models.network import FlowNetwork
 from semraft.ops.warp import match_positions
 from semraft.sample import Estimate, Flow, Image
 
@@ -100,7 +100,7 @@ class ClassFollower:
             estimate,
             labels1=first.labels.copy(),
             labels2=second.labels.copy(),
-            classes=get_class_list(self._network),
+            classes=self._network.class_list,
         )
 
     def _segment(self, image: Image, known: ClassScores | None = None) -> ClassScores:
