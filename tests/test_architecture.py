@@ -50,15 +50,6 @@ INNER_ORDER = [
 ]
 """The parts of the larger packages, from bottom to top."""
 UPWARD_IMPORTS = {
-    ("semraft.api.training", "semraft.compat.stored_runs"),
-    ("semraft.video.adaptation.request", "semraft.compat.adaptation"),
-    ("semraft.config.run", "semraft.compat.configs"),
-    ("semraft.results.analysis.runs", "semraft.compat.object_scores"),
-    ("semraft.training.state", "semraft.compat.optimizer_groups"),
-    ("semraft.training.records.release", "semraft.compat.resumed_data"),
-    ("semraft.studies.status", "semraft.compat.job_logs"),
-    ("semraft.inference.identity.networks", "semraft.compat.members"),
-    ("semraft.export.submission_record", "semraft.compat.submissions"),
     ("semraft.video.sequence.jobs.finished", "semraft.compat.job_keys"),
 }
 """The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""

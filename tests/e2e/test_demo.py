@@ -15,7 +15,7 @@ import pytest
 from semraft import open_dataset
 from semraft.cli import data_commands, demo_command, demo_drive, demo_helper
 from semraft.cli.main import run
-from semraft.config import changed, load_config
+from semraft.config import changed
 from semraft.config.recipes import RECIPES
 from semraft.data.frames import frame_pairs
 from semraft.data.synthetic.world.drive import video_flows
@@ -243,18 +243,6 @@ def test_the_demo_predicts_a_drive_and_then_trains(tmp_path, monkeypatch, capsys
     assert "Setup:" not in printed
     assert run(["demo", "--out", str(tmp_path), "--details"]) == 0
     assert "Setup:" in capsys.readouterr().out
-
-
-@pytest.mark.slow
-def test_an_earlier_demo_continues_through_the_stages_of_its_study(tmp_path, monkeypatch):
-    monkeypatch.setattr(demo_command, "EARLIER_PAIRS", {"train": 2, "val": 1})
-    data_commands.synthesize(tmp_path / demo_command.DATA, "viper", 2, 1, (80, 96))
-    study = STUDIES["viper-mini"]
-    variants = {name: study.variants[name] for name in ("base", "heads")}  # The others have no stages.
-    monkeypatch.setitem(STUDIES, study.name, replace(study, variants=variants))
-    run_at_toy_size("viper-mini", variants, tmp_path, monkeypatch)
-    config = load_config(tmp_path / "runs" / "heads-seed0" / "config.json")
-    assert Path(config.model.weights).samefile(tmp_path / "start/runs/decoder-seed1/checkpoints/last.pt")
 
 
 @pytest.mark.slow

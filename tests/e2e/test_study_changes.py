@@ -8,7 +8,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-import torch
 
 import semraft
 from semraft.cli.main import run
@@ -149,15 +148,14 @@ def test_a_study_reports_its_plan_until_all_runs_are_extended():
     assert {entry["step"] for entry in summarize_study(Path("st"), 2)[1]["runs"]} == {2}
 
 
-def test_a_new_run_follows_the_release_that_began_its_study(monkeypatch):
+def test_a_study_of_an_earlier_release_continues_under_the_present_rules(monkeypatch, capsys):
     with monkeypatch.context() as patch:
         patch.setattr(semraft, "__version__", "0.7.0")
-        assert run_study("--only", "base", "--model.freeze", "context") == 0
-    assert run_study("--model.freeze", "context") == 0
-    assert read("st/study.json")["release"] == read(WEIGHTED / "environment.json")["release"] == "0.7.0"
-    assert read(WEIGHTED / "config.json")["model"]["batch_norm"] == "freeze"
-    assert "batch_norm_revision" not in torch.load(WEIGHTED / "checkpoints/last.pt", weights_only=True)
-    assert "epe_forklift" not in (WEIGHTED / "metrics.jsonl").read_text("utf-8")
+        assert run_study("--only", "base") == 0
+    assert run_study() == 0
+    assert "0.7.0 began" in capsys.readouterr().err
+    assert read("st/study.json")["release"] == "0.7.0"
+    assert "epe_forklift" in (WEIGHTED / "metrics.jsonl").read_text("utf-8")
 
 
 def test_training_works_outside_the_main_thread():

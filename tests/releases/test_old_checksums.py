@@ -10,7 +10,7 @@ import pytest
 import semraft
 from semraft.cli.demo_drive import describe_drive
 from semraft.runs.pair_scores import read_pair_scores
-from semraft.training.records.release import rules_of_study
+from semraft.training.records.release import release_of_study
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.stored import files_of, last_checkpoint, read_json
 from tests.releases.write_checksums import RUNS
@@ -51,14 +51,13 @@ def test_an_extended_study_without_checkpoints_repeats_no_run_and_takes_a_seed(m
     assert {file: file.read_bytes() for file in done} == done
     assert read_json("study/study.json")["extensions"] == stored["extensions"] == [1]
     assert read_json("study/runs/base-seed1/environment.json")["release"] == stored["release"]
-    assert rules_of_study(Path("study")).release == stored["release"]
+    assert release_of_study(Path("study")) == stored["release"]
     old, new = (read_pair_scores(Path(f"study/runs/base-seed{seed}"), 3).names for seed in (0, 1))
     assert {"epe_forklift", "epe_native_boundary"} <= set(old) <= set(new)
 
 
 def test_pickles_keep_their_checksums_heads_and_classes():
     dataset, origin, model, scores = pickle.loads(Path("yard.pickle").read_bytes())
-    assert dataset.has_native_strata
     assert origin.checksums["flow"] == dataset.origin(dataset.pairs[0]).checksums["flow"]
     again = semraft.evaluate(model, dataset, num_updates=1)
     assert again.native_classes == scores.native_classes

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from semraft.compat.stored_runs import as_begun, with_begun_weighting
 from semraft.config import (
     RunConfig,
     changed,
@@ -37,7 +36,6 @@ from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
 from semraft.training.records.initial_weights import has_started_from
-from semraft.training.records.release import rules_of_run
 from semraft.training.records.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 
 
@@ -189,8 +187,7 @@ def _recorded_config(run: Path, wanted: RunConfig, stated_fields: set[str]) -> R
         if name in stated_fields or values[name] != defaults[name]
     }
     recorded = with_settings(recorded, chosen)
-    wanted = with_begun_weighting(wanted, recorded, rules_of_run(run, resume=True))
-    asked, stored = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
+    asked, stored = settings_of(wanted), settings_of(recorded)
     for name in [*differing_fields(asked, stored), "seed"]:
         # A run records what "auto" resolved to.
         if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", stored[name]):

@@ -10,7 +10,7 @@ from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_
 from semraft.cli.demo_helper import working_ahead
 from semraft.cli.options import Device, run_config
 from semraft.config import RunConfig, changed
-from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, read_study
+from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY
 from semraft.runs.outputs.checks import require_output_folder, require_unused
 from semraft.storage.records import read_json
 from semraft.studies.folder import started_variants
@@ -23,7 +23,7 @@ STUDY_NAME = "viper-demo"
 VARIANTS = ("base", "objects", "v1")
 CONTROL = "objects-no-labels"
 SHORTER = ("--model.freeze", "features", "context", "--optim.steps", "60", "--optim.learning-rate", "2e-4")
-"""The options that halve the time of a run. A demo that a release before 0.17.0 began does not have them."""
+"""The options that halve the time of a run."""
 REPORT = "report.html"
 DATA = "synthetic-viper"
 DRIVE = "drive"
@@ -32,10 +32,6 @@ SIZE = (128, 256)
 SEED = 0
 OUTPUTS = (DATA, STUDY, JOBS, RUNS, START, INITIAL, "summary.json", REPORT)
 """The files and folders of the demo's study."""
-
-EARLIER_STUDY = "viper-mini"
-EARLIER_PAIRS = {"train": 250, "val": 64}
-"""The study and the data of a demo that a release before 0.9.0 began."""
 
 
 def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False) -> int:
@@ -53,14 +49,11 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
 
 
 def _run_demo(out: Path, device: str, details: bool) -> int:
-    pairs = _stored_pairs(out / DATA)
-    is_begun = pairs in (PAIRS, EARLIER_PAIRS)
+    is_begun = _stored_pairs(out / DATA) == PAIRS
     if is_begun:
         inform(f"resuming the demo in the folder {out}; to start again, delete it or choose another --out")
     else:
         require_unused((out / name for name in OUTPUTS), "choose another --out")
-    if pairs == EARLIER_PAIRS or ((out / STUDY).is_file() and read_study(out)["name"] == EARLIER_STUDY):
-        return _run_study(_study_arguments(EARLIER_STUDY, out, device), details)
     write_data = partial(
         data_commands.synthesize, out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED
     )
@@ -75,21 +68,12 @@ def _run_demo(out: Path, device: str, details: bool) -> int:
         inform("preparing the study")
     if _stored_pairs(out / DATA) is None:
         write_data()
-    arguments = _study_arguments(STUDY_NAME, out, device)
-    if _has_full_study(out):
-        return _run_study(arguments, details)
+    arguments = [STUDY_NAME, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
     code = _run_study([*arguments, *SHORTER, "--only", ",".join(VARIANTS)], details)
     if code == 0 and CONTROL not in started_variants(out):
         command = shell_command("semraft", "study", "run", *arguments, *SHORTER)
         print(f"to add the control without labels: {command}")
     return code
-
-
-def _has_full_study(out: Path) -> bool:
-    """Return whether a folder holds runs that began without SHORTER."""
-    if not ((out / STUDY).is_file() and started_variants(out)):
-        return False
-    return not read_study(out)["protocol"].get("model.freeze")
 
 
 def _describe_plan(out: Path) -> str:
@@ -107,10 +91,6 @@ def _trial_config(out: Path) -> RunConfig:
 
     *_, config = STUDIES[STUDY_NAME].variants.values()
     return changed(run_config(config, SHORTER, "demo"), data={"root": str(out / DATA)})
-
-
-def _study_arguments(name: str, out: Path, device: str) -> list[str]:
-    return [name, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
 
 
 def _run_study(arguments: list[str], details: bool) -> int:

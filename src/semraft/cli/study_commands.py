@@ -12,12 +12,12 @@ from tyro.conf import Positional
 from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
-from semraft.compat.stored_runs import study_as_begun, with_begun_variants
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
-from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.study_file import STUDY
+from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override
 from semraft.system.notices import warn
@@ -84,8 +84,6 @@ def run(arguments: Sequence[str]) -> int:
         )
         if options.skip_loss_warmup:
             study = override(study, without_loss_warmup)
-        if active_plugins():
-            study = study_as_begun(study, folder)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
-from semraft.compat.configs import read_upgraded
 from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig
+from semraft.config.migration import read_upgraded
 from semraft.config.ranges import require, require_range
 from semraft.config.term import TermConfig, parse_term
 from semraft.config.values import store_plain_values

@@ -63,7 +63,6 @@ def part_of_split(
     draw_seed: int,
     part: Literal["train", "val"],
     shares_frames: bool = False,
-    compares_names: bool = False,
 ) -> FlowDataset:
     """Return the pairs that a rule holds out (`val`), or all other pairs (`train`).
 
@@ -71,7 +70,6 @@ def part_of_split(
     A fraction is drawn in whole scenes, because the pairs of a scene are not independent. The scenes with the
     smallest SHA-256 hash of seed and name are held out, so the split is the same on every machine. A pair
     that has a frame of a held-out pair is in neither part, unless `shares_frames` keeps it for training.
-    With `compares_names`, a frame is shared only if its path has the same spelling.
 
     Raises:
         ValueError: If the rule is neither a fraction nor a file, the file lists an unknown name, or the
@@ -80,7 +78,7 @@ def part_of_split(
     held_out = _held_out(dataset, rule, draw_seed)
     kept = tuple(pair for pair in dataset.pairs if (pair.id in held_out) == (part == "val"))
     if part == "train" and not shares_frames:
-        identify = str if compares_names else Identities().of_frame
+        identify = Identities().of_frame
         hidden = {
             identify(frame) for pair in dataset.pairs if pair.id in held_out for frame in frame_files(pair)
         }

@@ -8,18 +8,15 @@ from semraft.data.identity import Identities
 from semraft.sample import FlowDataset, FlowSample, Pair
 
 
-def merge_splits(train: FlowDataset, val: FlowDataset, compares_names: bool = False) -> FlowDataset:
+def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
     """Return a dataset with the pairs of both splits. A pair that is in both splits is included once.
 
-    Another pair with the id of a training pair gets the prefix `val/`, or is left out with `compares_names`.
+    Another pair with the id of a training pair gets the prefix `val/`.
     """
     taken = {pair.id for pair in train.pairs}
-    if compares_names:
-        others = [pair for pair in val.pairs if pair.id not in taken]
-    else:
-        identities = Identities()
-        known = identities.of_datasets([train])
-        others = [pair for pair in val.pairs if identities.of_pair(val, pair) not in known]
+    identities = Identities()
+    known = identities.of_datasets([train])
+    others = [pair for pair in val.pairs if identities.of_pair(val, pair) not in known]
     if not others:
         return train
     own_ids = {f"val/{pair.id}" if pair.id in taken else pair.id: pair.id for pair in others}

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from semraft.evaluation.background import readable
 from semraft.evaluation.head_scores import CLASS_NAMES
-from semraft.evaluation.strata import measure_sample, native_strata, scored_classes
+from semraft.evaluation.strata import measure_sample, native_strata
 from semraft.evaluation.validate import Validation
 from semraft.metrics import ALL, OBJECTS, OF_HEADS, STRATA, split_metric_name
 from semraft.ops.class_lists import MAX_NAMED, advise_common_classes
@@ -34,7 +34,7 @@ def _describe_absence(stratum: str, dataset: FlowDataset, indices: Sequence[int]
         if stratum.removeprefix("condition_") in conditions:
             return ""
         return f"the conditions of its pairs are {', '.join(conditions) or 'unknown'}"
-    classes = scored_classes(dataset)
+    classes = dataset.classes
     known = list(dict.fromkeys([*filter(None, native_strata(classes)), *STRATA, *CLASS_NAMES]))
     if stratum not in known:
         choices = join_some([repr(name) for name in known], 3 * MAX_NAMED)

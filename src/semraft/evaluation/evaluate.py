@@ -17,7 +17,7 @@ from semraft.evaluation.background import map_in_background, readable, scorers
 from semraft.evaluation.batches import BatchPredictor, split_into_batches
 from semraft.evaluation.head_scores import HeadScores, score_heads, with_mean_iou
 from semraft.evaluation.photometric import photometric_error
-from semraft.evaluation.strata import measure_sample, scored_classes
+from semraft.evaluation.strata import measure_sample
 from semraft.metrics import ALL, Ratio, Record, metric_name, pair_metrics, pixels_name, pool
 from semraft.metrics.one_pass import sum_endpoint_errors
 from semraft.ops.classes import SKY
@@ -228,7 +228,7 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         class_names=matching.names if matching else (),
         class_notes=matching.notes if matching else (),
         mostly_ignored=ignored_warning([score.heads.label_pixels for score in scores]),
-        native_classes=scored_classes(dataset),
+        native_classes=dataset.classes,
     )
 
 
@@ -252,7 +252,7 @@ def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset) -> _Sco
         raise ValueError(
             f"{sample.id}: predicted flow has shape {sorted(shapes)}, expected {sample.flow.shape}"
         )
-    record, masks = measure_sample(flows[-1], sample, scored_classes(dataset))
+    record, masks = measure_sample(flows[-1], sample, dataset.classes)
     heads = score_heads(sample, estimate, masks.get("occluded"), dataset.classes)
     means = {**heads.ratios}
     if sample.labels1 is not None and not is_still(sample):

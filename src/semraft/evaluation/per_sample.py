@@ -1,12 +1,10 @@
 """The table per_sample.csv, which has one row of metrics per pair."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from semraft.evaluation.evaluate import Evaluation
-from semraft.evaluation.strata import native_strata
-from semraft.metrics import COVERED, METRICS, OBJECTS, metric_name
 from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv
 
@@ -33,18 +31,5 @@ def format_per_sample(evaluations: Mapping[str, Evaluation], line_end: str) -> s
     ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
     columns = ["split", "id", "scene", *(name for name in ordered if name in row_keys)]
     columns += sorted(row_keys.difference(columns))
-    # The columns of earlier releases keep their place.
-    object_columns = _flow_metrics([OBJECTS])
-    native_columns = _flow_metrics(
-        stratum
-        for scored in evaluations.values()
-        for stratum in native_strata(scored.native_classes)
-        if stratum
-    )
-    columns.sort(key=lambda name: (name in native_columns, name in object_columns, name.endswith(COVERED)))
     cells = ([row.get(name, "") for name in columns] for row in rows)
     return format_csv([columns, *cells], line_end=line_end)
-
-
-def _flow_metrics(strata: Iterable[str]) -> set[str]:
-    return {metric_name(metric, stratum) for stratum in strata for metric in METRICS if metric != "iou_pct"}

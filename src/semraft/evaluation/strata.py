@@ -12,15 +12,10 @@ from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.ops.class_lists import COMMON_LIST, find_class
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
-from semraft.sample import IGNORE_LABEL, ClassList, Flow, FlowDataset, FlowSample, Labels, Mask, NamedClass
+from semraft.sample import IGNORE_LABEL, ClassList, Flow, FlowSample, Labels, Mask, NamedClass
 
 BOUNDARY_PX = 5
 """The largest distance from a label boundary that belongs to the stratum `boundary`, in pixels."""
-
-
-def scored_classes(dataset: FlowDataset) -> ClassList:
-    """Return the native classes that count in the scores of a dataset's flow."""
-    return dataset.classes if dataset.has_native_strata else ()
 
 
 def measure_sample(flow: Flow, sample: FlowSample, classes: ClassList) -> tuple[Record, dict[str, Mask]]:

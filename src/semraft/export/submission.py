@@ -126,7 +126,7 @@ def write_submission(
         **method_entries(model, settings, is_warm=bool(followed)),
     }
     pairs = digest_pairs(wanted, followed)
-    require_resumable(folder, request, pairs, model, source)
+    require_resumable(folder, request, pairs)
     is_recorded = False
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
     for file, image1, image2 in ProgressBar(wanted, unit="pair"):

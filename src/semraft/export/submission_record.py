@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
-from semraft.compat.submissions import upgrade_record
 from semraft.export.benchmark_files import Wanted
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.requests import (
@@ -15,7 +14,6 @@ from semraft.inference.identity.requests import (
     other_request,
     require_same,
 )
-from semraft.inference.objects import ObjectSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
@@ -53,9 +51,7 @@ def digest_pairs(wanted: Sequence[Wanted], started_from: Mapping[str, str]) -> d
     return pairs
 
 
-def require_resumable(
-    folder: Path, request: Request, pairs: Mapping[str, str], model: FlowNetwork, source: ObjectSource | None
-) -> None:
+def require_resumable(folder: Path, request: Request, pairs: Mapping[str, str]) -> None:
     """Raise a ValueError if a folder holds anything but flow that this request would write.
 
     Frames may be added or repaired as long as they have no flow.
@@ -68,13 +64,11 @@ def require_resumable(
         return
     recorded = parse_json(path, path.read_bytes())
     try:
-        if isinstance(recorded, list):
-            recorded = upgrade_record(recorded, model, source.fingerprint if source else None)
-            earlier_pairs = {}
-        else:
-            earlier_pairs = dict(recorded["pairs"])
+        earlier_pairs = dict(recorded["pairs"])
     except (KeyError, TypeError, ValueError) as error:
-        raise DamagedFile(path, "is not a record of `semraft submit`: delete its folder") from error
+        raise DamagedFile(
+            path, "is not a record that `semraft submit` can resume: choose another folder"
+        ) from error
     require_same(folder, recorded, request)
     for file, frames in earlier_pairs.items():
         if pairs.get(file) != frames and (folder / file).exists():

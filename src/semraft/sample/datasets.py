@@ -124,8 +124,6 @@ class Pair:
     """The file sizes in bytes, cached during indexing to avoid a second `stat` call per file."""
     still: bool | None = None
     """Whether the entry is a still image. By default, a few samples decide this for a plugin's dataset."""
-    ignores_orientation: bool = dataclasses.field(default=False, compare=False, repr=False)
-    """Whether the dataset `files` reads the stored pixels of the images, whatever their EXIF orientation."""
     _unread: frozenset[str] = dataclasses.field(default=frozenset(), compare=False, repr=False)
     """The optional fields that a built-in reader need not decode (see `data.chosen_fields`)."""
 
@@ -230,8 +228,6 @@ class FlowDataset:
     mirrored_ids: tuple[int, ...] | None = ()
     """The id that the training loader gives each of `classes` in a mirrored crop. It is empty if the ids stay
     as they are, and None if the crops must not be mirrored."""
-    has_native_strata: bool = True
-    """Whether `classes` count in the scores of the flow, with their boundaries and as strata."""
     _listed: tuple[Pair, ...] = dataclasses.field(default=(), compare=False, repr=False)
     """If some pairs lack a file, all pairs with the files that they should have (see `data.incomplete`)."""
 

@@ -31,7 +31,12 @@ from semraft.training import run_data
 from semraft.training.head_training import adapt_to_heads
 from semraft.training.records.data_changes import find_changes, find_lost_scores
 from semraft.training.records.refused_files import read_refused_files
-from semraft.training.records.release import ReleaseRules, rules_of_study
+from semraft.training.records.release import (
+    describe_other_release,
+    release_of_run,
+    release_of_study,
+    selected_other_pairs,
+)
 from semraft.training.required_roles import join_roles, recorded_roles, required_by
 
 
@@ -56,12 +61,14 @@ def check_data(
         with suppress(FileNotFoundError):  # Another command is starting the run again.
             started[job] = read_json(job.run / ENVIRONMENT, Environment)
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
-    rules = rules_of_study(folder)
+    release = release_of_study(folder)
+    if unfinished and (notice := describe_other_release(release)):
+        warn(notice)
     with use_plugins(study.plugins):
         of_runs = [recorded_roles(record, study.variants[job.variant]) for job, record in started.items()]
         required = join_roles([*of_runs, *(required_by(study.variants[variant]) for variant in new)])
         opened = _open_variants(
-            study, [*started, *unfinished], rules, required, needs_one=is_local and bool(unfinished)
+            study, [*started, *unfinished], required, needs_one=is_local and bool(unfinished)
         )
         changes = _find_changes(study, started, opened, unfinished) + plugin_changes(study, folder)
         if new:
@@ -89,32 +96,24 @@ def check_data(
 
 
 def _open_variants(
-    study: Study, jobs: Sequence[Job], rules: ReleaseRules, required: RequiredRoles, needs_one: bool
+    study: Study, jobs: Sequence[Job], required: RequiredRoles, needs_one: bool
 ) -> dict[str, _Data]:
     """Open the data of the jobs' variants. Variants with the same settings share it."""
     keys = {job.variant: study.variants[job.variant].data for job in jobs}
-    opened = {config: _open(config, rules, required) for config in dict.fromkeys(keys.values())}
+    opened = {config: _open(config, required) for config in dict.fromkeys(keys.values())}
     errors = [error for error in opened.values() if isinstance(error, Exception)]
     if needs_one and errors and len(errors) == len(opened):
         raise errors[0]
     return {variant: data for variant, key in keys.items() if isinstance(data := opened[key], _Data)}
 
 
-def _open(config: DataConfig, rules: ReleaseRules, required: RequiredRoles) -> _Data | Exception:
+def _open(config: DataConfig, required: RequiredRoles) -> _Data | Exception:
     try:
-        config = rules.tolerate_missing(config)
-        training, _ = run_data.training_data(config, rules.shares_frames, rules.compares_names, required)
+        training, _ = run_data.training_data(config, required)
         validation, left_out = run_data.validation_data(config, required)
     except (ValueError, OSError) as error:
         return error
-    return _Data(
-        training=[run_data.with_rules(dataset, rules) for dataset in training],
-        validation={
-            split: (run_data.with_rules(dataset, rules), subset)
-            for split, (dataset, subset) in validation.items()
-        },
-        left_out=left_out,
-    )
+    return _Data(training=training, validation=validation, left_out=left_out)
 
 
 def _find_changes(
@@ -137,7 +136,7 @@ def _find_changes(
         only_resumes = bool(unfinished) and all(has_results(job.run) for job in unfinished)
         allows_corrupt = config.data.damaged == "skip" and only_resumes
         for change in find_changes(recorded, training, data.validation, refused, allows_corrupt, config):
-            if unfinished:
+            if unfinished and not selected_other_pairs(release_of_run(job.run)):
                 raise InputsChanged(
                     f"{job.run} used different data: {change}; restore its files, or choose another "
                     f"{option('out')} to train all runs on the new data"

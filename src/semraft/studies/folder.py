@@ -16,7 +16,7 @@ from semraft.studies.job import Job
 from semraft.studies.study import JOBS, OptionalReferences, Study, settings_of, with_seeds
 from semraft.studies.weights import weights_checksums
 from semraft.system.notices import option
-from semraft.training.records.release import rules_of_study
+from semraft.training.records.release import release_of_study
 
 
 def load_stored_study(folder: Path) -> Study:
@@ -154,7 +154,7 @@ def store_study(
         selected.update(selected_variants(old))
     content = study.to_json()
     content["skipped"] = [name for name in study.variants if name not in selected]
-    content["release"] = rules_of_study(folder).release
+    content["release"] = release_of_study(folder)
     added_steps = stored_extensions(folder) if extensions is None else list(extensions)
     if added_steps:
         content["extensions"] = added_steps

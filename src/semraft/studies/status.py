@@ -3,10 +3,9 @@
 from pathlib import Path
 from typing import Literal, TypedDict
 
-from semraft.compat.job_logs import attempt_from_log
 from semraft.results.analysis.study_file import STUDY, read_study, selected_variants
 from semraft.storage.records import DamagedFile, read_json
-from semraft.studies.job import Attempt, Job, is_done, is_running, last_step
+from semraft.studies.job import Attempt, Job, is_done, is_running, last_error, last_step
 
 JobState = Literal["done", "extended", "running", "failed", "stopped", "missing"]
 FINISHED: tuple[JobState, ...] = ("done", "extended")
@@ -50,10 +49,18 @@ def _status_of(job: Job) -> JobStatus:
     elif is_running(job):
         status["state"] = "running"
     elif job.attempt.exists() or job.log.exists():
-        attempt = read_json(job.attempt, Attempt) if job.attempt.exists() else attempt_from_log(job)
+        attempt = read_json(job.attempt, Attempt) if job.attempt.exists() else _attempt_from_log(job)
         if attempt["state"] == "failed":
             status["state"] = "failed"
             status["said"] = attempt["error"]
     elif not job.last_checkpoint.exists():  # The first release kept its logs in another folder.
         status["state"] = "missing"
     return status
+
+
+def _attempt_from_log(job: Job) -> Attempt:
+    """Read the end of a job from its log, which is its only record in releases up to 0.8.0."""
+    error = last_error(job)
+    if error.startswith("semraft train:") and "stopped after step" not in error:
+        return Attempt(state="failed", error=error)
+    return Attempt(state="stopped", error="")

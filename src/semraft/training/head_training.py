@@ -117,14 +117,13 @@ def record_frame_height(
     models: Sequence[FlowNetwork],
     config: RunConfig,
     datasets: Sequence[FlowDataset],
-    ignores_reduction: bool = False,
 ) -> None:
     """Store the height of the training frames in a decoder, because it expects objects at that scale."""
     if "segmentation" not in supervised_heads(config):
         return
     heights = []
     for dataset in datasets:
-        scale = 1.0 if ignores_reduction else _find_reduction(config.data.augment_of(dataset.name))
+        scale = _find_reduction(config.data.augment_of(dataset.name))
         for index in spread(range(len(dataset)), MEASURED_FRAMES):
             with suppress(DamagedFile):  # The loader reports or skips it.
                 heights.append(round(scale * len(dataset[index].image1)))

@@ -58,7 +58,7 @@ from semraft.training.records.extended_runs import (
 from semraft.training.records.initial_weights import tensors_digest, weights_without_heads
 from semraft.training.records.provenance import fingerprints
 from semraft.training.records.refused_files import read_refused_files
-from semraft.training.records.release import rules_of_run
+from semraft.training.records.release import describe_other_release, release_of_run, selected_other_pairs
 from semraft.training.records.resuming import restore_last_checkpoint
 from semraft.training.records.start_warnings import record_warnings
 from semraft.training.records.video_encoders import record_video_encoder
@@ -175,16 +175,10 @@ def _prepare(
 
     Everything that must be closed at the end of the session is added to `held`.
     """
-    rules = rules_of_run(run, resume)
-    config = _checked_config(rules.resolve(asked), run, resume, device, processes.is_main)
+    config = _checked_config(asked, run, resume, device, processes.is_main)
     required = roles_of_run(run, config, resume)
-    tolerant = replace(config, data=rules.tolerate_missing(config.data))
-    training, weights = run_data.checked_training_data(
-        tolerant, rules.shares_frames, rules.compares_names, required
-    )
-    validation, left_out = run_data.checked_validation_data(tolerant, required)
-    if tolerant != config:
-        run_data.warn_of_missing([*training, *(dataset for dataset, _ in validation.values())])
+    training, weights = run_data.checked_training_data(config, required)
+    validation, left_out = run_data.checked_validation_data(config, required)
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
@@ -195,7 +189,12 @@ def _prepare(
     changes = []
     if recorded and processes.is_main:
         refused = read_refused_files(run)
-        changes = require_same_data(recorded, training, validation, config.data.damaged, refused, config)
+        release = release_of_run(run)
+        damaged = "skip" if selected_other_pairs(release) else config.data.damaged
+        changes = require_same_data(recorded, training, validation, damaged, refused, config)
+        if notice := describe_other_release(release):
+            warn(notice)
+            changes.append(notice)
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     workers = usable_workers(training, data, config.optim.batch // processes.count)
@@ -204,25 +203,15 @@ def _prepare(
     # A resumed run's optimizer has the parameters of all terms, including terms that a rollback has dropped.
     state = initial_state(replace(config, model=model, loss=asked.loss), device)
     if not resume:
-        record_frame_height([state.model, state.scored], config, training, rules.ignores_reduction)
-        if rules.has_no_short_pass and state.model.initial_settings:
-            state.model.initial_settings.pop("short_pass", None)
-        if rules.has_earlier_batch_norm:
-            state.use_earlier_batch_norm()
+        record_frame_height([state.model, state.scored], config, training)
     record = None
     if resume:
         state.restore(run, device, leads=False)
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
-    training = [run_data.with_rules(dataset, rules) for dataset in training]
-    validation = {
-        split: (run_data.with_rules(dataset, rules), draw) for split, (dataset, draw) in validation.items()
-    }
     if processes.is_main and not resume:
         record = runtime.environment_record(device, config.precision, processes)
-        if rules.release != record["semraft"]:
-            record["release"] = rules.release
         record["loader_workers"] = workers
         initial = weights_without_heads(state.model)
         record["fingerprints"] = fingerprints(config, initial, for_training(training, config), weights, seed)

@@ -32,7 +32,7 @@ from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.runs.schema import TRAIN_SUFFIX, RequiredRoles, RunData, condition_of
-from semraft.sample import DamagedFile, FlowDataset
+from semraft.sample import FlowDataset
 from semraft.system.notices import option, warn
 from semraft.training.checks.weighted_classes import check_weighted_classes
 from semraft.training.head_training import adapt_to_heads, check_head_training
@@ -45,7 +45,6 @@ from semraft.training.records.data_fingerprints import (
     truth_checksums,
     use_of,
 )
-from semraft.training.records.release import ReleaseRules
 from semraft.training.required_roles import ALL_ROLES, required_by
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
@@ -56,15 +55,11 @@ MAX_COUNTED_LABELS = 2000
 
 def training_data(
     config: DataConfig,
-    shares_frames: bool = False,
-    compares_names: bool = False,
     required: RequiredRoles = ALL_ROLES,
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the datasets of the training mixture, and return them with their weights.
 
     Args:
-        shares_frames: Keep the training pairs that have a frame of a pair that `split` holds out.
-        compares_names: Compare pairs by their ids, and frames by the spelling of their paths.
         required: The optional roles for whose missing file a pair is left out.
 
     Raises:
@@ -85,7 +80,7 @@ def training_data(
             )
     datasets = []
     for options in trained:
-        dataset = _opened(config, options, "train", required, shares_frames, compares_names)
+        dataset = _opened(config, options, "train", required)
         if config.train_pairs is not None:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         datasets.append(
@@ -108,8 +103,6 @@ def _opened(
     options: DatasetOptions,
     part: Literal["train", "val"],
     required: RequiredRoles,
-    shares_frames: bool = False,
-    compares_names: bool = False,
 ) -> FlowDataset:
     """Open the training or validation pairs of a dataset, according to `split` and `label_table`.
 
@@ -134,29 +127,25 @@ def _opened(
         if outer in (None, root) or kind_of(name) == "files" or not find_split(name, outer, split):
             raise
         warn(f"{root} does not hold {name} {split}, so it is read from {outer}")
-        return _opened(config, replace(options, root=outer), part, required, shares_frames, compares_names)
+        return _opened(config, replace(options, root=outer), part, required)
     if split == "train" and config.train_split == "all":
         others = open_dataset(name, root, "val", config.world, config.shapes, table, required=roles)
-        dataset = merge_splits(dataset, others, compares_names)
+        dataset = merge_splits(dataset, others)
     refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
     if not rule:
         return dataset
     with explaining_validation_names(partial(find_split, name, root, "val")):
-        return part_of_split(dataset, rule, config.draw_seed, part, shares_frames, compares_names)
+        return part_of_split(dataset, rule, config.draw_seed, part)
 
 
 def checked_training_data(
     config: RunConfig,
-    shares_frames: bool = False,
-    compares_names: bool = False,
     required: RequiredRoles | None = None,
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
-    training, weights = training_data(
-        config.data, shares_frames, compares_names, required or required_by(config)
-    )
+    training, weights = training_data(config.data, required or required_by(config))
     return check_training_data(config, training), weights
 
 
@@ -205,15 +194,6 @@ def validation_data(config: DataConfig, required: RequiredRoles = ALL_ROLES) -> 
     return drawn, left_out
 
 
-def warn_of_missing(datasets: Sequence[FlowDataset]) -> None:
-    """Give a run that `ReleaseRules.tolerate_missing` lets continue a warning instead of its refusal."""
-    for dataset in datasets:
-        try:
-            refuse_problems(dataset, "skip", "refuse", "data.")
-        except DamagedFile as error:
-            warn(f"{error}. The run skips them, as the release did with which it began")
-
-
 def _split_name(dataset: str) -> str:
     return dataset if dataset in TAKEN_WHOLE else f"{dataset}-val"
 
@@ -241,16 +221,6 @@ def checked_validation_data(
     validation, left_out = validation_data(config.data, required or required_by(config))
     require_labels(config.model.conditioning, (dataset for dataset, _ in validation.values()))
     return validation, left_out
-
-
-def with_rules(dataset: FlowDataset, rules: ReleaseRules) -> FlowDataset:
-    """Return a dataset that is read, mirrored and scored by the rules of a release."""
-    if rules.scores_common_classes:
-        dataset = replace(dataset, has_native_strata=False)
-    if rules.ignores_orientation:
-        pairs = tuple(replace(pair, ignores_orientation=True) for pair in dataset.pairs)
-        dataset = replace(dataset, pairs=pairs)
-    return replace(dataset, mirrored_ids=()) if rules.ignores_sides else dataset
 
 
 def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validation:

@@ -27,7 +27,7 @@ def share_batch_norm(state: TrainingState, config: RunConfig, device: torch.devi
     model = state.model.train()
     if not unsynchronized_norms(model):
         return
-    if process_count() > 1 and device.type in SYNCHRONIZING_DEVICES and not state.has_earlier_batch_norm:
+    if process_count() > 1 and device.type in SYNCHRONIZING_DEVICES:
         synchronize_norms(model)
         _agree_on_recompute(model, config, device)
     remedy = f"it is the same with {option('model.batch_norm', 'freeze')}"
@@ -46,8 +46,6 @@ def share_batch_norm(state: TrainingState, config: RunConfig, device: torch.devi
 def _explain_unsynchronized(state: TrainingState, device: torch.device) -> str:
     if device.type not in SYNCHRONIZING_DEVICES:
         return "torch does that only on GPUs"
-    if state.has_earlier_batch_norm:
-        return "the run began without it"
     return f"the network has its own class {type(unsynchronized_norms(state.model)[0]).__name__}"
 
 

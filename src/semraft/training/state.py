@@ -11,7 +11,6 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from semraft import runtime
-from semraft.compat.optimizer_groups import regroup_as_saved
 from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
 from semraft.losses.schedules import TermWeights
@@ -41,6 +40,7 @@ from semraft.storage.versions import LaterFormat
 from semraft.system.files import link_file
 from semraft.system.quoting import copy_command
 from semraft.training.optim import make_optimizer
+from semraft.training.records.optimizer_groups import regroup_as_saved
 
 
 class TrainingCheckpoint(Checkpoint, total=False):
@@ -56,7 +56,6 @@ class TrainingCheckpoint(Checkpoint, total=False):
     flow_level: Tensor
     log_variances: dict[str, Tensor]
     pulses: list[dict[str, Tensor]]
-    batch_norm_revision: int
 
 
 RECORDS = (directory.METRICS, directory.HEALTH, directory.PULSE, directory.SKIPPED, directory.WEIGHTS)
@@ -83,8 +82,6 @@ class TrainingState:
     """The plugins whose parts the run uses."""
     can_separate_terms: bool = True
     """Whether the plugins allow one backward pass for each loss term, which some statistics need."""
-    has_earlier_batch_norm: bool = False
-    """Whether the run began when batch norm was neither synchronized nor frozen with its encoder."""
     step: int = 0
     """Number of completed steps."""
     window: dict[str, Tensor] = field(default_factory=dict)
@@ -110,11 +107,6 @@ class TrainingState:
         if process_count() > 1:
             ids = None if device.type == "cpu" else [device.index]
             self.network = DistributedDataParallel(self.model, device_ids=ids)
-
-    def use_earlier_batch_norm(self) -> None:
-        """Neither synchronize batch norm nor freeze it with its encoder."""
-        self.has_earlier_batch_norm = True
-        self.model._frozen_norms = ()
 
     def end_step(self) -> None:
         """Take a snapshot after a step has been completed and logged."""
@@ -168,8 +160,6 @@ class TrainingState:
             saved["untrained_heads"] = list(self.model.untrained_heads)
         if self.model.predicts_mixtures:
             saved["flow_loss"] = self.model.flow_loss
-        if not self.has_earlier_batch_norm:
-            saved["batch_norm_revision"] = 1
         if self.plugins:
             saved["plugins"] = self.plugins
         if self._history:
@@ -225,8 +215,6 @@ class TrainingState:
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
         self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
         self.model.has_stale_mixtures = self.scored.has_stale_mixtures = saved.get("flow_loss") == "l1"
-        if "batch_norm_revision" not in saved:
-            self.use_earlier_batch_norm()
         regroup_as_saved(self.optimizer, self.model, saved["optimizer"])
         self._order_heads(saved["model"])
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.

@@ -60,7 +60,6 @@ def test_different_pairs_with_one_id_are_both_merged(tmp_path):
     assert len(set(ids)) == 4
     assert [sample.id for sample in merged] == ids
     assert merged.read_part(merged.pairs[-1], whole)[0].id == ids[-1]
-    assert len(merge_splits(train, val, compares_names=True)) == 2
 
 
 def test_a_held_out_frame_is_not_trained_on_under_another_spelling(tmp_path):

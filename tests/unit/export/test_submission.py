@@ -113,11 +113,12 @@ def test_a_submission_of_another_revision_is_not_completed(weights, tmp_path, ca
     assert [run(command), run(command)] == [0, 0]
     record = tmp_path / "s" / ".semraft.json"
     stored = json.loads(record.read_text("utf-8"))
-    call = ["sintel", stored["test set"], stored["weights"], 1, "as-validated", "rigid", None]
-    for earlier in (call, [*call, {"revision": 9}], stored | {"version of the refinement": 9}):
-        record.write_text(json.dumps(earlier))
-        assert run(command) == 2
-        assert "another version of the refinement" in capsys.readouterr().err
+    record.write_text(json.dumps(stored | {"version of the refinement": 9}))
+    assert run(command) == 2
+    assert "another version of the refinement" in capsys.readouterr().err
+    record.write_text(json.dumps(["sintel", stored["test set"]]))
+    assert run(command) == 1
+    assert "choose another folder" in capsys.readouterr().err
 
 
 def test_files_of_another_call_are_not_handed_in(

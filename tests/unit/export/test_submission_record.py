@@ -1,6 +1,5 @@
 """A submission resumes only the flow of the same request."""
 
-import json
 import sys
 
 import pytest
@@ -11,8 +10,7 @@ from semraft.export.submission import write_submission
 from semraft.export.submission_record import method_entries
 from semraft.inference.settings import resolve_settings
 from semraft.models.custom import as_network
-from semraft.models.tensor_files import digest_of
-from tests.unit.export.benchmark_frames import FILES, FRAMES, make_frames
+from tests.unit.export.benchmark_frames import FRAMES, make_frames
 from tests.unit.video.sequence.jobs import Shift, contents
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*not the complete test set")
@@ -87,20 +85,6 @@ def test_only_a_frame_without_flow_may_be_replaced(submit, tmp_path):
     with pytest.raises(ValueError, match="other frames"):
         submit()
     assert contents(tmp_path) == before
-
-
-@pytest.mark.extended
-def test_a_record_of_an_earlier_release_resumes(submit, tmp_path):
-    network = semraft.raft_tiny()
-    call = ["sintel", str((tmp_path / "data").resolve()), digest_of(network.state_dict()), 1, "as-validated"]
-    kept = tmp_path / "s" / FILES["sintel"][0]
-    kept.parent.mkdir(parents=True)
-    kept.write_bytes(b"kept")
-    (tmp_path / "s/.semraft.json").write_text(json.dumps([*call, "fused", None, 100]))
-    with pytest.raises(ValueError, match="delete it"):
-        submit(network, num_updates=1, finish="fused")
-    assert submit(network, num_updates=1, finish="fused", max_side=100) == 4
-    assert kept.read_bytes() == b"kept"
 
 
 def test_the_short_pass_of_the_included_weights_is_another_method_than_all_iterations():

@@ -5,13 +5,9 @@ from dataclasses import replace
 import pytest
 
 from semraft.cli.options import run_config
-from semraft.compat.stored_runs import study_as_begun
-from semraft.config import changed, to_json
 from semraft.config.recipes import RECIPES
 from semraft.losses.terms import TERMS
 from semraft.plugins.registry import use_plugins
-from semraft.studies import runner
-from semraft.studies.study import Study, override
 from semraft.system.notices import SemraftWarning
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
@@ -60,19 +56,6 @@ def test_terms_that_were_never_halved_are_not_doubled():
     recipe = RECIPES["viper-v1"].config
     of_sea_raft = configure(recipe, "--model.arch sea-raft-s --loss.flow l1")
     assert configure(of_sea_raft, "--model.arch small").loss.terms == recipe.loss.terms
-
-
-def test_a_study_that_began_without_the_terms_on_the_features_continues_without_them(tmp_path):
-    study = Study(name="s", about="", base="a", variants={"a": RECIPES["world-base"].config}, seeds=(0,))
-    with use_plugins([networks]):
-        study = override(study, lambda config: configure(config, "--model.arch my-raft"))
-        assert study_as_begun(study, tmp_path) == study
-        begun = override(study, lambda config: changed(config, loss={"terms": ()}))
-        (job,) = runner.prepare(begun, tmp_path)
-        job.run.mkdir(parents=True)
-        (job.run / "config.json").write_text(to_json(begun.variants["a"]), encoding="utf-8")
-        with pytest.warns(SemraftWarning, match="as it began"):
-            assert study_as_begun(study, tmp_path) == begun
 
 
 def test_a_plugins_term_that_weights_the_flow_loss_keeps_its_weight():

@@ -201,39 +201,6 @@ def test_new_weights_decide_about_the_batch_norm_of_a_repeated_run(capsys):
     assert load_config("tuned/config.json").model.batch_norm == "freeze"
 
 
-def as_of_0_7(run, **changes):
-    """Remove from a stopped run what release 0.7.0 did not store."""
-    saved = checkpoint(run)
-    del saved["batch_norm_revision"]
-    torch.save(saved | changes, Path(run, "checkpoints", "last.pt"))
-
-
-@pytest.mark.extended
-def test_a_run_that_trained_the_statistics_of_a_frozen_encoder_goes_on_doing_so():
-    with pytest.raises(OutOfTime):
-        train("run", {"arch": "pretrained-encoder", "freeze": ["features"]}, steps=2, max_minutes=0)
-    as_of_0_7("run")
-    semraft.train("run", resume=True)
-    assert changed_statistics("run", "pretrained-encoder") == {"feature_encoder", "update_block"}
-    assert "batch_norm_revision" not in checkpoint("run")
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("arch", ["pretrained", "my-raft"])
-def test_the_call_that_began_a_run_of_0_7_resumes_it(arch):
-    stored = changed(RECIPES["world-base"].config, model={"arch": arch}, **networks.TINY)
-    stored = changed(stored, optim={"steps": 2, "batch": 2, "ema": 0.9})
-    if arch == "my-raft":
-        stored = changed(stored, loss={"terms": ()})
-    Path("old.json").write_text(semraft.config.to_json(stored), encoding="utf-8")
-    with pytest.raises(OutOfTime):
-        semraft.train("old.json", "run", max_minutes=0)
-    with pytest.warns(semraft.SemraftWarning, match="as it began"):
-        train("run", {"arch": arch}, steps=2, resume=True)
-    assert checkpoint("run")["step"] == 2
-    assert load_config("run/config.json").model.weights == ""
-
-
 @pytest.mark.extended
 @pytest.mark.parametrize("terms", [["segmentation:1"], []], ids=["trained head", "idle head"])
 def test_a_run_of_0_6_keeps_the_heads_of_a_plugins_raft_in_its_only_group(terms):
@@ -243,8 +210,7 @@ def test_a_run_of_0_6_keeps_the_heads_of_a_plugins_raft_in_its_only_group(terms)
         semraft.train("world-base", "run", max_minutes=0, **options, **networks.TINY)
     optimizer = checkpoint("run")["optimizer"]
     everything = list(range(len(list(networks.ARCHITECTURES["raft-with-head"]().parameters()))))
-    as_of_0_7(
-        "run", optimizer=optimizer | {"param_groups": [optimizer["param_groups"][0] | {"params": everything}]}
-    )
+    optimizer["param_groups"] = [optimizer["param_groups"][0] | {"params": everything}]
+    torch.save(checkpoint("run") | {"optimizer": optimizer}, Path("run/checkpoints/last.pt"))
     semraft.train("run", resume=True)
     assert [group["params"] for group in checkpoint("run")["optimizer"]["param_groups"]] == [everything]

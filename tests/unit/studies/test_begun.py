@@ -9,10 +9,7 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.compat.stored_runs import study_as_begun
-from semraft.config import changed, to_json, with_terms
-from semraft.losses.terms import TERMS
-from semraft.plugins.registry import use_plugins
+from semraft.config import changed, to_json
 from semraft.results.analysis.study_file import read_study
 from semraft.runs.directory import clear_records
 from semraft.runs.lock import lock_run
@@ -23,8 +20,6 @@ from semraft.studies.job import run_job
 from semraft.studies.study import START, override
 from semraft.system.locks import take_inheritable
 from semraft.system.notices import SemraftWarning
-from semraft.training.records.release import rules_of_run
-from tests.unit.plugins.made import plugin_of
 from tests.unit.studies.fake_study import BASE, FAKE, STUDY, prints
 
 FOLDER = Path("st")
@@ -145,26 +140,10 @@ def test_the_path_of_the_weights_may_be_spelled_in_another_way(plan, tmp_path):
 
 
 @pytest.mark.parametrize("release", ["0.8.0", "0.9.0"])
-def test_a_run_that_starts_again_follows_the_release_of_its_study(release, monkeypatch):
+def test_a_run_that_starts_again_keeps_the_recorded_release_of_its_study(release, monkeypatch):
     monkeypatch.setattr(semraft, "__version__", release)
     job = begin(with_all(precision="float32"), has_checkpoint=False)
     monkeypatch.setattr(semraft, "__version__", "0.10.0")
     runner.prepare(with_all(precision="float32"), FOLDER)
     clear_records(job.run)
-    assert rules_of_run(job.run, resume=False).release == read_study(FOLDER)["release"] == release
-
-
-@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
-@pytest.mark.parametrize(("release", "factor"), [("0.8.0", 0.5), ("0.9.0", 1.0), ("0.10.0", 1.0)])
-def test_only_release_0_8_halved_a_plugins_weighted_flow_loss_on_sea_raft(release, factor, monkeypatch):
-    base = changed(BASE, model={"arch": "sea-raft-s"}, loss={"flow": "laplace-mixture"})
-
-    def study_with(**weights):
-        variants = {name: with_terms(base, f"near:{w}", "class-weight:1") for name, w in weights.items()}
-        return replace(STUDY, variants={"base": base, **variants})
-
-    monkeypatch.setattr(semraft, "__version__", release)
-    with use_plugins([plugin_of(TERMS={"near": replace(TERMS["class-weight"], scalar="")})]):
-        begin(study_with(stored=0.5))
-        found = study_as_begun(study_with(stored=1, added=4), FOLDER)
-        assert found == study_with(stored=factor, added=4 * factor)
+    assert read_study(FOLDER)["release"] == release

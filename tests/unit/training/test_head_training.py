@@ -9,7 +9,6 @@ import pytest
 import torch
 
 import semraft
-from semraft.compat.resumed_data import rules_of_release
 from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.data.still_motion import move_still
@@ -223,11 +222,9 @@ def test_a_peak_that_is_not_the_rate_of_the_heads_is_reported(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("release", "height", "short_pass"), [("0.12.0", 72, None), ("0.13.0", 64, "auto")])
-def test_a_decoder_follows_the_release_of_its_study(release, height, short_pass, tmp_path, monkeypatch):
-    monkeypatch.setattr("semraft.training.open_session.rules_of_run", lambda *_: rules_of_release(release))
+def test_a_decoder_records_the_height_of_the_reduced_frames(tmp_path):
     data = {"augment": {"min_log2_scale": -1.0, "max_log2_scale": -1.0}, "validation": ()}
     run = train(changed(ALONE, data=data, optim={"steps": 1}), tmp_path / "run")
     saved = torch.load(run / "checkpoints/last.pt")
-    assert saved["model"]["decoder.frame_height"] == height
-    assert saved.get("short_pass") == short_pass
+    assert saved["model"]["decoder.frame_height"] == 64
+    assert saved["short_pass"] == "auto"

@@ -45,20 +45,18 @@ def test_only_plain_layers_in_training_are_converted_and_they_keep_their_tensors
 
 
 @pytest.mark.parametrize(
-    ("device", "is_old", "batch_norm", "reason"),
+    ("device", "batch_norm", "reason"),
     [
-        ("cpu", False, "train", "only on GPUs"),
-        ("cuda", True, "train", "began without it"),
-        ("cuda", False, "train", None),
-        ("cpu", False, "freeze", None),
+        ("cpu", "train", "only on GPUs"),
+        ("cuda", "train", None),
+        ("cpu", "freeze", None),
     ],
 )
-def test_two_processes_synchronize_or_warn(monkeypatch, device, is_old, batch_norm, reason):
+def test_two_processes_synchronize_or_warn(monkeypatch, device, batch_norm, reason):
     monkeypatch.setattr(shared_batch_norm, "process_count", lambda: 2)
     config = changed(CONFIG, model={"batch_norm": batch_norm, "recompute": "nothing"})
     with use_plugins([networks]):
         state = initial_state(config, CPU)
-    state.has_earlier_batch_norm = is_old
     with pytest.warns(semraft.SemraftWarning, match=reason) if reason else nullcontext():
         shared_batch_norm.share_batch_norm(state, config, torch.device(device), is_main=True)
     is_synchronized = isinstance(state.model.update_block[0][1], nn.SyncBatchNorm)

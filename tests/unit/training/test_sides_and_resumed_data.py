@@ -134,21 +134,24 @@ def test_the_transform_keeps_the_side_of_a_class(tmp_path, name):
 
 
 @pytest.mark.extended
-def test_a_resumed_run_reads_its_data_as_the_release_that_started_it(tmp_path, samples):
+def test_a_run_of_an_earlier_release_continues_under_the_present_rules(tmp_path, samples, capsys):
     save_halves(tmp_path, ("left lane", "right lane"), orientation=3)
-    (tmp_path / "held-out.txt").write_text("0", encoding="utf-8")
-    train(tmp_path, "--data.split", str(tmp_path / "held-out.txt"), "--optim.batch", "2")
+    train(tmp_path, "--optim.batch", "2")
     environment = tmp_path / "run/environment.json"
     record = json.loads(environment.read_text(encoding="utf-8"))
-    del record["data"]["train"]  # An earlier release would have recorded one more pair.
-    for version, is_turned, is_new in (
-        ("0.8.0", True, True),
-        ("0.7.0", True, False),
-        ("0.6.0", False, False),
-    ):
-        environment.write_text(json.dumps(record | {"semraft": version}), encoding="utf-8")
-        samples.clear()
-        assert run(["train", "--resume", str(tmp_path / "run"), "--extend", "1"]) == 0
-        assert {sample.id for sample in samples} == ({"2"} if is_new else {"1", "2"})
-        assert is_bright_on_the_left(samples[-1]) == is_turned
-        np.testing.assert_array_equal(samples[-1].class_ids1 == 0, LEFT if is_new else ~LEFT)
+    table = tmp_path / "pairs.csv"
+    table.write_text("\n".join(table.read_text("utf-8").splitlines()[:-1]), encoding="utf-8")
+    resume = ["train", "--resume", str(tmp_path / "run"), "--extend", "1"]
+
+    environment.write_text(json.dumps(record | {"semraft": "0.11.0"}), encoding="utf-8")
+    assert run(resume) == 2
+    assert "restore its files" in capsys.readouterr().err
+
+    # Before 0.11.0, the same files could give other pairs.
+    environment.write_text(json.dumps(record | {"semraft": "0.6.0"}), encoding="utf-8")
+    samples.clear()
+    assert run(resume) == 0
+    assert "0.6.0 began" in capsys.readouterr().err
+    assert any("0.6.0 began" in text for text in json.loads(environment.read_text("utf-8"))["warnings"])
+    assert is_bright_on_the_left(samples[-1])
+    np.testing.assert_array_equal(samples[-1].class_ids1 == 0, LEFT)

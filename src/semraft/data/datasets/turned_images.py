@@ -24,7 +24,7 @@ _first_in_doubt: dict[Path, Path] = {}
 
 def is_read_upright(pair: Pair) -> bool:
     """Return whether the EXIF orientation applies to a row. Ground-truth flow refers to the stored pixels."""
-    if "flow" in pair.files or pair.ignores_orientation:
+    if "flow" in pair.files:
         return False
     image, grid = _labeled_grid(pair)
     if grid == "stored":

@@ -1,14 +1,14 @@
 """The identity of a network: its weights, its attributes and its code."""
 
 import inspect
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import torch
 
-from semraft.compat.members import in_stored_order
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.custom import unwrap_module
@@ -49,7 +49,7 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
         if "_has_checked_range" in plain:  # The first prediction sets it, and the same model must resume.
             plain["_has_checked_range"] = False
-        attributes.append(repr(in_stored_order(plain) | {"training": False, "source": ""}))
+        attributes.append(repr(_in_stored_order(plain) | {"training": False, "source": ""}))
         if package not in LIBRARIES:
             own_attributes.append(attributes[-1])
         with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
@@ -83,3 +83,14 @@ def has_included_weights(network: FlowNetwork) -> bool:
 def _fingerprint_included_weights() -> str:
     with torch.random.fork_rng(devices=[]), torch.device("cpu"):
         return fingerprint_of(load_model("").float())
+
+
+def _in_stored_order(attributes: Mapping[str, Any]) -> dict[str, Any]:
+    """Order the attributes of a RAFT as the keys of finished jobs have them. Others keep their order."""
+    set_last = ("correlation", "recompute", "_has_checked_range")
+    names = list(attributes)
+    if {"unit_features", *set_last} <= attributes.keys():
+        names = [name for name in names if name not in set_last]
+        after = names.index("unit_features") + 1
+        names[after:after] = set_last
+    return {name: attributes[name] for name in names}

@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
 
-from semraft.compat.object_scores import add_objects
 from semraft.config.run import read_settings
 from semraft.metrics import OBJECTS, metric_name, split_metric_name
+from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome
 from semraft.results.diagnosis.verdict import DIVERGING
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT

@@ -1,10 +1,11 @@
 """What a folder of `adapt` was started with, so that the same command resumes it and another is refused."""
 
+import ast
 import json
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
-from semraft.compat.adaptation import upgrade_request
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
 from semraft.inference.identity.requests import (
@@ -67,7 +68,7 @@ def read_request(root: Path) -> Request | None:
     recorded = read_json(root / REQUEST, dict)
     try:
         if isinstance(recorded["pairs"], str):
-            recorded = upgrade_request(recorded)
+            recorded = _upgrade_request(recorded)
         recorded_stretches(recorded)
     except (KeyError, TypeError, ValueError, SyntaxError) as error:
         raise DamagedFile(root / REQUEST, "is not a request of `semraft adapt`") from error
@@ -121,3 +122,16 @@ def require_same_refinement(run: Path, root: Path, options: JobOptions) -> None:
     """Raise a ValueError if the finished targets were made with another mask or camera."""
     recorded = read_json(root / REFINEMENT, dict) if (root / REFINEMENT).exists() else {}
     require_same(run, {"options": recorded}, {"options": stated_options(options, has_objects=False)})
+
+
+def _upgrade_request(old: dict[str, Any]) -> dict[str, Any]:
+    """Convert a request of release 0.4.0, which stored Python's text of its values."""
+    stretches, _, cut = old["pairs"][1:-1].partition(", Cut")
+    nested = ast.literal_eval(stretches.replace("range", ""))
+    return {
+        "drives": old["drives"],
+        "frames": [ast.literal_eval(part.partition("=")[2]) for part in cut[1:-1].split(", ")],
+        "pairs": [[[sequence, *pairs] for sequence, pairs in of_drive] for of_drive in nested],
+        "weights": old["weights"],
+        "names of objects": old["objects"],
+    }

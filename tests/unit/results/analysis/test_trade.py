@@ -7,10 +7,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from semraft.compat.object_scores import add_objects
 from semraft.config import with_terms
 from semraft.metrics import measure, pool
 from semraft.ops.classes import CLASSES
+from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report.report import write_page
 from semraft.results.report.tables import tables

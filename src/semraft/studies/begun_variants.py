@@ -1,0 +1,41 @@
+"""The variants of a stored study, which a later version of the built-in study may have changed."""
+
+import fnmatch
+from dataclasses import replace
+from pathlib import Path
+
+from semraft.results.analysis.study_file import read_study
+from semraft.studies.folder import load_stored_study
+from semraft.studies.study import OptionalReferences, Study, with_seeds
+from semraft.system.notices import warn
+
+
+def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
+    """Return a built-in study with the variants and the comparisons of the version that began it.
+
+    Resuming therefore never starts days of training for a new variant, unless `only` asks for that variant.
+    """
+    stored = read_study(folder)
+    begun = set(stored["variants"])
+    asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
+    if stored["name"] != study.name:
+        return study
+    if begun == set(study.variants) or asks_for_more:
+        of_added = {name: reference for name, reference in study.against.items() if name not in begun}
+        merged = replace(study, against=OptionalReferences(stored["against"] | of_added))
+        is_optional = isinstance(study.against, OptionalReferences)
+        return merged if is_optional else replace(merged, against=dict(merged.against))
+    added = ", ".join(name for name in study.variants if name not in begun)
+    without = f" without {added}" if added else ""
+    warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")
+    earlier = load_stored_study(folder)
+    if study.start and earlier.start and len(study.start.seeds) > 1:
+        # A start that has had one seed so far must not be taken for a start that all seeds share.
+        seeds = dict.fromkeys((*earlier.start.seeds, *study.start.seeds))
+        earlier = replace(earlier, start=with_seeds(earlier.start, list(seeds)))
+    return replace(
+        earlier,
+        optional=tuple(name for name in study.optional if name in begun),
+        next_command=study.next_command,
+        superseded_by=study.superseded_by,
+    )
