@@ -58,7 +58,8 @@ Finish = Annotated[
     arg(
         help="Post-processing of the flow. rigid: refine it with the geometry of the scene and the motions "
         "of its objects. fused: take a classical flow where that matches the frames better. none: keep the "
-        "network's flow. Default: the value stored with the weights, which is rigid for the included weights."
+        "network's flow. Default: rigid for a video. Otherwise the value stored with the weights, which is "
+        "rigid for the included weights and the runs that start from them."
     ),
 ]
 Device = Annotated[str, arg(help="The device to run on: auto, cpu, cuda or cuda:N.", metavar="DEVICE")]

@@ -145,7 +145,7 @@ def predict(
         ray: The address of a Ray cluster that sees the same files, or `auto` for this machine's cluster. Each
             video is a task.
         against: Also predict with these weights, and show both flows and their difference in the overlay and
-            in NAME_comparison.png. Each network uses its stored settings, unless an option sets them.
+            in NAME_comparison.png. Both networks default to --start zero and --finish none.
             If both have a decoder, their classes are compared too.
         average_classes: A decoder's class probabilities are averaged along the flow, which reduces flicker.
             --no-average-classes segments each frame independently.

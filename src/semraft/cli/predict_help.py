@@ -19,8 +19,7 @@ COMMON = {
     "network": {
         "weights": "A name from `semraft weights`, a file or a run folder. Default: the included weights.",
         "against": "Show the flow of other weights too, and the difference.",
-        "finish": "The post-processing: none, fused or rigid (scene geometry). "
-        "Default: stored with the weights.",
+        "finish": "The post-processing: none, fused or rigid (scene geometry). Default: rigid for a video.",
         "device": "auto, cpu, cuda or cuda:N. Default: auto.",
     },
     "speed": {

@@ -7,22 +7,24 @@ from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.system.notices import option
 
+PLAIN_SETTINGS = {"start": "zero", "finish": "none", "precision": "float32", "network_pixels": None}
+
 
 def equalize(
     networks: Mapping[str, FlowNetwork], settings: Mapping[str, Settings], keeps_iterations: bool = False
 ) -> tuple[dict[str, Settings], str]:
     """Give networks the same settings where their stored ones differ, so that only the weights differ.
 
-    A differing start becomes zero, a differing finish none, and a differing working size the full size.
-    Networks of one architecture get the fewest iterations among them, because the flow may drift in more
-    iterations than it was validated with. An option that the user gave is the same for all, and is kept.
-    With `keeps_iterations`, so are the stored iterations, in which the variants of a study may differ.
+    A differing start becomes zero, a differing finish none, a differing precision float32, and a differing
+    working size the full size. Networks of one architecture get the fewest iterations among them, because the
+    flow may drift in more iterations than it was validated with. An option that the user gave is the same for
+    all, and is kept. With `keeps_iterations`, so are the stored iterations, in which variants may differ.
 
     Returns:
         The settings of each network, and the changed settings as options, or "" if none were changed.
     """
     common, changes = dict(settings), []
-    for field, plain in (("start", "zero"), ("finish", "none"), ("network_pixels", None)):
+    for field, plain in PLAIN_SETTINGS.items():
         if len({getattr(setup, field) for setup in common.values()}) > 1:
             common = {name: replace(setup, **{field: plain}) for name, setup in common.items()}  # type: ignore[arg-type]
             if plain or any(setup.finish == "rigid" for setup in common.values()):

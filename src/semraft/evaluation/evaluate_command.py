@@ -42,7 +42,7 @@ from semraft.inference.decoder_objects import names_decoder
 from semraft.inference.loading import load
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.segmentation import require_decoder
-from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
+from semraft.inference.settings import Finish, NamedStart, Settings, require_one_of, resolve_settings
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
 from semraft.runs.outputs.opened_files import recording_opened_files
@@ -87,7 +87,7 @@ def score(
 
     `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name. `files`
     are checked against the inputs before the work starts, and the caller writes them. With `compares_runs`,
-    each network keeps the iterations with which it was validated, as in a report.
+    each network is scored by itself and keeps its iterations, as in its validation and in a report.
     """
     require_one_of("start", start, NamedStart)
     require_one_of("finish", finish, Finish)
@@ -162,6 +162,7 @@ def score(
             needs_geometry=needs_geometry,
             max_side=max_side,
             car_shape=car_shape,
+            purpose="comparison" if compares_runs else "pair",
         )
     if not networks:
         _warn_of_network_options(num_updates, precision, start, fast, max_side)
@@ -206,9 +207,7 @@ def score(
             fast=fast,
             max_side=used.max_side,
             common_settings=common,
-            unlike_validation=unlike_validation(
-                network, used.num_updates, used.precision, str(used.start), used.finish
-            ),
+            unlike_validation=unlike_validation(network, used, compares_runs),
             training_overlap=training_overlap(network.source, dataset, root, scenes),
         )
     if file_predictor is not None:  # The folder may have the same name as a baseline.
@@ -246,20 +245,17 @@ def synthetic_configs(
     return world, ShapesConfig(size=size or ShapesConfig().size)
 
 
-def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, start: str, finish: str) -> str:
-    """Return a warning if these settings differ from the network's validation, or else an empty string."""
-    stored = model.validation_updates, model.validation_precision
-    if (num_updates, precision, start, finish) == (
-        *stored,
-        model.validation_start,
-        model.validation_finish,
-    ):
-        return ""
-    choices = {"start": (start, model.validation_start), "finish": (finish, model.validation_finish)}
+def unlike_validation(model: FlowNetwork, settings: Settings, compares_runs: bool) -> str:
+    """Return a warning if these settings differ from the network's defaults, or else an empty string."""
+    start, finish = ("zero", "none") if compares_runs else (model.validation_start, model.validation_finish)
+    choices = {"start": (settings.start, start), "finish": (settings.finish, finish)}
     differing = {name: values for name, values in choices.items() if values[0] != values[1]}
+    stored = model.validation_updates, model.validation_precision
+    if not differing and (settings.num_updates, settings.precision) == stored:
+        return ""
     used = "".join(f" and {option(name, value)}" for name, (value, _) in differing.items())
     usual = "".join(f" and {option(name, value)}" for name, (_, value) in differing.items())
     return (
-        f"scored with {num_updates} iterations{used} in {precision}; its weights default to "
-        f"{model.validation_updates} in {model.validation_precision}{usual}, which gives different numbers"
+        f"scored with {settings.num_updates} iterations{used} in {settings.precision}; its weights default "
+        f"to {model.validation_updates} in {model.validation_precision}{usual}, which gives different numbers"
     )

@@ -38,7 +38,6 @@ from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, 
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
 from semraft.storage.paths import portable_name
-from semraft.system.notices import option
 
 PADDED_BELOW = ("kitti", "kitti-2012")
 """Datasets whose published results were computed with all of the padding below the image."""
@@ -48,18 +47,11 @@ def network_predictor(
     model: FlowNetwork,
     num_updates: int,
     precision: Precision = "float32",
-    start: Start = "as-validated",
-    finish: Finish = "as-validated",
-    *,
-    objects: SampleObjects | None = None,
-    fast: bool = False,
+    start: Start = "zero",
+    finish: Finish = "none",
 ) -> BatchPredictor:
-    """Resolve the settings of a network, and return its `predictor_with` them."""
-    needs_geometry = option("objects") if objects else ""
-    settings = resolve_settings(
-        model, num_updates, precision, start, finish, fast=fast, needs_geometry=needs_geometry
-    )
-    return predictor_with(model, settings, objects)
+    """Return the predictor of a validation, which follows RAFT's protocol whatever the weights store."""
+    return predictor_with(model, resolve_settings(model, num_updates, precision, start, finish))
 
 
 def predictor_with(

@@ -30,7 +30,7 @@ from semraft.inference.conversions import (
     to_tensor_like,
 )
 from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, naming_max_side
 from semraft.inference.objects import (
     AnyObjects,
     KnownTable,
@@ -243,7 +243,8 @@ def estimate(
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
     pair = PairInputs(first, second, *split_objects(instances))
     request = Request(keep, backward, top_padding, outputs)
-    pair_estimate = estimate_pair(network, pair, settings, request, to_pinhole(lens, first))
+    with naming_max_side(network):
+        pair_estimate = estimate_pair(network, pair, settings, request, to_pinhole(lens, first))
     warn_if_rejected(pair_estimate.scene)
     if not probabilities:
         return pair_estimate

@@ -74,6 +74,12 @@ def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
     return nullcontext() if is_reentrant(network) else NETWORK_TURN
 
 
+def naming_max_side(network: FlowNetwork) -> AbstractContextManager[None]:
+    """Return the context of a prediction, in which a full memory raises an error that names the remedy."""
+    remedy = f"reduce the frames with {option('max_side')}"
+    return naming_memory_remedies(str(reference_tensor(network).device), "a prediction", remedy)
+
+
 @contextmanager
 def predicting(network: FlowNetwork, precision: str) -> Iterator[None]:
     """Let this thread run a network in evaluation mode and in this precision."""
@@ -82,9 +88,8 @@ def predicting(network: FlowNetwork, precision: str) -> Iterator[None]:
         dtype = torch.get_autocast_dtype(device.type)
         if any(weight.dtype == dtype for weight in network.parameters()):  # Such weights need that autocast.
             precision = str(dtype).removeprefix("torch.")
-    remedy = f"reduce the frames with {option('max_side')}"
     with (
-        naming_memory_remedies(str(device), "a prediction", remedy),
+        naming_max_side(network),
         network_turn(network),
         evaluation_mode(network),
         autocast(device, precision),

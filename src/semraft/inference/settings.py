@@ -34,6 +34,13 @@ Finish = Literal["as-validated", "none", "fused", "rigid"]
 images better. `rigid` refines the flow with the geometry of the scene and the motions of its objects.
 """
 
+Purpose = Literal["pair", "video", "comparison"]
+"""What a prediction is for, which decides the meaning of "as-validated".
+
+A pair gets the start and the finish that the weights store. A video gets the finish "rigid" with any weights,
+because no network finds the road of a compressed drive. A comparison shows the networks themselves.
+"""
+
 NETWORK_PIXELS = 150_000
 """The size at which weights that were validated with the finish "rigid" run under that finish.
 
@@ -80,6 +87,7 @@ def resolve_settings(
     needs_geometry: str = "",
     max_side: int | None = None,
     car_shape: bool = True,
+    purpose: Purpose = "pair",
 ) -> Settings:
     """Check the options of a prediction, and replace "as-validated" by the values stored with the weights.
 
@@ -94,14 +102,17 @@ def resolve_settings(
     if max_side is not None and max_side < MIN_SIZE_PX:
         raise ValueError(f"{option('max_side')}: expected at least {MIN_SIZE_PX} pixels, got {max_side}")
     needs_geometry = needs_geometry or (option("fast") if fast else "")
-    chosen = resolve_finish(finish, model.validation_finish, needs_geometry)
-    is_reduced = chosen == model.validation_finish == "rigid"
-    is_default = num_updates is None and isinstance(start, str) and start == "as-validated"
+    is_compared = purpose == "comparison"
+    stored_finish: Finish = "none" if is_compared else model.validation_finish
+    chosen = resolve_finish(finish, "rigid" if purpose == "video" else stored_finish, needs_geometry)
+    is_reduced = chosen == stored_finish == "rigid"
+    has_default_start = isinstance(start, str) and start == "as-validated"
+    is_default = num_updates is None and has_default_start
     may_be_short = is_reduced and is_default and not fast and allows_short_pass(model)
     return Settings(
         num_updates=model.validation_updates if num_updates is None else num_updates,
         precision=precision_of(model, precision),
-        start=resolve_start(model, start),
+        start="zero" if is_compared and has_default_start else resolve_start(model, start),
         finish=chosen,
         fast=fast,
         max_side=max_side,

@@ -43,8 +43,8 @@ class FlowNetwork(nn.Module):
         source: The name or the file of the weights, or "" if semraft did not load them.
         has_default_device: Whether `load` left the network on the CPU because no device was named.
         untrained_heads: The heads that a run has added but has not trained, whose output is meaningless.
-        initial_settings: In a run with frozen flow, the inference settings of the initial weights. Its
-            checkpoints keep them, so that they predict the same flow by default.
+        initial_settings: In a run, the settings of the initial weights that its checkpoints keep. These are
+            the start and the finish, and with frozen flow also the iterations and the precision.
         plugin: The record of the plugin that defines the architecture, if one does.
         pads_evenly: Whether the weights expect half of the padding on each side of an image.
         size_multiple: The images are padded to multiples of this number, and of 8.

@@ -53,6 +53,7 @@ class Checkpoint(TypedDict, total=False):
     validation_updates: Annotated[int, msgspec.Meta(ge=1)]
     precision: Precision
     start: Literal["zero", "coarse"]
+    finish: str
     plugins: list[PluginRecord]
     untrained_heads: list[Head]
     flow_loss: FlowLoss
@@ -110,6 +111,8 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
             model = build_empty_model(config.arch) if is_built_in else build_custom(config.arch)
     if config.weights and config.has_frozen_flow:
         model.initial_settings = inference_settings(model)
+    elif (model.validation_start, model.validation_finish) != ("zero", "none"):
+        model.initial_settings = {"start": model.validation_start, "finish": model.validation_finish}
     # Every run is validated with RAFT's protocol, regardless of its initial weights.
     model.validation_start, model.validation_finish = "zero", "none"
     # Heads are made last, so that one seed gives networks with and without heads the same other weights.

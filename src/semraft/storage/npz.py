@@ -23,6 +23,8 @@ from semraft.storage.records import DamagedFile, read_bytes
 MAX_PIXELS = 2**26
 """Maximum size of an image in any file: 67 million pixels, twice as many as 8K. Larger images are rejected
 from their header, before any memory is allocated."""
+MAX_SIDE_PX = 32766
+"""The longest side that OpenCV can warp."""
 MAX_TEXT_BYTES = 4096
 """Maximum size of a string in an array."""
 MAX_INFLATED = 1032
@@ -40,9 +42,9 @@ _LOCAL_HEADER = struct.Struct("<26xHH")
 
 
 def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) -> None:
-    """Raise `DamagedFile` if an image is empty, or has more than `MAX_PIXELS` or `most` pixels."""
-    if min(height, width) < 1 or height * width > MAX_PIXELS:
-        limits = f"an image must have 1 to {MAX_PIXELS:,} pixels"
+    """Raise `DamagedFile` if an image is empty, exceeds the limits, or has more than `most` pixels."""
+    if min(height, width) < 1 or height * width > MAX_PIXELS or max(height, width) > MAX_SIDE_PX:
+        limits = f"an image must have 1 to {MAX_PIXELS:,} pixels, and at most {MAX_SIDE_PX:,} px per side"
         raise DamagedFile(path, f"declares {width}x{height} (width x height): {limits}")
     if height * width > most:
         raise DamagedFile(path, f"is too short for its declared size of {width}x{height} (width x height)")

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from semraft.system.notices import option
 
 _OF_CPU = re.compile(r"CPUAllocator")
+_OF_OPENCV = re.compile(r"Insufficient memory|bad.alloc")
 _OF_GPU = re.compile(
     r"\b(CUDA|HIP|XPU|MPS)\b.{0,12} out of memory"
     r"|Invalid buffer size"  # A single tensor exceeds the limit of a Mac's GPU.
@@ -34,6 +35,8 @@ def is_gpu_full(error: BaseException | None) -> bool:
 def _is_of_cpu(error: BaseException | None) -> bool:
     if isinstance(error, RuntimeError):
         return bool(_OF_CPU.search(str(error))) or _is_of_cpu(error.__cause__)
+    if type(error).__module__ == "cv2":
+        return bool(_OF_OPENCV.search(str(error)))
     return isinstance(error, MemoryError)
 
 
@@ -66,10 +69,10 @@ def naming_memory_remedies(device: str, task: str, *remedies: str) -> Iterator[N
     """
     try:
         yield
-    except (RuntimeError, MemoryError) as error:
+    except Exception as error:
         if not is_out_of_memory(error):
             raise
         import torch
 
-        kind = MemoryError if isinstance(error, MemoryError) else torch.OutOfMemoryError
+        kind = torch.OutOfMemoryError if isinstance(error, RuntimeError) else MemoryError
         raise kind(describe_full_memory(error, device, task, remedies)) from error

@@ -141,10 +141,13 @@ class TrainingState:
         "unaveraged" holds the optimizer's weights, which a resumed run also needs.
         """
         validated = {"validation_updates": config.validation_updates, "precision": config.precision}
+        if config.model.has_frozen_flow and self.model.initial_settings:
+            validated = {}
         saved = {
             "semraft": CHECKPOINT_VERSION,
             "arch": self.model.arch,
-            **(self.model.initial_settings or validated),
+            **validated,
+            **(self.model.initial_settings or {}),
             "step": self.step,
             "model": self.scored.state_dict(),
             "optimizer": self.optimizer.state_dict(),
@@ -214,6 +217,8 @@ class TrainingState:
             self.average.load_state_dict(saved["model"])
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
         self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
+        if self.model.initial_settings is None and "finish" in saved:  # The initial weights were not read.
+            self.model.initial_settings = {"start": saved.get("start", "zero"), "finish": saved["finish"]}
         self.model.has_stale_mixtures = self.scored.has_stale_mixtures = saved.get("flow_loss") == "l1"
         regroup_as_saved(self.optimizer, self.model, saved["optimizer"])
         self._order_heads(saved["model"])

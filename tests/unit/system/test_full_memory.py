@@ -2,6 +2,8 @@
 
 from unittest import mock
 
+import cv2
+import numpy as np
 import pytest
 import torch
 
@@ -94,3 +96,24 @@ def test_python_gets_torchs_type_of_error():
         pytest.raises(torch.OutOfMemoryError, match="max_side"),
     ):
         semraft.predict(semraft.raft_tiny(), frame(0), frame(1), finish="none")
+
+
+def exhaust_opencv(*_, **__):
+    cv2.resize(np.zeros((2, 2, 4), np.float64), (2**24, 2**24))
+
+
+@pytest.mark.parametrize("failure", [exhaust_opencv, MemoryError], ids=["opencv", "numpy"])
+def test_a_full_memory_in_the_geometry_names_the_working_size(failure, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    for number, name in enumerate("ab"):
+        write_image(tmp_path / f"{name}.png", frame(number))
+    with mock.patch("cv2.cvtColor", side_effect=failure):
+        stream = semraft.Stream(semraft.load(), fast=True)
+        with pytest.raises(MemoryError, match="max_side"):
+            semraft.predict(semraft.load(), frame(0), frame(1))
+    stream.push(frame(0))
+    with mock.patch("cv2.calcOpticalFlowPyrLK", side_effect=failure):
+        with pytest.raises(MemoryError, match="max_side"):
+            stream.push(frame(1))
+        assert main.run(["predict", "a.png", "b.png", "--out", "flow"]) == 1
+    assert "--max-side" in capsys.readouterr().err.splitlines()[-1]

@@ -74,7 +74,10 @@ def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) ->
     if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
         return shell_command("semraft", "diagnose", run)
     if best is not None and best.metric != PHOTOMETRIC and not best.split.endswith(TRAIN_SUFFIX):
-        return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run)
+        model = config.model
+        is_tuned = model.weights and not (model.has_plugin_weights or model.has_frozen_flow)
+        initial = [Path(model.weights)] if is_tuned else []
+        return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run, *initial)
     return shell_command(
         "semraft", "predict", "FRAMES", "--weights", run, "--out", "flow", *plugin_options_of(run)
     )

@@ -18,7 +18,7 @@ from semraft.imaging.sizes import resize_mask
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import ObjectOptions
 from semraft.inference.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
-from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
+from semraft.inference.settings import Finish, NamedStart, Purpose, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.sample import Mask
 from semraft.storage.paths import user_path
@@ -86,7 +86,7 @@ class StreamOptions:
             )
         return resize_mask(np.ascontiguousarray(self.mask), size)
 
-    def resolve(self, network: FlowNetwork, needs_geometry: str = "") -> Settings:
+    def resolve(self, network: FlowNetwork, needs_geometry: str = "", purpose: Purpose = "pair") -> Settings:
         """Return the settings of each pair. `needs_geometry` names another option that implies "rigid"."""
         if network.conditioning == "truth":
             raise ValueError(
@@ -97,16 +97,18 @@ class StreamOptions:
         camera_options = [name for name in ("mask", "camera_height") if getattr(self, name) is not None]
         camera_options += self.lens.options
         implying = [option(name) for name in (["objects"] if self.objects else camera_options)]
+        cold_start: NamedStart = "zero" if purpose == "comparison" else network.validation_start
         return resolve_settings(
             network,
             self.num_updates,
             self.precision,
-            network.validation_start if self.start == "previous" else self.start,
+            cold_start if self.start == "previous" else self.start,
             self.finish,
             fast=self.fast,
             max_side=self.max_side,
             needs_geometry=implying[0] if implying else needs_geometry,
             car_shape=self.car_shape,
+            purpose=purpose,
         )
 
 

@@ -107,7 +107,8 @@ def predict_files(
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: The precision of the network. Default: the value stored with the weights.
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
-        finish: The post-processing, as for `predict`.
+        finish: The post-processing, as for `predict`. Default: "rigid" for a video or a sequence of frames,
+            and the value stored with the weights for single pairs.
         fast: Use the fast pipeline, as for `predict`.
         objects: "detect", "decoder", or a file or folder with the objects of the frames.
         label_table: The table of the class ids in the label images. By default it is recognized.
@@ -136,7 +137,8 @@ def predict_files(
         fisheye: The lens, as for `Stream`.
         average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
         against: A second network. The overlay and the format "comparison" then show both flows and their
-            difference, and likewise the classes if both networks have a decoder.
+            difference, and likewise the classes if both networks have a decoder. Both networks then default
+            to the start "zero" and the finish "none".
         car_shape: Give each near car among the objects the flow of a car's shape.
 
     Raises:
@@ -220,7 +222,7 @@ def run_jobs(
         method = method._replace(against=prepare_against(network, against, options))
     recordings = list_recordings(inputs, options)
     require_space_for_videos(recordings, options)
-    advise(recordings, options, settings)
+    advise(recordings, options, options.resolve_flow(network, is_video=True))
     remove_ended_journals(options.home)
     numbers = {recording.name: number for number, recording in enumerate(recordings)}
     workspaces = []

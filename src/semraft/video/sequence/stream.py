@@ -17,6 +17,7 @@ from semraft.geometry.types import Scene
 from semraft.imaging.derived import enable_cache
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.network import naming_max_side
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
 from semraft.inference.optics.bending import describe_distortion
 from semraft.inference.settings import Finish, NamedStart
@@ -263,7 +264,8 @@ class Stream:
         self._frames = self._frames + 1
         if previous_frame is None:
             return None
-        return self._predict(frame_number, previous_frame, self._latest)
+        with naming_max_side(self._steps.network):
+            return self._predict(frame_number, previous_frame, self._latest)
 
     def _predict(self, frame_number: int, first: _Frame, second: _Frame) -> StreamResult:
         duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)

@@ -2,15 +2,20 @@
 
 import os
 import threading
+from functools import partial
 from pathlib import Path
 
 import pytest
 import torch
 
+import semraft
 from semraft.storage.output_folder import RECORD
 from semraft.video.sequence.pairs import steps
 from tests.systems import kill_this_process
 from tests.unit.data.frames.clips import frame, write_clip
+
+predict_plain = partial(semraft.predict_files, finish="none")
+"""Writes the network's own flow."""
 
 
 class Shift(torch.nn.Module):

@@ -10,7 +10,6 @@ from semraft.data.files.pictures import read_ids, read_image
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.sample import Estimate, NamedClass
 from semraft.storage import shipped
-from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.jobs.against import name_networks
 from semraft.video.sequence.writers.class_comparison import compare_classes
 from semraft.video.sequence.writers.panels import LINE_PX
@@ -45,13 +44,12 @@ def test_the_second_flow_is_its_own_prediction_also_after_resuming(frames, tmp_p
     def compare(out):
         out.mkdir(exist_ok=True)
         options = {"formats": ["against"], "overlay": out / "a.avi", "start": "previous"}
-        with pytest.warns(SemraftWarning, match="num_updates 1 against 2"):
-            semraft.predict_files(random_network(), frames, out, against=other, **options)
+        semraft.predict_files(random_network(), frames, out, against=other, **options)
         return contents(out)
 
     other = random_network()
     other.validation_updates = 2
-    semraft.predict_files(other, frames, tmp_path / "alone", formats=["flo"], start="previous")
+    semraft.predict_files(other, frames, tmp_path / "alone", formats=["flo"], start="previous", finish="none")
     whole = compare(tmp_path / "whole")
     assert whole["f2_against.flo"] == contents(tmp_path / "alone")["f2.flo"]
     stop_at("f2", monkeypatch)
@@ -90,7 +88,7 @@ def test_the_classes_of_two_decoders_are_compared_also_after_resuming(frames, tm
     monkeypatch.chdir(tmp_path)
     for name, model in zip("ab", two_decoders(), strict=True):
         torch.save(model.state_dict(), f"{name}.pt")
-    command = "predict in --num-updates 1 --formats flo --weights"
+    command = "predict in --num-updates 1 --finish none --formats flo --weights"
     assert run(f"{command} b.pt --out alone".split()) == 0
     stop_at("f2", monkeypatch)
     both = f"{command} a.pt --against b.pt --out both --overlay both.avi".split()
@@ -134,3 +132,14 @@ def test_both_networks_get_the_objects_of_the_first_decoder(frames, tmp_path, mo
     semraft.predict_files(first, pair, tmp_path / "out", formats=["flo"], objects="decoder", against=second)
     assert given == [True, False]
     assert len(read_image(tmp_path / "out" / "f0_comparison.png")) > 3 * SIZE[0]
+
+
+def test_the_networks_themselves_are_compared_in_one_precision(frames, tmp_path):
+    included, other = semraft.load(), semraft.load()
+    other.validation_start, other.validation_finish, other.validation_precision = "zero", "none", "bfloat16"
+    semraft.predict_files(
+        included, frames, tmp_path, formats=["flo", "against"], against=other, num_updates=2
+    )
+    plain = semraft.predict(included, *drive_frames()[:2], 2, start="zero", finish="none")
+    for file in ("f0.flo", "f0_against.flo"):
+        np.testing.assert_allclose(semraft.read_flow(tmp_path / file)[0], plain, atol=1e-4)

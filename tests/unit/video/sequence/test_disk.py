@@ -8,14 +8,13 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-import semraft
 from semraft.cli.main import run
 from semraft.data.frames import Cut
 from semraft.system.notices import SemraftWarning
 from semraft.video.sequence import lengths
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.jobs import Shift
+from tests.unit.video.sequence.jobs import Shift, predict_plain
 
 FLOW_BYTES = 8 * frame(0)[..., 0].size
 
@@ -54,23 +53,23 @@ def test_the_estimate_is_right_and_counts_only_what_is_missing(six_pairs, tmp_pa
     caplog.set_level(logging.INFO, "semraft")
     out = tmp_path / "out"
     leave_free(monkeypatch, 6.1 * FLOW_BYTES)
-    semraft.predict_files(Shift(), six_pairs, out, formats=["flo"])
+    predict_plain(Shift(), six_pairs, out, formats=["flo"])
     files = list(out.glob("*.flo"))
     (stated_kb,) = re.findall(r"writing about (\d+) kB", caplog.text)
     assert 1000 * int(stated_kb) == pytest.approx(sum(file.stat().st_size for file in files), rel=0.01)
     files[0].unlink()
     leave_free(monkeypatch, 0.9 * FLOW_BYTES)
     with pytest.raises(OSError, match="flo"):
-        semraft.predict_files(Shift(), six_pairs, out, formats=["flo"])
+        predict_plain(Shift(), six_pairs, out, formats=["flo"])
     leave_free(monkeypatch, 1.1 * FLOW_BYTES)
-    assert semraft.predict_files(Shift(), six_pairs, out, formats=["flo"]).written == 6
+    assert predict_plain(Shift(), six_pairs, out, formats=["flo"]).written == 6
 
 
 def test_compressed_files_that_may_fit_get_only_a_warning(tmp_path, monkeypatch):
     video = write_clip(tmp_path / "a.mp4", [frame(number) for number in range(9)])
     leave_free(monkeypatch, 0.2 * FLOW_BYTES / 8)
     with pytest.warns(SemraftWarning, match="may become full.*kitti"):
-        semraft.predict_files(Shift(), video, tmp_path / "out", formats=["kitti"], cut=Cut(2, 6, 2))
+        predict_plain(Shift(), video, tmp_path / "out", formats=["kitti"], cut=Cut(2, 6, 2))
 
 
 def write_joined_stream(path, jump_ms):
@@ -102,14 +101,14 @@ def test_the_frames_are_counted_before_a_job_is_rejected(six_pairs, tmp_path, mo
     monkeypatch.setattr(lengths, "SMALL_FILE_BYTES", 0)
     monkeypatch.setattr(lengths, "_read_header", lambda path, track: lengths.VideoLength(7, 0.7, (64, 96)))
     leave_free(monkeypatch, 6.1 * FLOW_BYTES)
-    assert semraft.predict_files(Shift(), six_pairs, tmp_path / "out", formats=["flo"]).written == 6
+    assert predict_plain(Shift(), six_pairs, tmp_path / "out", formats=["flo"]).written == 6
 
 
 def test_a_large_first_sequence_does_not_reject_a_folder_that_fits(tmp_path, monkeypatch):
     write_folder(tmp_path / "a", [np.tile(frame(number), (2, 2, 1)) for number in range(2)])
     write_folder(tmp_path / "b", [frame(number) for number in range(4)])
     leave_free(monkeypatch, 7.1 * FLOW_BYTES)
-    assert semraft.predict_files(Shift(), tmp_path, tmp_path / "out", formats=["flo"]).written == 4
+    assert predict_plain(Shift(), tmp_path, tmp_path / "out", formats=["flo"]).written == 4
 
 
 @pytest.mark.parametrize("six_pairs", ["video"], indirect=True)
@@ -117,4 +116,4 @@ def test_the_check_can_be_reduced_to_a_warning(six_pairs, tmp_path, monkeypatch)
     leave_free(monkeypatch, 0)
     monkeypatch.setenv("SEMRAFT_DISK_CHECK", "0")
     with pytest.warns(SemraftWarning, match="may become full"):
-        assert semraft.predict_files(Shift(), six_pairs, tmp_path / "out", formats=["flo"]).written == 6
+        assert predict_plain(Shift(), six_pairs, tmp_path / "out", formats=["flo"]).written == 6

@@ -13,7 +13,7 @@ from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.scheduling import dispatch, parallel
 from semraft.video.sequence.scheduling.meter import Journal
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.jobs import Shift
+from tests.unit.video.sequence.jobs import Shift, predict_plain
 
 pytestmark = pytest.mark.extended
 
@@ -54,7 +54,7 @@ def predict(tmp_path, monkeypatch):
 
         monkeypatch.setattr(Worker, "call", call)
         monkeypatch.setattr(Job, "run", run)
-        result = semraft.predict_files(Shift(), videos, tmp_path / "out", formats=["flo"], jobs=2)
+        result = predict_plain(Shift(), videos, tmp_path / "out", formats=["flo"], jobs=2)
         assert result.written == len(succeeded) == len(NAMES) - result.frames.damaged
         return succeeded
 

@@ -37,7 +37,7 @@ from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
 from tests.unit.storage.edited_source import edit_source
 from tests.unit.video.drive.dashcam import film
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
-from tests.unit.video.sequence.jobs import Shift, contents
+from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 
@@ -155,7 +155,7 @@ def test_a_finished_job_is_repeated_only_if_something_has_changed(pan, tmp_path,
 
     def count_calls(**options):
         network.calls.clear()
-        assert semraft.predict_files(network, pan, out, formats=["flo"], workers=2, **options).written == 4
+        assert predict_plain(network, pan, out, formats=["flo"], workers=2, **options).written == 4
         return len(network.calls)
 
     assert [count_calls(), count_calls(), count_calls(restart=True)] == [4, 0, 4]
@@ -177,15 +177,15 @@ def test_results_of_other_settings_are_set_aside(pan, tmp_path):
     for name in ("pan_000003_kitti.png", "other_000003.flo"):  # As an earlier release recorded its files.
         OutputFolder(out).claim(name).write_bytes(b"earlier")
     with pytest.warns(SemraftWarning, match="pan_000003_kitti.png"):
-        semraft.predict_files(Shift(1.0), pan, out, formats=["flo"], cut=Cut(0, 2))
-    semraft.predict_files(Shift(1.0), pan, out, formats=["flo"], cut=Cut(2, 4))
+        predict_plain(Shift(1.0), pan, out, formats=["flo"], cut=Cut(0, 2))
+    predict_plain(Shift(1.0), pan, out, formats=["flo"], cut=Cut(2, 4))
     assert visible(out) == ["other_000003.flo", *(f"pan_00000{number}.flo" for number in range(4))]
     before = contents(out)
     with pytest.raises(ValueError, match="at least one"):
         semraft.predict_files(semraft.raft_tiny(), pan, out, num_updates=0)
     assert contents(out) == before
     with pytest.warns(SemraftWarning, match="3 files"):
-        semraft.predict_files(Shift(2.0), pan, out, formats=["flo"], cut=Cut(0, 1))
+        predict_plain(Shift(2.0), pan, out, formats=["flo"], cut=Cut(0, 1))
     assert visible(out) == ["other_000003.flo", "pan_000000.flo"]
     assert read_flow(out / "pan_000000.flo")[0].min() == 2
     assert (out / job_folder.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
@@ -195,7 +195,7 @@ def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, c
     caplog.set_level(logging.INFO, "semraft")
     network, out = Shift(), tmp_path / "out"
     for updates in (2, 3):
-        semraft.predict_files(network, pan, out, formats=["flo"], num_updates=updates)
+        predict_plain(network, pan, out, formats=["flo"], num_updates=updates)
         assert (
             json.loads((out / "pan_settings.json").read_text("utf-8"))["settings"]["num_updates"] == updates
         )
@@ -210,7 +210,7 @@ def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, c
 def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypatch, owner, name, value):
     def count_calls(**options):
         network.calls.clear()
-        result = semraft.predict_files(network, pan, out, overlay=out / "o.mp4", **options)
+        result = predict_plain(network, pan, out, overlay=out / "o.mp4", **options)
         assert (result.written, result.overlay.frames) == (4, 4)
         return len(network.calls)
 
@@ -236,7 +236,7 @@ def test_a_finished_job_notices_an_edit_of_the_networks_but_not_of_a_loss(
 ):
     def count_calls():
         network.calls.clear()
-        semraft.predict_files(network, pan, tmp_path / "out")
+        predict_plain(network, pan, tmp_path / "out")
         return len(network.calls)
 
     network = Shift()
@@ -256,7 +256,7 @@ def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path,
         patch.setattr(identity, "METHOD_REVISION", 0)
         if change == "unfinished":
             patch.setattr(Publisher, "finish", lambda *_: 1 / 0)
-        semraft.predict_files(network, pan, out, formats=["flo"])
+        predict_plain(network, pan, out, formats=["flo"])
     if change == "weights":
         network.px.data += 1
     if change == "frames":
@@ -265,9 +265,7 @@ def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path,
         (out / "pan_000001.flo").unlink()
     network.calls.clear()
     with nullcontext() if change == "file" else pytest.warns(SemraftWarning, match="another version"):
-        semraft.predict_files(
-            network, pan, out, formats=["flo"], max_side=200 if change == "option" else None
-        )
+        predict_plain(network, pan, out, formats=["flo"], max_side=200 if change == "option" else None)
     assert len(network.calls) == 4
 
 
@@ -313,20 +311,6 @@ def test_a_call_says_once_that_traffic_needs_labels(tmp_path, capsys, options, c
     assert capsys.readouterr().err.count("add --objects detect") == count
 
 
-@pytest.mark.parametrize(
-    ("options", "count"), [("", 1), ("--finish none", 0), ("--finish rigid", 0), ("--independent", 0)]
-)
-def test_a_call_says_once_that_a_bare_network_needs_the_geometry_for_a_drive(
-    tmp_path, capsys, options, count
-):
-    torch.save(semraft.raft_tiny().state_dict(), tmp_path / "bare.pt")
-    for name in ("a.mp4", "b.mp4"):
-        (tmp_path / name).touch()
-    run(f"predict {tmp_path} --out {tmp_path}/out --weights {tmp_path}/bare.pt {options}".split())
-    lines = capsys.readouterr().err.splitlines()
-    assert sum("--finish rigid" in line and "a drive" in line for line in lines) == count
-
-
 def run_beside(monkeypatch, first, second):
     """Run a second job while the first has published two pairs."""
     publish, waiting = Publisher.publish, [second]
@@ -344,7 +328,7 @@ def run_beside(monkeypatch, first, second):
 @pytest.mark.extended
 def test_two_overlays_are_written_side_by_side(pan, tmp_path, monkeypatch):
     def write(px):
-        return lambda: semraft.predict_files(Shift(px), pan, overlay=tmp_path / f"{px}.mp4", overlay_scale=3)
+        return lambda: predict_plain(Shift(px), pan, overlay=tmp_path / f"{px}.mp4", overlay_scale=3)
 
     write(1.0)(), write(2.0)()
     alone = contents(tmp_path)
@@ -356,7 +340,7 @@ def test_two_overlays_are_written_side_by_side(pan, tmp_path, monkeypatch):
 @pytest.mark.extended
 def test_jobs_share_a_folder_unless_one_would_spoil_the_other(pan, tmp_path, monkeypatch):
     def write(px, cut, formats=("flo",)):
-        semraft.predict_files(Shift(px), pan, tmp_path / "out", formats=formats, cut=cut)
+        predict_plain(Shift(px), pan, tmp_path / "out", formats=formats, cut=cut)
 
     def others():
         write(1.0, Cut(3, 4))
@@ -415,12 +399,12 @@ def test_a_second_track_is_reported_and_can_be_selected(tmp_path):
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
     arguments = Shift(), tmp_path / "two.mkv", tmp_path / "out"
     with pytest.warns(SemraftWarning, match="2 video tracks"):
-        semraft.predict_files(*arguments, formats=["npy"])
+        predict_plain(*arguments, formats=["npy"])
     for track, width in enumerate((96, 80)):
-        semraft.predict_files(*arguments, formats=["npy"], track=track)
+        predict_plain(*arguments, formats=["npy"], track=track)
         assert np.load(tmp_path / "out" / "two_000000.npy").shape == (64, width, 2)
     with pytest.raises(ValueError, match="no video track 2"):
-        semraft.predict_files(*arguments, track=2)
+        predict_plain(*arguments, track=2)
 
 
 @pytest.mark.parametrize("ending", ["mp4", "webm"])
@@ -431,7 +415,7 @@ def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, end
     images = [frame(number, scene=number // 3) for number in range(6)]
     clip, path = write_clip(tmp_path / "wide.mp4", images, prepare=widen), tmp_path / f"overlay.{ending}"
     with pytest.warns(SemraftWarning, match="wide_000002: .* different scenes"):
-        result = semraft.predict_files(Shift(), clip, overlay=path)
+        result = predict_plain(Shift(), clip, overlay=path)
     assert result.overlay.fastest_px == pytest.approx(np.hypot(*FLOW_PX), rel=0.3)
     with av.open(str(path)) as video:
         stream = video.streams.video[0]
@@ -443,9 +427,9 @@ def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, end
 def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, monkeypatch):
     monkeypatch.setattr(steps, "LARGE_PIXELS", 1000)
     with pytest.warns(SemraftWarning, match="max_side"):
-        semraft.predict_files(Shift(), pan, tmp_path / "out", formats=["npy"])
+        predict_plain(Shift(), pan, tmp_path / "out", formats=["npy"])
     large = write_folder(tmp_path / "large", [cv2.resize(frame(n), None, fx=2, fy=2) for n in range(2)])
-    semraft.predict_files(Shift(1.0), large, tmp_path / "out", formats=["npy"], max_side=96)
+    predict_plain(Shift(1.0), large, tmp_path / "out", formats=["npy"], max_side=96)
     np.testing.assert_allclose(np.load(tmp_path / "out" / "f0.npy"), np.full((128, 192, 2), 2), atol=1e-5)
 
 

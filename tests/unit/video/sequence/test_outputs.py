@@ -279,10 +279,19 @@ def test_a_pair_starts_from_the_flow_before_it_in_its_sequence(
     (tmp_path / "in").mkdir()
     for name, image in frames.items():
         write_image(tmp_path / "in" / f"{name}.png", image)
-    assert run("predict", weights, tmp_path / "in", "--out", tmp_path, "--start", "previous") == 0
+    options = "--start", "previous", "--finish", "none"
+    assert run("predict", weights, tmp_path / "in", "--out", tmp_path, *options) == 0
     model = semraft.load(weights)
     found = {name: read_flow(tmp_path / f"{name}.flo")[0] for name in ("a_1", "a_2", "b_1")}
     for name, other, start in (("a_1", "a_2", "zero"), ("a_2", "a_3", "a_1"), ("b_1", "b_2", "zero")):
         first = carried_forward(found[start]) if start in found else "zero"
         expected = semraft.predict(model, frames[name], frames[other], start=first)
         np.testing.assert_allclose(found[name], expected, atol=1e-3)
+
+
+def test_an_image_that_opencv_cannot_warp_is_refused_with_the_limit(tmp_path, capsys):
+    frames = [tmp_path / "a.png", tmp_path / "b.png"]
+    for file in frames:
+        write_image(file, np.zeros((64, 32_767, 3), np.uint8))
+    assert run("predict", *frames, "--out", tmp_path / "out") != 0
+    assert "32,766 px" in capsys.readouterr().err

@@ -20,7 +20,7 @@ from semraft.models.weights import build_model
 from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
 from tests.releases.write_files import stopped_after
 from tests.unit.data.frames import clips
-from tests.unit.video.sequence.jobs import Shift
+from tests.unit.video.sequence.jobs import Shift, predict_plain
 
 FRAMES, RATE = 9, 12.0
 
@@ -188,9 +188,9 @@ def test_a_resumed_overlay_keeps_the_times_of_its_frames(tmp_path, monkeypatch, 
     options = {"overlay": tmp_path / f"out.{kind}", "overlay_scale": 3, "cut": Cut(1)}
     network = Shift()
     with stopped_after(5), pytest.raises(KeyboardInterrupt):
-        semraft.predict_files(network, video, **options)
+        predict_plain(network, video, **options)
     network.calls.clear()
-    semraft.predict_files(network, video, **options)
+    predict_plain(network, video, **options)
     assert len(network.calls) == 3
     with av.open(str(options["overlay"])) as overlay:
         shown_s = [frame.time for frame in overlay.decode()]

@@ -15,7 +15,7 @@ from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.scheduling import dispatch, parallel, workers
 from semraft.video.sequence.scheduling.meter import Journal, PairBar
 from semraft.video.sequence.scheduling.recordings import Method, Recording
-from tests.unit.video.sequence.jobs import Shift, make_mortal, results_in, videos
+from tests.unit.video.sequence.jobs import Shift, make_mortal, predict_plain, results_in, videos
 
 __all__ = ["videos"]  # pytest finds imported fixtures by name.
 
@@ -30,7 +30,7 @@ def test_two_jobs_write_the_files_of_one_although_a_process_is_killed(videos, tm
         out = tmp_path / str(jobs)
         network = make_mortal(str(tmp_path / "killed"))
         with pytest.warns(SemraftWarning, match=r"c\.mp4"):
-            result = semraft.predict_files(network, videos, out, overlay=out / "o.mp4", jobs=jobs)
+            result = predict_plain(network, videos, out, overlay=out / "o.mp4", jobs=jobs)
         assert (result.written, result.frames.damaged, result.overlay.path.name) == (12, 1, "o_d.mp4")
     assert (tmp_path / "killed").exists()
     assert results_in(tmp_path / "2") == results_in(tmp_path / "1")
@@ -50,7 +50,7 @@ def test_python_and_short_videos_start_no_process(videos, tmp_path, monkeypatch,
     assert "12/12" in printed.err
     monkeypatch.setattr(workers, "MIN_PAIRS_PER_JOB", 1)
     with pytest.warns(SemraftWarning, match=r"c\.mp4"):
-        assert semraft.predict_files(Shift(), videos, tmp_path / "python", formats=["flo"]).written == 12
+        assert predict_plain(Shift(), videos, tmp_path / "python", formats=["flo"]).written == 12
 
 
 def test_a_network_that_cannot_be_sent_is_refused_unless_the_number_of_jobs_is_free(
@@ -60,8 +60,8 @@ def test_a_network_that_cannot_be_sent_is_refused_unless_the_number_of_jobs_is_f
     monkeypatch.setattr(workers, "MIN_PAIRS_PER_JOB", 1)
     two = [videos / "a.mp4", videos / "b.mp4"]
     with pytest.raises(ValueError, match="pass jobs=1"):
-        semraft.predict_files(Shift(), two, tmp_path / "out", jobs=2)
-    assert semraft.predict_files(Shift(), two, tmp_path / "out", formats=["flo"], jobs="auto").written == 8
+        predict_plain(Shift(), two, tmp_path / "out", jobs=2)
+    assert predict_plain(Shift(), two, tmp_path / "out", formats=["flo"], jobs="auto").written == 8
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ import torch
 from PIL import Image
 
 import semraft
-from semraft.cli.main import run
 from semraft.data.files.masks import write_mask
 from semraft.data.frames import Cut
 from semraft.storage.output_folder import OutputFolder
@@ -17,7 +16,7 @@ from semraft.storage.table_rows import read_table
 from semraft.video.sequence.options import read_fixed_mask
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.jobs import Shift, contents
+from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 CELL = """
@@ -77,17 +76,17 @@ def hood():
 def test_a_network_that_differs_in_more_than_its_weights_is_run_again(frames, tmp_path, build, name):
     file = tmp_path / "out/f1.npy"
     for px in (1, 2):
-        semraft.predict_files(build(**{name: px}), frames, file.parent, formats=["npy"])
+        predict_plain(build(**{name: px}), frames, file.parent, formats=["npy"])
         assert np.load(file).mean() == px
     file.write_bytes(b"kept")
-    semraft.predict_files(build(**{name: 2}), frames, file.parent, formats=["npy"])
+    predict_plain(build(**{name: 2}), frames, file.parent, formats=["npy"])
     assert file.read_bytes() == b"kept"
 
 
 def test_a_network_that_logs_its_calls_stays_the_same(frames, tmp_path):
     network = Shift()
     for _ in range(2):
-        semraft.predict_files(network, frames, tmp_path / "out", formats=["npy"])
+        predict_plain(network, frames, tmp_path / "out", formats=["npy"])
     assert len(network.calls) == 2
 
 
@@ -108,7 +107,7 @@ def test_classes_that_another_network_has_replaced_are_written_again(frames, tmp
     first, second = (semraft.raft_tiny().add_heads(["segmentation"], seed=seed) for seed in (0, 1))
     labels = []
     for network, inputs in ((first, frames), (second, frames / "f0.png"), (first, frames)):
-        semraft.predict_files(network, inputs, tmp_path / "out", num_updates=1)
+        predict_plain(network, inputs, tmp_path / "out", num_updates=1)
         labels.append((tmp_path / "out/f0_labels.png").read_bytes())
     assert labels[2] == labels[0] != labels[1]
 
@@ -186,17 +185,6 @@ def test_a_rejected_pair_has_no_moving_fraction(tmp_path):
     assert (row["status"], row["moving_frac"]) == ("no texture", "")
 
 
-@pytest.mark.parametrize(("options", "count"), [("", 1), ("--finish none", 0), ("--fast", 0)])
-@pytest.mark.extended
-def test_weights_without_the_refinement_get_one_notice(tmp_path, capsys, options, count):
-    torch.save(semraft.raft_tiny().state_dict(), tmp_path / "public.pth")
-    for name in "ab":
-        write_clip(tmp_path / f"{name}.mp4", [frame(0), frame(1)])
-    command = f"predict {tmp_path}/public.pth {tmp_path} --out {tmp_path}/out --num-updates 1 --formats npy"
-    assert run([*command.split(), *options.split()]) == 0
-    assert capsys.readouterr().err.count("--finish rigid") == count
-
-
 def test_flow_that_is_not_finite_is_reported(frames, tmp_path):
     with pytest.warns(semraft.SemraftWarning, match="2 of 2 pairs have NaN"):
-        semraft.predict_files(Shift(np.nan), frames, tmp_path / "out", formats=["npy"])
+        predict_plain(Shift(np.nan), frames, tmp_path / "out", formats=["npy"])

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from semraft.config.formats import IMAGE_FORMATS
 from semraft.config.label_models import warn_of_unused
 from semraft.inference.settings import Settings
 from semraft.system.notices import inform, option, warn
@@ -16,14 +15,7 @@ TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
 
 def advise(recordings: Sequence[Recording], options: JobOptions, settings: Settings) -> None:
     """Name the options that would give a better result, and those that are probably a mistake."""
-    has_flow = not options.formats or not set(options.formats) <= set(IMAGE_FORMATS)
     is_one_pair = len(recordings[0].paths) == 2 and not recordings[0].name
-    if has_flow and options.finish == "as-validated" and settings.finish != "rigid":
-        rigid = option("finish", "rigid")
-        remedy = f"{rigid} adds it, which helps most on street scenes"
-        if not (options.independent or is_one_pair):
-            remedy = f"for a drive, add {rigid}, or the road of a compressed video may get almost no flow"
-        inform(f"these weights run without the scene geometry by default: {remedy}")
     is_drive = settings.finish == "rigid" and not (options.independent or is_one_pair)
     shows_traffic = options.overlay is not None or not TRAFFIC_FORMATS.isdisjoint(options.formats)
     if is_drive and shows_traffic and not options.objects:

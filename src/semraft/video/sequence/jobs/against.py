@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.evaluation.comparison import equalize
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
 from semraft.inference.identity.requests import USER_PARTS, Request
@@ -15,7 +16,7 @@ from semraft.models.network import FlowNetwork
 from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
 from semraft.storage import shipped
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, option
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.writers.class_comparison import compare_classes
 from semraft.video.sequence.writers.comparison import Comparison
@@ -31,6 +32,8 @@ class Against(NamedTuple):
     """The names of the first and the second network in the images."""
     outputs: tuple[HeadOutput, ...]
     """The outputs of its heads that are compared."""
+    settings: tuple[Settings, Settings]
+    """The settings of the first and the second network."""
 
     def compare(self, first: Estimate, second: Estimate) -> Comparison:
         """Compare the results of the two networks for a pair."""
@@ -40,26 +43,17 @@ class Against(NamedTuple):
 
 
 def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> Against:
-    """Describe the second network, and warn if the two flows will differ by more than their weights.
-
-    Each network keeps its stored settings, so each flow is the one that its weights give without `--against`.
-    """
-    first, second = (_stored_settings(options.resolve_flow(model)) for model in (network, other))
-    differing = [name for name in first if first[name] != second[name]]
-    if differing:
-        values = ", ".join(f"{option(name)} {first[name]} against {second[name]}" for name in differing)
-        warn(f"the two weights store different settings ({values}): pass these options to use the same ones")
-    names = name_networks(network.source, other.source)
-    captions = [
-        f"{name} (finish {settings['finish']})" if "finish" in differing else name
-        for name, settings in zip(names, (first, second), strict=True)
-    ]
+    """Describe the second network, and give both networks one precision."""
+    networks = {"first": network, "second": other}
+    stored = {name: options.resolve_flow(model) for name, model in networks.items()}
+    first, second = equalize(networks, stored, keeps_iterations=True)[0].values()
+    captions = name_networks(network.source, other.source)
     identity = identify_network(other)
-    entries = {"against": digest(identity.weights, identity.own_code, second)}
+    entries = {"against": digest(identity.weights, identity.own_code, _stored_settings(second))}
     if identity.user_parts:
         entries[f"against {USER_PARTS}"] = identity.user_parts
     outputs = _choose_outputs(network, other, options)
-    return Against(other, entries, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs)
+    return Against(other, entries, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs, (first, second))
 
 
 def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> tuple[HeadOutput, ...]:
@@ -77,7 +71,7 @@ def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOption
         ("second", missing_from(first, second)),
     ):
         if extra_names:
-            warn(
+            inform(
                 f"only the {ordinal} decoder has {quote_names(extra_names)}: "
                 "pixels of these classes are not compared"
             )

@@ -48,7 +48,7 @@ class Job:
 
     Args:
         options: The options, with the formats and the overlay of this input.
-        settings: The result of `options.resolve_outputs`.
+        settings: The settings of each pair.
         identity: The result of `identify_network`.
         against: A second network, which gets the same camera and the same objects.
     """
@@ -233,7 +233,7 @@ class Job:
         if self.against is None:
             return [steps]
         network2 = self.against.network
-        settings = options.resolve_flow(network2)
+        settings = self.against.settings[1]
         return [
             steps,
             Steps(network2, options, settings, self.source, progress.against_steps, self.against.outputs),

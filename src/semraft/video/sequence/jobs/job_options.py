@@ -9,7 +9,7 @@ from semraft.data.frames import WHOLE, Cut
 from semraft.inference.decoder_objects import names_decoder
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.segmentation import has_occlusion_head, require_decoder
-from semraft.inference.settings import Settings, require_one_of
+from semraft.inference.settings import Purpose, Settings, require_one_of
 from semraft.models.network import FlowNetwork
 from semraft.system.notices import option
 from semraft.video.sequence.options import StreamOptions, require_positive
@@ -114,7 +114,8 @@ class JobOptions(StreamOptions):
             )
         return self.resolve_flow(network)
 
-    def resolve_flow(self, network: FlowNetwork) -> Settings:
+    def resolve_flow(self, network: FlowNetwork, is_video: bool = False) -> Settings:
         """Return the settings of each pair, with the post-processing that the formats imply."""
         geometric = sorted(formats_that_need("geometry", "drive") & set(self.formats))
-        return self.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")
+        purpose: Purpose = "comparison" if self.compares else "video" if is_video else "pair"
+        return self.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "", purpose)

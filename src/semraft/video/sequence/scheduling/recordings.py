@@ -16,6 +16,7 @@ from semraft.data.frames import Cut, FramePairs
 from semraft.data.frames.image_files import name_files
 from semraft.data.frames.reading import name_selected, pairs_at
 from semraft.inference.identity.networks import NetworkIdentity
+from semraft.inference.network import naming_max_side
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.runs.outputs.checks import require_writable
@@ -23,6 +24,7 @@ from semraft.runtime import is_device_failure
 from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import error_line, is_out_of_memory
 from semraft.system.notices import inform, option
+from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job import Job
@@ -168,8 +170,22 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
     if not recording.name and clip.frame_pairs.count > 1:
         samples = 1 if has_space([_extent_of_clip(clip, recording.overlay)], options) else SAMPLED_PAIRS
         require_space([_extent_of_clip(clip, recording.overlay, samples)], options)
-    result = Job(method.network, clip, options, method.settings, method.identity, meter, method.against).run()
+    if method.against is None:
+        settings = options.resolve_flow(method.network, _is_video(clip))
+    else:
+        settings = method.against.settings[0]
+    job = Job(method.network, clip, options, settings, method.identity, meter, method.against)
+    with naming_max_side(method.network):
+        result = job.run()
     return segment_unpaired(result, clip.frame_pairs, method.network, method.options, method.settings)
+
+
+def _is_video(clip: Clip) -> bool:
+    """Return whether an input is a video or has three consecutive frames, also outside the selected ones."""
+    if clip.frame_pairs.video is not None:
+        return True
+    footages = (Footage.of(clip, sequence, beyond_cut=True) for sequence in clip.sequences)
+    return any(len(footage.available) > 1 for footage in footages)
 
 
 def failed_result(recording: Recording, error: BaseException) -> JobResult:
