@@ -174,7 +174,7 @@ def summary(results: list[Tensor]) -> dict[str, Any]:
 
 def main() -> None:
     pretend_cuda()
-    recipe = changed(RECIPES["viper-semantic-v1"].config, num_updates=2)
+    recipe = changed(RECIPES["viper-v1"].config, num_updates=2)
     with FakeTensorMode(allow_non_fake_inputs=True), LikeCuda():
         found = {
             "bfloat16": train_one_step(changed(recipe, precision="bfloat16", loss={"share_cap": 0.5})),

@@ -50,7 +50,7 @@ STANDS_FOR = {
     "STEPS": "1",
     "NAME": "viper",
     "RECIPE": "world-base",
-    "STUDY": "world",
+    "STUDY": "smoke",
     # The reader writes these files, and other tests run them.
     "FILE": "world",
     "mine.py": "world",
@@ -105,7 +105,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.chdir(tmp_path)
     kitti = ["--layout", "kitti", "--train", "1", "--val", "1", "--size", "64", "96"]
     assert main.run(["data", "synthesize", "kitti", *kitti]) == 0
-    for recipe, seed in product(("viper-baseline", "viper-semantic-v1"), ("0", "42")):
+    for recipe, seed in product(("viper-baseline", "viper-v1"), ("0", "42")):
         assert main.run(["train", recipe, "--seed", seed, *TWO_STEPS.split()]) == 0
     runs = sorted(str(run) for run in Path("runs").iterdir())
     (report,) = (command for command in commands_of(page) if command[0] == "report")

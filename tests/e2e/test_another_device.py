@@ -227,7 +227,7 @@ def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) 
 
 
 def test_a_step_and_a_prediction_on_fake_cuda_tensors(tmp_path: Path) -> None:
-    """The sizes are those of the recipe viper-semantic-v1 and of a 1080p pair on a 16 GB card."""
+    """The sizes are those of the recipe viper-v1 and of a 1080p pair on a 16 GB card."""
     log = tmp_path / "output.txt"
     code = wait_for_exit(start_python(["-m", "tests.fake_cuda"], log, {}))
     output = log.read_text("utf-8", errors="replace")

@@ -16,7 +16,6 @@ from semraft import open_dataset
 from semraft.cli import data_commands, demo_command, demo_drive, demo_helper
 from semraft.cli.main import run
 from semraft.config import changed
-from semraft.config.recipes import RECIPES
 from semraft.data.frames import frame_pairs
 from semraft.data.synthetic.world.drive import video_flows
 from semraft.results.analysis.conclusion import MIN_SEEDS
@@ -48,16 +47,6 @@ def test_the_demo_installs_no_development_tools_and_the_tests_add_them(tmp_path)
     (tmp_path / ".installed").touch()
     assert "pip install" not in planned_commands("demo", tmp_path)
     assert "[dev]" in planned_commands("test", tmp_path)
-
-
-def test_the_miniature_has_the_losses_of_the_full_study_and_enough_data_for_a_verdict():
-    study = STUDIES["viper-mini"]
-    for variant, recipe in {"base": "viper-baseline", "v1": "viper-v1", "heads": "viper-heads"}.items():
-        assert study.variants[variant].loss == RECIPES[recipe].config.loss
-    assert study.variants["v1-no-labels"].loss == STUDIES["viper"].variants["v1-no-labels"].loss
-    assert study.start.variants["decoder"].model.has_frozen_flow
-    assert study.start.start.variants["occlusion-head"].model.has_frozen_flow
-    assert len(study.seeds) >= MIN_SEEDS
 
 
 def test_the_demo_validates_each_run_once_on_all_its_scenes():

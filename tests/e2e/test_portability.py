@@ -22,7 +22,7 @@ for name in ("sched_getaffinity", "O_NOFOLLOW", "killpg"):
 from semraft.cli.main import run
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies import runner
-runner.engine(STUDIES["world"], jobs=None, ray="", launcher=())
+runner.engine(STUDIES["objects"], jobs=None, ray="", launcher=())
 sys.exit(run("predict a.png b.png --out flow --formats flo --num-updates 1 --device cpu".split()))
 """
 

@@ -103,7 +103,7 @@ def test_the_shipped_studies_are_listed(capsys: pytest.CaptureFixture[str]) -> N
     found = json.loads(capsys.readouterr().out)
     assert [name for name, row in found.items() if row["smoke"]] == ["smoke"]
     assert found["smoke"]["runs"] == 4
-    assert found["origin"]["seeds"] == [0, 42, 1234]
+    assert found["viper"]["seeds"] == [0, 42, 1234]
     assert call("study", "list") == 0
     assert call("study") == 0
     assert "study status" in capsys.readouterr().out

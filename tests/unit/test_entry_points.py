@@ -71,7 +71,7 @@ def test_completion(tmp_path: Path) -> None:
     assert "world-base" in completed(script, "train", "world-")
     assert "--model.weights" in completed(script, "train", "world-base", "--model.")
     assert completed(script, "train", "--resume", "run", "--ext") == ["--extend"]
-    assert completed(script, "study", "run", "world", "--on") == ["--only"]
+    assert completed(script, "study", "run", "smoke", "--on") == ["--only"]
 
 
 @pytest.mark.extended

@@ -17,7 +17,6 @@ from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.recipes import RECIPES
 from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
 from semraft.config.run import flat
-from semraft.config.superseded import announce_successor
 from semraft.config.values import plain_value
 from semraft.models.weights import resolve_arch
 from semraft.ops.kernels.backends import cpu_by_default
@@ -89,9 +88,6 @@ def train(
         raise ValueError(f"peak is {peak!r}: expected a learning rate above 0, together with extend")
     base, source = _base_config(recipe_or_config)
     config = _apply_options(base, options)
-    recipe = RECIPES.get(recipe_or_config) if isinstance(recipe_or_config, str) else None
-    if not resume:
-        announce_successor(f"the recipe {base.recipe}", recipe.superseded_by if recipe else "", [config])
     if output is None and resume and source is not None and (source / CONFIG).exists():
         output = source
     run = user_path(output) if output else output_of(config)

@@ -48,7 +48,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.config.recipes import RECIPES
         from semraft.studies.experiments.catalog import STUDIES
 
-        names = [name for name, recipe in RECIPES.items() if not recipe.superseded_by]
+        names = list(RECIPES)
         flags = [
             "resume",
             "extend",
@@ -61,7 +61,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
             "print-config",
         ]
         if command == "study run":
-            names = [name for name, study in STUDIES.items() if not study.superseded_by]
+            names = list(STUDIES)
             flags = [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
         return [
             *names,

@@ -11,7 +11,7 @@ from semraft.cli.options import Json, print_table
 from semraft.config.purpose import Purpose, purpose_of
 from semraft.config.recipes import RECIPES
 
-All = Annotated[bool, tyro.conf.arg(help="List every entry, including experiments and superseded names.")]
+All = Annotated[bool, tyro.conf.arg(help="List every entry, including experiments.")]
 
 
 class Entry(NamedTuple):
@@ -19,7 +19,6 @@ class Entry(NamedTuple):
 
     purpose: Purpose
     about: str
-    superseded_by: str
 
 
 USUAL_GROUPS = (Purpose.ORIGINAL, Purpose.START, Purpose.OWN_DATA, Purpose.PUBLIC_DATA)
@@ -53,7 +52,7 @@ def recipes(json: Json = False, all: All = False) -> None:
         print_table({name: recipe.about for name, recipe in every.items()}, json)
         return
     entries = {
-        name: Entry(purpose_of(recipe.config, recipe.experiment), recipe.about, recipe.superseded_by)
+        name: Entry(purpose_of(recipe.config, recipe.experiment), recipe.about)
         for name, recipe in every.items()
     }
     advice = "For overfitting and for Virtual KITTI with V1, see `semraft study list`."
@@ -72,17 +71,12 @@ def print_groups(
     groups: dict[Purpose, dict[str, str]] = {purpose: {} for purpose in Purpose}
     for name in dict.fromkeys([*original, *entries]):
         entry = entries[name]
-        if entry.superseded_by:
-            groups[Purpose.SUPERSEDED][name] = f"{entry.about}; use {entry.superseded_by}"
-        else:
-            groups[Purpose.ORIGINAL if name in original else entry.purpose][name] = entry.about
+        groups[Purpose.ORIGINAL if name in original else entry.purpose][name] = entry.about
     shown = list(Purpose) if everything else USUAL_GROUPS
     blocks = [_format_group(purpose, groups[purpose]) for purpose in shown if groups[purpose]]
     if not everything:
         hidden = len(entries) - sum(len(groups[purpose]) for purpose in shown)
-        blocks.append(
-            f"{_wrap(advice, '')}\n--all lists {hidden} more, such as experiments and superseded names."
-        )
+        blocks.append(f"{_wrap(advice, '')}\n--all lists {hidden} more, such as experiments.")
     print("\n\n".join(blocks))
 
 

@@ -14,7 +14,6 @@ from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
-from semraft.config.superseded import announce_successor
 from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.study_file import STUDY
 from semraft.studies.begun_variants import with_begun_variants
@@ -86,7 +85,6 @@ def run(arguments: Sequence[str]) -> int:
             study = override(study, without_loss_warmup)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
-    announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
     study = with_started_seeds(study, folder, options.seeds)
     failed = _run(resolve_plugins(study, folder), folder, options)
     if study.next_command and not failed:
@@ -158,7 +156,6 @@ def shipped(json: Json = False, all: All = False) -> None:
             "runs": (len(study.variants) - len(study.optional)) * len(study.seeds),
             "steps": max(config.optim.steps for config in study.variants.values()),
             "optional": list(study.optional),
-            "superseded_by": study.superseded_by,
         }
         for name, study in STUDIES.items()
     }
@@ -167,7 +164,6 @@ def shipped(json: Json = False, all: All = False) -> None:
             purpose_of(study.variants[study.base], study.experiment),
             f"{study.about} ({len(study.variants) - len(study.optional)} variants x "
             f"{counted(len(study.seeds), 'seed')})",
-            study.superseded_by,
         )
         for name, study in STUDIES.items()
     }

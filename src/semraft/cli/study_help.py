@@ -17,8 +17,6 @@ def study_help(arguments: Sequence[str]) -> str:
     if study is None:
         return "\n".join([*lines, "`semraft study run STUDY --help` lists the variants of a study."])
     lines += wrap(study.about, f"{study.name}: ")
-    if study.superseded_by:
-        lines.append(f"The study {study.superseded_by} supersedes it.")
     lines.append(f"seeds: {' '.join(map(str, study.seeds))}")
     usual = [_describe_variant(study, name) for name in study.variants if name not in study.optional]
     optional = [_describe_variant(study, name) for name in study.optional]

@@ -16,7 +16,6 @@ from semraft.cli.spellings import separate_values
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, list_resumable_options
-from semraft.config.superseded import announce_successor
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
 from semraft.runs.study_layout import study_of
@@ -71,22 +70,18 @@ def train(arguments: Sequence[str]) -> None:
         raise ValueError("--extend requires --resume RUN; for a new run, set --optim.steps")
     else:
         named = first
-        successor = ""
         if first == "--from":
             source = Path(rest.pop(0))
             named = f"--from {source}"
             base, earlier = read_base(source)
         elif recipe := (RECIPES | ALTERED_RECIPES).get(first):
             base = recipe.config
-            successor = recipe.superseded_by
         else:
             raise ValueError(f"unknown recipe {first!r}: `semraft recipes --all` lists all recipes")
         if HELP_FLAGS & set(rest):
             print(train_help(named, base, "--help-all" in rest))
             return
         config = run_config(base, rest, f"train {first}", is_stored=first == "--from")
-        if is_main:
-            announce_successor(f"the recipe {first}", successor, [config])
         run = output_of(config)
         if is_main and not study_of(run):  # A study compares the options with all of its runs.
             warn_of_unused_options([config])

@@ -11,7 +11,6 @@ from typing import Any, Literal, NamedTuple
 
 from semraft.cli.spellings import RUN_OPTIONS
 from semraft.config import RunConfig, TermConfig, term_text
-from semraft.config.superseded import HEAD_SUCCESSORS
 
 USUAL = {
     "data": (
@@ -82,8 +81,7 @@ def options_of(config: Any, prefix: str = "") -> Iterator[Option]:
         about, hint = abouts[field.name], hints[field.name]
         of_item = typing.get_args(hint)[0] if typing.get_origin(hint) is tuple else hint
         if typing.get_origin(of_item) is Literal:
-            hidden = HEAD_SUCCESSORS if name == "model.heads" else ()
-            choices = [str(choice) for choice in typing.get_args(of_item) if choice not in hidden]
+            choices = [str(choice) for choice in typing.get_args(of_item)]
             about += f" Choices: {', '.join(choices)}."
         elif hint is bool:
             about += f" Disable it with --{prefix}no-{field.name.replace('_', '-')}."

@@ -15,7 +15,6 @@ class Purpose(Enum):
     PRETRAINING = "Pre-train on synthetic scenes"
     EXPERIMENT = "Experiments"
     FAULT = "Experiments with injected faults"
-    SUPERSEDED = "Superseded"
 
 
 def purpose_of(config: RunConfig, experiment: bool = False) -> Purpose:

@@ -21,7 +21,6 @@ from semraft.config import (
     with_terms,
 )
 from semraft.config.raft_stages import CHAIRS, KITTI, SINTEL, THINGS
-from semraft.config.superseded import RECIPE_SUCCESSORS
 from semraft.storage.pickles import accepts_old_pickles
 
 
@@ -36,8 +35,6 @@ class Recipe:
     """Whether `semraft recipes` lists it under "Experiments". Other recipes are grouped by their data."""
     fine_tunes: bool = False
     """Whether the recipe expects trained weights. A run from random weights then prints a warning."""
-    superseded_by: str = ""
-    """What to use instead. The recipe then names it when it is run, and is listed only with `--all`."""
 
 
 ORIGINAL_V1 = "semantic-v1:1,normalize=valid"
@@ -84,21 +81,12 @@ WORLD = RunConfig(
 
 def _and_v1(name: str, about: str, config: RunConfig, suffix: str = "semantic-v1") -> dict[str, Recipe]:
     """Return a recipe, and the recipe that adds V1 to it. Its name has `suffix` in place of `base`."""
-    v1_name = f"{name.removesuffix('-base').removesuffix('-baseline')}-{suffix}"
+    v1_name = f"{name.removesuffix('-base')}-{suffix}"
     with_v1 = changed(config, loss={"terms": (*config.loss.terms, V1)})
     return {
         name: Recipe(about, config),
         v1_name: Recipe(f"{name} with V1 at half its original strength", with_v1),
     }
-
-
-def _variant(base: RunConfig, *terms: str, **model: Any) -> RunConfig:
-    """Return a configuration with additional loss terms and other settings of the network, such as heads."""
-    return changed(with_terms(base, *terms), model=model)
-
-
-_RAMPED = "measure-after=50,ramp=150"
-"""When training from scratch, a term starts once the flow is meaningful. The warm-up is 25 of 500 steps."""
 
 
 def along_the_flow(signed_distance: float, census: float, options: str) -> tuple[str, str]:
@@ -109,105 +97,10 @@ def along_the_flow(signed_distance: float, census: float, options: str) -> tuple
     return f"signed-distance:share={signed_distance},{options}", f"census:share={census},{options}"
 
 
-def _idea_recipes() -> dict[str, Recipe]:
-    """Build one recipe per idea of the original study, on synthetic scenes. The weights are not tuned."""
-    decoder = "segmentation:0.5"
-    consistency = f"temporal-consistency:share=0.1,{_RAMPED}"
-    warp = f"label-warp:share=0.4,where=things,{_RAMPED}"
-    still = f"zero-forcing:share=0.1,{_RAMPED}"
-    return {
-        "world-v1-instance": Recipe(
-            "V1 smoothness within instances instead of classes",
-            _variant(WORLD, "smoothness:0.5,order=1,boundary=instance,mask=same-label"),
-        ),
-        "world-smoothness2": Recipe(
-            "second-order smoothness within classes, which allows slanted planes",
-            _variant(WORLD, f"smoothness:share=0.1,order=2,{_RAMPED}"),
-        ),
-        "world-label-warp": Recipe(
-            "label-warp loss on objects, masked by the forward-backward check",
-            _variant(WORLD, f"{warp},mask=forward-backward"),
-        ),
-        "world-occlusion": Recipe(
-            "label-warp loss, masked by an occlusion head that is trained on ground-truth occlusion",
-            _variant(WORLD, "occlusion:0.5", f"{warp},mask=predicted", heads=("occlusion",)),
-        ),
-        "world-decoder": Recipe(
-            "world-base with a segmentation decoder on the matching features",
-            _variant(WORLD, decoder, heads=("decoder",)),
-        ),
-        "world-decoder-temporal": Recipe(
-            "world-decoder with a temporal consistency loss on the predicted classes",
-            _variant(WORLD, decoder, consistency, heads=("decoder",)),
-        ),
-        "world-decoder-down": Recipe(
-            "world-decoder with two more downsampling and upsampling stages",
-            _variant(WORLD, decoder, heads=("decoder-down",)),
-        ),
-        "world-decoder-context": Recipe(
-            "world-decoder with the predicted classes of both frames as input to the context",
-            _variant(WORLD, decoder, heads=("decoder",), conditioning="decoder"),
-        ),
-        "world-conditioning": Recipe(
-            "world-base with ground-truth classes as input to the context; evaluation needs labels too",
-            _variant(WORLD, conditioning="truth"),
-        ),
-        "world-occlusion-consistency": Recipe(
-            "an occlusion head trained on the forward-backward check, and zero flow for identical frames",
-            _variant(WORLD, "occlusion:0.5,mask=forward-backward,ramp=150", still, heads=("occlusion",)),
-        ),
-        "world-consistency": Recipe(
-            "self-supervision: zero flow for identical frames, and consistency under flips and scaling",
-            _variant(WORLD, still, f"transform-consistency:share=0.2,{_RAMPED}"),
-        ),
-    }
-
-
-def _few_truths_recipes() -> dict[str, Recipe]:
-    """Build the recipes in which only some pairs have ground-truth flow and the others have only labels."""
-    partial_truth = {"truth_frac": 0.25}
-    supervision = "ground truth for a quarter of the pairs"
-    term_options = "where=unsupervised,mask=forward-backward,measure-after=150,ramp=100"
-    return {
-        "world-few-truths-base": Recipe(f"world-base with {supervision}", changed(WORLD, data=partial_truth)),
-        "world-few-truths": Recipe(
-            f"{supervision}; signed-distance and census losses supervise the other pairs",
-            changed(with_terms(WORLD, *along_the_flow(0.4, 0.4, term_options)), data=partial_truth),
-        ),
-    }
-
-
 _CONTINUED = changed(
     WORLD, optim={"steps": 250, "learning_rate": 8e-4}, validate_every=250, validation_updates=4
 )
 """250 steps of fine-tuning from a checkpoint of `WORLD`, at a third of its learning rate."""
-
-
-def _movers_recipes() -> dict[str, Recipe]:
-    """Build the recipes without ground truth on moving objects: one from scratch and three that fine-tune it.
-
-    The gradient-norm ratios were chosen on world seed 1, and these recipes use other seeds.
-    """
-    base = changed(_CONTINUED, data={"truth": "static", "world": {"seed": 3}})
-    supervision = "no ground truth on moving objects"
-    term_options = "where=things,mask=forward-backward,labels=decoder,measure-after=80,ramp=40"
-    decoder_terms = ("segmentation:0.5", *along_the_flow(0.6, 0.6, term_options))
-    start = changed(WORLD, data={"truth": "static", "world": {"seed": 2}})
-    fine_tuned = {
-        "world-movers-base": Recipe(
-            f"fine-tune for 250 steps with {supervision}; needs --model.weights", base
-        ),
-        "world-movers-signed-distance": Recipe(
-            "world-movers-base with signed-distance and census losses on objects",
-            with_terms(base, *along_the_flow(0.6, 0.6, "where=things,ramp=50")),
-        ),
-        "world-movers-decoder": Recipe(
-            "world-movers-signed-distance with predicted labels and forward-backward occlusion masks",
-            _variant(base, *decoder_terms, heads=("decoder",)),
-        ),
-    }
-    description = f"world-base with {supervision}, as in KITTI 2012"
-    return {"world-movers-start": Recipe(description, start), **_marked(fine_tuned, fine_tunes=True)}
 
 
 def _divergence_recipes() -> dict[str, Recipe]:
@@ -232,62 +125,21 @@ def _study_recipes() -> dict[str, Recipe]:
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
         baseline_text = f"fine-tune on {description}; needs --weights"
         overfit_text = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
-        recipes |= _marked(_and_v1(f"{name}-baseline", baseline_text, base), experiment="+" in name)
-        recipes |= _marked(_and_v1(f"{name}-overfit-100", overfit_text, overfit), experiment=True)
+        recipes[f"{name}-baseline"] = Recipe(baseline_text, base, experiment="+" in name)
+        recipes[f"{name}-overfit-100"] = Recipe(overfit_text, overfit, experiment=True)
     second_stage = changed(
         STUDY,
         data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
         loss={"gamma": 0.8},
         optim={"weight_decay": 1e-4},
     )
-    continued = _and_v1(
-        "viper-then-virtual-kitti-baseline",
+    recipes["viper-then-virtual-kitti-baseline"] = Recipe(
         "the original study's second stage: 100,000 steps on all five scenes of Virtual KITTI; needs a "
         "checkpoint of viper-baseline as --model.weights",
         second_stage,
+        experiment=True,
     )
-    return recipes | _marked(continued, experiment=True)
-
-
-def _next_step_recipes() -> dict[str, Recipe]:
-    """Build the recipes for the original study's next steps with the plain heads.
-
-    VIPER has no occlusion, so all masks come from the network. No weight has been tuned on VIPER. A term on
-    an untrained decoder has a fixed weight, because its gradient norm at the start means nothing.
-    """
-
-    viper = changed(STUDY, data={"train": "viper"})
-    decoder, temporal = "segmentation:0.5", "temporal-consistency:0.1,mask=forward-backward,ramp=1000"
-    warp, occlusion = "label-warp:share=0.4,where=things,ramp=1000", "occlusion:0.5,mask=forward-backward"
-    return {
-        "viper-6-iterations": Recipe(
-            "viper-baseline with 6 instead of 12 iterations in training", changed(viper, num_updates=6)
-        ),
-        "viper-decoder": Recipe(
-            "viper-baseline with the plain decoder",
-            _variant(viper, decoder, heads=("decoder",)),
-        ),
-        "viper-decoder-down": Recipe(
-            "viper-decoder with two more downsampling and upsampling stages",
-            _variant(viper, decoder, heads=("decoder-down",)),
-        ),
-        "viper-decoder-temporal": Recipe(
-            "viper-decoder with a temporal consistency loss",
-            _variant(viper, decoder, temporal, heads=("decoder",)),
-        ),
-        "viper-label-warp": Recipe(
-            "viper-baseline with a label-warp loss, masked by the backward flow",
-            _variant(viper, f"{warp},mask=forward-backward"),
-        ),
-        "viper-occlusion": Recipe(
-            "viper-baseline with an occlusion head that learns from the backward flow",
-            _variant(viper, occlusion, heads=("occlusion",)),
-        ),
-        "viper-occlusion-label-warp": Recipe(
-            "viper-occlusion with a label-warp loss, masked by the predicted occlusion",
-            _variant(viper, occlusion, f"{warp},mask=predicted", heads=("occlusion",)),
-        ),
-    }
+    return recipes
 
 
 def _head_recipes() -> dict[str, Recipe]:
@@ -297,6 +149,8 @@ def _head_recipes() -> dict[str, Recipe]:
     recipes = {"viper-v1": Recipe(about, with_terms(viper, ORIGINAL_V1))}
     about = "viper-baseline with more weight on people and vehicles"
     recipes["viper-objects"] = Recipe(about, with_terms(viper, OBJECT_WEIGHT))
+    about = "viper-baseline with 6 instead of 12 iterations in training"
+    recipes["viper-6-iterations"] = Recipe(about, changed(viper, num_updates=6))
     described = head_recipes.on_viper(viper) | head_recipes.ON_LABELS
     return recipes | {name: Recipe(*entry) for name, entry in described.items()}
 
@@ -408,10 +262,6 @@ def _marked(recipes: dict[str, Recipe], **flags: Any) -> dict[str, Recipe]:
 RECIPES = assign_recipe_names(
     {
         **_and_v1("world-base", "train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
-        "world-signed-distance": Recipe(
-            "world-base with signed-distance and census losses on objects",
-            _variant(WORLD, *along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
-        ),
         "world-long": Recipe(
             "world-base for 4000 steps, which beats OpenCV's DIS in EPE",
             changed(
@@ -435,11 +285,8 @@ RECIPES = assign_recipe_names(
             fine_tunes=True,
         ),
         "kitti": Recipe("RAFT's last stage: KITTI 2015; needs --weights of sintel", KITTI, fine_tunes=True),
-        **_marked(_idea_recipes() | _movers_recipes() | _few_truths_recipes(), experiment=True),
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
-        **_marked(
-            _study_recipes() | _head_recipes() | _next_step_recipes() | _files_recipes(), fine_tunes=True
-        ),
+        **_marked(_study_recipes() | _head_recipes() | _files_recipes(), fine_tunes=True),
         **{
             name: Recipe(pretraining.about(config), config)
             for chain in pretraining.CHAINS.values()
@@ -447,4 +294,3 @@ RECIPES = assign_recipe_names(
         },
     }
 )
-RECIPES |= {name: replace(RECIPES[name], superseded_by=new) for name, new in RECIPE_SUCCESSORS.items()}

@@ -37,5 +37,4 @@ def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
         earlier,
         optional=tuple(name for name in study.optional if name in begun),
         next_command=study.next_command,
-        superseded_by=study.superseded_by,
     )

@@ -77,8 +77,6 @@ class Study:
     """A remark that is shown below the answer, such as a limit of the study."""
     next_command: str = ""
     """A command that `semraft study run` suggests after the result."""
-    superseded_by: str = ""
-    """The study to use instead. This study then names it when it is run, and is listed only with `--all`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))

@@ -22,9 +22,8 @@ from semraft.config.recipes import WORLD
                 "files-semantic": Purpose.OWN_DATA,
                 "virtual-kitti-baseline": Purpose.PUBLIC_DATA,
                 "pretrain-3": Purpose.PRETRAINING,
-                "world-label-warp": Purpose.EXPERIMENT,
+                "world-divergence-v1": Purpose.EXPERIMENT,
                 "fault-flow-scale": Purpose.FAULT,
-                "viper-semantic-v1": Purpose.SUPERSEDED,
             },
         ),
         (
@@ -35,7 +34,6 @@ from semraft.config.recipes import WORLD
                 "files": Purpose.OWN_DATA,
                 "streets": Purpose.PUBLIC_DATA,
                 "divergence-seeds": Purpose.EXPERIMENT,
-                "origin": Purpose.SUPERSEDED,
             },
         ),
     ],
@@ -48,9 +46,9 @@ def test_listings_are_grouped_by_purpose(command, expected, capsys, monkeypatch)
     usual = capsys.readouterr().out
     assert max(map(len, usual.splitlines())) <= 100
     listed = re.findall(r"(?m)^  (\S+)", usual)
-    first, *_, superseded = expected
+    first, *_, unusual = expected
     assert first in listed
-    assert superseded not in listed
+    assert unusual not in listed
     assert run([*command, "--all"]) == 0
     groups = {
         Purpose(block.partition(":\n")[0]): re.findall(r"(?m)^  (\S+)", block)

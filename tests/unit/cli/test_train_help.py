@@ -32,7 +32,7 @@ def test_help_all_lists_every_option_once(capsys: pytest.CaptureFixture[str]) ->
     assert len(set(found)) == len(found) > 70
 
 
-@pytest.mark.parametrize("name", ["world-signed-distance", "viper-baseline", "fault-v1-weight"])
+@pytest.mark.parametrize("name", ["files-semantic", "viper-baseline", "fault-v1-weight"])
 def test_values_are_those_that_are_typed(name: str) -> None:
     config = (RECIPES | ALTERED_RECIPES)[name].config
     words: list[str] = []

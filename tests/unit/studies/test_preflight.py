@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from semraft.config import DataConfig, LossConfig, ModelConfig, RunConfig, to_json
+from semraft.config import DataConfig, LossConfig, ModelConfig, RunConfig, to_json, with_terms
+from semraft.config.recipes import RECIPES
 from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.runs import load_run
 from semraft.studies.experiments.catalog import STUDIES
@@ -113,7 +114,17 @@ def test_another_network_or_mixture_has_its_own_digests(good: Sequence[Job], tmp
 
 @pytest.mark.parametrize("name", ["initial_weights", "sample_order", "first_batches"])
 def test_a_study_of_several_datasets_is_checked_per_comparison(name: str, tmp_path: Path) -> None:
-    origin = STUDIES["origin"]
+    variants = {}
+    for data in ("viper", "virtual-kitti"):
+        variants[f"{data}-base"] = RECIPES[f"{data}-baseline"].config
+        variants[f"{data}-semantic-v1"] = with_terms(variants[f"{data}-base"], "semantic-v1:1")
+    origin = replace(
+        STUDIES["viper-overfit"],
+        variants=variants,
+        base="viper-base",
+        may_differ=("loss", "data.train", "data.validation"),
+        against={"virtual-kitti-semantic-v1": "virtual-kitti-base"},
+    )
     jobs = []
     for variant, config in origin.variants.items():
         data = [{"name": part, "fingerprint": part} for part in config.data.train.split("+")]

@@ -24,7 +24,7 @@ from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.lock import lock_study
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.status import states
-from semraft.studies.study import Study, override
+from semraft.studies.study import START, Study, override
 from tests.patience import PATIENCE_S
 from tests.unit.studies.fake_study import FAKE, STUDY, engine, wait_for
 
@@ -436,18 +436,29 @@ def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest
 
 
 def test_runs_begin_at_the_start_of_their_seed_or_at_the_only_one(tmp_path: Path) -> None:
-    for name, starts in (("movers", range(5)), ("real", [100] * 5)):
+    for name, starts in (("divergence", STUDIES["divergence"].seeds), ("real", [100] * 5)):
         found = {job.seed: job.start for job in runner.jobs_of(STUDIES[name], tmp_path)}
         assert list(found.values()) == [
             tmp_path / f"start/runs/base-seed{seed}/checkpoints/last.pt" for seed in starts
         ]
 
 
+def study_with_two_starts() -> Study:
+    base = STUDY.variants["base"]
+    continued = changed(base, model={"weights": START})
+    first = Study(name="first", about="", variants={"first": base}, base="first", seeds=(1,))
+    second = replace(first, name="second", variants={"second": continued}, base="second", start=first)
+    variants = {**STUDY.variants, "heads": continued}
+    return replace(
+        STUDY, name="staged", variants=variants, may_differ=("loss", "model.weights"), start=second
+    )
+
+
 def test_only_the_variants_that_ask_for_it_continue_from_the_start(tmp_path: Path) -> None:
-    study = override(STUDIES["viper-mini"], lambda config: changed(config, model={"weights": "mine.pt"}))
+    study = override(study_with_two_starts(), lambda config: changed(config, model={"weights": "mine.pt"}))
     assert {job.variant for job in runner.jobs_of(study, tmp_path) if job.start} == {"heads"}
-    first_stage = study.start.start.variants["occlusion-head"]
-    assert study.variants["v1"].model.weights == first_stage.model.weights == "mine.pt"
+    first_stage = study.start.start.variants["first"]
+    assert study.variants["other"].model.weights == first_stage.model.weights == "mine.pt"
 
 
 @pytest.mark.extended
@@ -459,9 +470,10 @@ def test_a_start_that_no_selected_variant_uses_is_not_trained(tmp_path, monkeypa
         return {}
 
     monkeypatch.setattr(runner, "run_jobs", record)
-    options = ["--only", "base,v1", "--data.root", "viper", "--out", str(tmp_path)]
+    monkeypatch.setitem(STUDIES, "staged", study_with_two_starts())
+    options = ["--only", "base,other", "--out", str(tmp_path)]
     options += ["--launcher", shlex.join(FAKE)]  # Its runs may see data that this process does not.
-    assert main.run(["study", "run", "viper-mini", *options]) == 0
-    assert variants == {"base", "v1"}
+    assert main.run(["study", "run", "staged", *options]) == 0
+    assert variants == {"base", "other"}
     assert main.run(["study", "status", str(tmp_path)]) == 0
-    assert load_stored_study(tmp_path).start.base == "decoder"
+    assert load_stored_study(tmp_path).start.base == "second"

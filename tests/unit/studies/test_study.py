@@ -69,10 +69,10 @@ def test_the_protocol_is_what_the_variants_share() -> None:
 
 
 def test_per_seed_initial_weights_are_not_part_of_the_protocol() -> None:
-    contents = STUDIES["movers"].to_json()
+    contents = STUDIES["divergence"].to_json()
     assert "model.weights" not in contents["protocol"] | contents["differences"]["base"]
     assert contents["start"]["protocol"]["model.weights"] == ""
-    assert STUDIES["movers"].job_config("base", 3).model.weights == "start"
+    assert STUDIES["divergence"].job_config("base", 3).model.weights == "start"
 
 
 def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: Path) -> None:
@@ -156,33 +156,15 @@ def test_an_interrupt_is_not_reported_as_an_error_in_the_file(
 
 
 def test_the_shipped_studies() -> None:
-    assert {"smoke", "world", "origin"} <= STUDIES.keys()
-    origin = STUDIES["origin"]
-    assert origin.seeds == (0, 42, 1234)
-    assert len(origin.variants) == 6
-    assert origin.variants["virtual-kitti-semantic-v1"] == RECIPES["virtual-kitti-semantic-v1"].config
-    assert origin.to_json()["protocol"]["optim.steps"] == 100_000
-    world = STUDIES["world"].variants
-    assert list(world) == ["base", "semantic-v1", "signed-distance"]
-    assert {config.model.weights for config in world.values()} == {"small"}
-    recommended, third = STUDIES["answer"].variants["longer-things"], world["signed-distance"]
-    assert (third.loss, third.data.truth) == (recommended.loss, recommended.data.truth)
+    viper = STUDIES["viper"]
+    assert viper.seeds == (0, 42, 1234)
+    assert viper.to_json()["protocol"]["optim.steps"] == 100_000
     smoke = STUDIES["smoke"]
     assert (len(smoke.variants), len(smoke.seeds)) == (2, 2)
-    ideas = STUDIES["ideas"]
-    assert len(ideas.seeds) >= 3
-    smooth, decoders = {"semantic-v1", "v1-instance", "smoothness2"}, {"decoder", "decoder-temporal"}
-    others = {"base", "label-warp", "occlusion", "occlusion-consistency", "decoder-down"}
-    assert ideas.variants.keys() >= smooth | decoders | others
-    refinements = STUDIES["refinements"]
-    assert [config.num_updates for config in refinements.variants.values()] == [6, 8, 12]
-    assert refinements.to_json()["protocol"]["validation_updates"] == 32
     divergence = STUDIES["divergence"]
     assert len(divergence.seeds) == 3
     assert divergence.start is not None
     assert {config.optim.steps for config in divergence.variants.values()} == {250}
-    few = STUDIES["few-truths"].to_json()["protocol"]
-    assert (few["data.truth_frac"], few["data.truth"]) == (0.25, "all")
 
 
 @pytest.mark.parametrize("name", [name for name in RECIPES if name.startswith("world-")])

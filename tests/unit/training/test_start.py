@@ -60,14 +60,14 @@ def test_a_fine_tuning_recipe_reports_random_weights(
     assert main.run(["train", "world-divergence-base", *TINY, "--output", str(tmp_path / "a")]) == 0
     assert "random weights" in capsys.readouterr().err
     model = raft_tiny()
-    for name in ("world-base", "world-movers-start"):
+    for name in ("world-base", "world-long"):
         assert not weight_warnings(RECIPES[name].config, model, {})
     for name in (
-        "viper-semantic-v1",
+        "viper-v1",
         "viper-overfit-100",
         "files-semantic",
         "things",
-        "world-movers-decoder",
+        "world-divergence-v1",
     ):
         tiny = changed(RECIPES[name].config, model={"arch": "tiny"})
         assert "model.weights" in weight_warnings(tiny, model, {})[0]
@@ -96,7 +96,7 @@ def test_a_rejected_run_writes_nothing(options: str, tmp_path: Path, monkeypatch
 
 def test_a_study_reads_its_weights_before_it_writes(tmp_path: Path) -> None:
     for weights, code in (("absent.pt", 2), ("raft-small", 1)):
-        assert main.run(["study", "run", "world", "--model.weights", weights, "--out", str(tmp_path)]) == code
+        assert main.run(["study", "run", "smoke", "--model.weights", weights, "--out", str(tmp_path)]) == code
     assert not list(tmp_path.iterdir())
 
 

@@ -1,4 +1,4 @@
-"""The original study on VIPER, its miniatures, and its next steps (docs/how-to/run-the-original-study.md)."""
+"""The original study on VIPER, its miniature, and its next steps (docs/how-to/run-the-original-study.md)."""
 
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
@@ -143,64 +143,6 @@ VIPER_DEMO = Study(
     next_command=_FULL_STUDY,
 )
 
-_MINI_HEADS = changed(
-    _miniature(RECIPES["viper-heads"].config), model={"weights": START}, optim={"head_lr": 1e-3}
-)
-
-
-def _head_stage(head: str, config: RunConfig, steps: int, start: Study | None = None) -> Study:
-    """Return a study that trains one head for all seeds, because a miniature run is too short.
-
-    The flow is frozen meanwhile, and every variant therefore starts from the same flow.
-    """
-    config = changed(
-        config,
-        data={"validation_pairs": 8},
-        model={"freeze": ("flow",)},
-        optim={"steps": steps, "ema": 0.0, "weight_decay": 0.05},
-        log_every=50,
-        health_every=steps,
-        validate_every=steps,
-    )
-    return Study(
-        name=f"viper-mini-{head}",
-        about=f"prepare the {head.replace('-', ' ')} of the variant heads while the flow is frozen",
-        variants={head: config},
-        base=head,
-        seeds=(1,),  # With a seed of the study, one run would repeat the first batches.
-        start=start,
-    )
-
-
-_MINI_OCCLUSION = changed(_miniature(RECIPES["viper-occlusion-head"].config), optim={"head_lr": 1e-2})
-_MINI_DECODER = changed(
-    _miniature(RECIPES["viper-segmentation"].config),
-    # The two frames are nearly equal, so each gets its own colors.
-    data={"augment": {"hue_turns": 0.05, "asymmetric_probability": 1.0}},
-    model={"weights": START, "heads": _MINI_HEADS.model.heads},
-)
-"""The decoder has its own stage, because it needs many steps but none of the flow's iterations."""
-
-VIPER_MINI = Study(
-    name="viper-mini",
-    about="viper in miniature, with both heads; minutes on a CPU",
-    question="Does RAFT's flow improve with more weight on the objects, the semantic loss V1, or two heads?",
-    variants={
-        "base": _miniature(_ON_VIPER["base"]),
-        "v1": _miniature(_ON_VIPER["v1"]),
-        "heads": _MINI_HEADS,  # If these longest runs came last, the other cores would wait for them.
-        "v1-no-labels": _miniature(_ON_VIPER["v1-no-labels"]),
-        **{name: _miniature(config) for name, config in _ON_OBJECTS.items()},
-    },
-    base="base",
-    seeds=SEEDS,
-    may_differ=(*_OF_HEADS, "model.weights"),
-    start=_head_stage("decoder", _MINI_DECODER, 1000, _head_stage("occlusion-head", _MINI_OCCLUSION, 100)),
-    note="This is the original study in miniature, with few steps on generated frames in VIPER's layout. "
-    "The heads were trained beforehand, with the flow frozen. "
-    "The result does not predict the full study, which needs the real VIPER, KITTI and a GPU.",
-    next_command=_FULL_STUDY,
-)
 
 VIPER_NEXT = Study(
     name="viper-next",
@@ -265,7 +207,6 @@ _FIRST_STAGE = Study(
 
 ORIGINAL_STUDIES = (
     VIPER_DEMO,
-    VIPER_MINI,
     VIPER_OVERFIT,
     VIPER,
     _on_other_data("virtual-kitti", "Virtual KITTI", _VIRTUAL_KITTI),

@@ -174,7 +174,7 @@ def test_pixels_without_ground_truth_are_a_control_only_if_they_are_all_pixels(t
     assert find_control(runs["run"], runs["base"], runs) == expected
 
 
-@pytest.mark.parametrize("study", ["viper-mini", "viper-next"])
+@pytest.mark.parametrize("study", ["viper-demo", "viper-next"])
 def test_each_card_has_its_own_words_and_no_name_of_a_setting(tmp_path, study):
     base, *others = (
         load_run(make_run(tmp_path / name, config=config)) for name, config in STUDIES[study].variants.items()

@@ -31,10 +31,11 @@ def test_the_heads_decide_although_the_frozen_flow_is_poor(tmp_path, car_ious, s
     assert [advice in cause.experiment for cause in found.likely] == [True] * len(symptoms)
 
 
-@pytest.mark.parametrize(("recipe", "state"), [("viper-heads", "healthy"), ("viper-occlusion", "worse")])
-def test_a_head_that_is_detached_from_the_flow_is_not_a_dead_term(tmp_path, recipe, state):
+@pytest.mark.parametrize(("head", "state"), [("warp-occlusion", "healthy"), ("occlusion", "worse")])
+def test_a_head_that_is_detached_from_the_flow_is_not_a_dead_term(tmp_path, head, state):
+    config = changed(RECIPES["viper-heads"].config, model={"heads": ("segmentation", head)})
     healths = [{"step": step, "gradient_norm_occlusion": 0.0} for step in (60, 120, 180)]
-    run = write_run(tmp_path / "run", config=RECIPES[recipe].config, healths=healths)
+    run = write_run(tmp_path / "run", config=config, healths=healths)
     assert diagnose(run).verdict.state == state
 
 

@@ -1,45 +1,10 @@
-"""The manual teaches the current names, and its guide trains V1 at the original strength."""
-
-import re
+"""The guide of the manual trains V1 at the original strength."""
 
 import pytest
 
 from semraft.cli import main, study_commands
-from semraft.config.recipes import RECIPES
-from semraft.config.superseded import HEAD_SUCCESSORS
-from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.experiments.original import VIPER
-from tests.manual import DOCS, GUIDE, PAGES, ROOT, TOY, commands_of, mentioned_in
-
-SUPERSEDED = DOCS / "upgrading.md"
-SUCCESSORS = {
-    name: entry.superseded_by for name, entry in (RECIPES | STUDIES).items() if entry.superseded_by
-} | HEAD_SUCCESSORS
-
-
-def test_one_page_lists_every_superseded_name_with_its_successor():
-    section = SUPERSEDED.read_text("utf-8").partition("## Superseded names")[2]
-    rows = re.findall(r"(?m)^\| (`.*?) \| (.*?) \|", section)
-    listed = {name: new.replace("`", "") for old, new in rows for name in re.findall("`(.*?)`", old)}
-    assert listed == SUCCESSORS
-
-
-def pattern_of(name):
-    """Match a name. Ordinary words such as `demo` count only where they select a study or a head."""
-    word = rf"(?<![\w+-]){re.escape(name)}(?:-seed\d+)?(?![\w+-])"
-    if "-" in name:
-        return word
-    if name in HEAD_SUCCESSORS:
-        return rf"(?:--model\.heads (?:[\w-]+[ ,])?|heads? `|heads\W+[\"']){word}"
-    return rf"(?:study run |stud(?:y|ies) `|studies/){word}"
-
-
-@pytest.mark.parametrize(
-    "page", sorted({*PAGES} - {SUPERSEDED}), ids=lambda page: str(page.relative_to(ROOT))
-)
-def test_no_other_page_names_them(page):
-    text = page.read_text("utf-8")
-    assert [name for name in SUCCESSORS if re.search(pattern_of(name), text)] == []
+from tests.manual import GUIDE, TOY, commands_of, mentioned_in
 
 
 @pytest.mark.extended
