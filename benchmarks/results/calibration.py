@@ -42,8 +42,8 @@ import semraft
 from semraft.data.datasets.kitti_raw import RawDrive
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut
-from semraft.imaging.sizes import resize, scaling
-from semraft.inference.optics.camera_file import read_camera, write_camera
+from semraft.drive.optics.camera_file import read_camera, write_camera
+from semraft.geometry.sizes import resize, scaling
 from semraft.sample import Image
 from semraft.video.sequence.jobs import job
 

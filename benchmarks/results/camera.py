@@ -42,12 +42,12 @@ from benchmarks.tools.footage import Dashcam, DrivePair, Footage, Motion, drive
 import semraft
 from semraft.data.datasets import kitti_raw
 from semraft.data.files.pictures import read_image
+from semraft.drive.camera.follower import CameraFollower
+from semraft.drive.camera.road import road_homography
+from semraft.drive.camera.state import Step
+from semraft.drive.hints import RoadMotion
 from semraft.geometry.lens import CAMERA_HEIGHT_M
-from semraft.geometry.types import RoadMotion
 from semraft.sample import Image
-from semraft.video.drive.camera.follower import CameraFollower
-from semraft.video.drive.camera.road import road_homography
-from semraft.video.drive.camera.state import Step
 from semraft.video.sequence.options import StreamOptions
 
 KITTI_HEIGHT_M, KITTI_RATE = 1.65, 10.0
@@ -80,22 +80,20 @@ KINDS = {
 }
 STEPS = {
     "none": {},
-    "ratio of the corners' depths": {"semraft.video.drive.camera.state.distance_ratio": lambda *_: None},
+    "ratio of the corners' depths": {"semraft.drive.camera.state.distance_ratio": lambda *_: None},
     "the corners' term of the likelihood": {
-        "semraft.video.drive.camera.odometry.Odometry.lowest_level": lambda _: 1e-4
+        "semraft.drive.camera.odometry.Odometry.lowest_level": lambda _: 1e-4
     },
-    "road tilt": {"semraft.video.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
-    "heading from lane lines": {"semraft.video.drive.camera.heading.find_lane_direction": lambda *_: None},
-    "landmarks": {"semraft.video.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
-    "fixed parts": {
-        "semraft.video.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before
-    },
-    "road behind reflections": {"semraft.video.drive.camera.state.find_veiled_road": lambda *_: None},
+    "road tilt": {"semraft.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
+    "heading from lane lines": {"semraft.drive.camera.heading.find_lane_direction": lambda *_: None},
+    "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
+    "fixed parts": {"semraft.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before},
+    "road behind reflections": {"semraft.drive.camera.state.find_veiled_road": lambda *_: None},
     "depth propagation": {
-        "semraft.video.sequence.pairs.known_drive.use_known_depth": lambda _, scene, *__: (scene, None)
+        "semraft.drive.pairs.known_drive.use_known_depth": lambda _, scene, *__: (scene, None)
     },
     "confirmation of moving regions": {
-        "semraft.video.sequence.pairs.known_drive.confirm_moving": lambda _, scene, *__: scene
+        "semraft.drive.pairs.known_drive.confirm_moving": lambda _, scene, *__: scene
     },
 }
 """What replaces a function to turn each step off."""

@@ -22,7 +22,7 @@ from benchmarks.results.tables import Cell, Table, add_store_option, report_tabl
 
 import semraft
 from semraft.data.frames import Cut
-from semraft.inference.scene.correspondence.dense import opencv_flow
+from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.models.network import FlowNetwork
 from semraft.sample import Flow
 

@@ -37,7 +37,7 @@ from benchmarks.tools.footage import drive
 import semraft
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import WHOLE, Cut
-from semraft.imaging.sizes import scaling, shrink
+from semraft.geometry.sizes import scaling, shrink
 from semraft.inference.objects.tracker import MIN_REGION_FRAC
 from semraft.sample import Image
 

@@ -29,12 +29,12 @@ from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import draw_cockpit
+from semraft.drive.camera.follower import ENOUGH_PAIRS
+from semraft.drive.pairs.steps import Steps
+from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
-from semraft.imaging.sizes import resize_mask
 from semraft.sample import FlowSample, Image, Mask
-from semraft.video.drive.camera.follower import ENOUGH_PAIRS
 from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.pairs.steps import Steps
 
 HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 

@@ -8,7 +8,7 @@ import numpy as np
 from benchmarks.results.real_pairs import read_video
 from benchmarks.tools.conditions import MatchedClip
 
-from semraft.imaging.sizes import reduced_size, resize
+from semraft.geometry.sizes import reduced_size, resize
 from semraft.sample import Flow, Image, Mask
 
 RATE = 10.0

@@ -32,9 +32,9 @@ from benchmarks.results.tables import (
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
+from semraft.drive.pairs.tasks import TaskMemory
 from semraft.inference.objects import open_objects
 from semraft.sample import Flow, Image, Mask
-from semraft.video.sequence.pairs.tasks import TaskMemory
 
 FRAMES_PER_S = 10.0
 FIRST_OBJECT_CLASS = 24

@@ -330,7 +330,7 @@ def main() -> None:
     if options.store and (options.without_rigid_bodies or options.labels != LABELS):
         parser.error("the manual's table needs all labels and the rigid bodies")
     if options.without_rigid_bodies:
-        mock.patch("semraft.inference.scene.foreground.objects.fit_rigid_body", keep_polynomial).start()
+        mock.patch("semraft.drive.scene.foreground.objects.fit_rigid_body", keep_polynomial).start()
     warnings.simplefilter("ignore", semraft.SemraftWarning)
     cv2.setNumThreads(1)
     torch.set_num_threads(1)

@@ -10,7 +10,7 @@ import numpy as np
 from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
-from semraft.imaging.sizes import resize
+from semraft.geometry.sizes import resize
 from semraft.sample import FlowSample, Image
 
 

@@ -25,10 +25,10 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 import semraft
 
 WAITING = (
-    "semraft.inference.scene.pipeline.add_traffic",
-    "semraft.video.sequence.pairs.known_drive.use_known_depth",
+    "semraft.drive.scene.pipeline.add_traffic",
+    "semraft.drive.pairs.known_drive.use_known_depth",
 )
-PREPARE = "semraft.video.sequence.pairs.steps.Steps.prepare"
+PREPARE = "semraft.drive.pairs.steps.Steps.prepare"
 WARM_UP_FRAMES = 4
 
 seconds: Counter[str] = Counter()

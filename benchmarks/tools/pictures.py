@@ -25,11 +25,12 @@ from benchmarks.tools.wheel_check import find_block, find_commands
 import semraft
 from semraft.cli import demo_drive
 from semraft.cli.main import run
+from semraft.drive.hints import Hints
+from semraft.drive.scene.cars import stage
+from semraft.drive.scene.choice.proposals import add_labels, propose
+from semraft.drive.scene.correspondence.dense import opencv_flow
+from semraft.geometry.types import SceneOptions
 from semraft.inference.objects.sources import objects_of_sample
-from semraft.inference.scene import Hints, SceneOptions
-from semraft.inference.scene.cars import stage
-from semraft.inference.scene.choice.proposals import add_labels, propose
-from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import FlowSample
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"

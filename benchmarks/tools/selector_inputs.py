@@ -16,8 +16,9 @@ from semraft.config import ShapesConfig
 from semraft.data.synthetic.shapes import shapes_dataset
 from semraft.data.synthetic.world import driving_scene
 from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK
-from semraft.geometry.types import CameraMotion, Hints, RoadMotion
-from semraft.imaging.sizes import resize, resize_flow
+from semraft.drive.hints import Hints, RoadMotion
+from semraft.geometry.sizes import resize, resize_flow
+from semraft.geometry.types import CameraMotion
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample
 

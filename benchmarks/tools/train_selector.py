@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.inference.scene.picture.quality import measure_picture
+from semraft.drive.scene.picture.quality import measure_picture
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
@@ -28,19 +28,19 @@ from tqdm import tqdm
 
 import semraft
 from semraft import runtime
-from semraft.geometry.types import SceneOptions
-from semraft.imaging.levels import standardize
-from semraft.inference.scene.choice.evidence import (
+from semraft.drive.imaging.levels import standardize
+from semraft.drive.scene.choice.evidence import (
     CHANNELS,
     COUNT,
     PER_PROPOSAL,
     collect_evidence,
     describe_pair,
 )
-from semraft.inference.scene.choice.proposals import add_labels, propose, rate_candidates
-from semraft.inference.scene.choice.ratings import to_cells
-from semraft.inference.scene.choice.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
-from semraft.inference.scene.correspondence.matching import HALF, length
+from semraft.drive.scene.choice.proposals import add_labels, propose, rate_candidates
+from semraft.drive.scene.choice.ratings import to_cells
+from semraft.drive.scene.choice.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
+from semraft.drive.scene.correspondence.matching import HALF, length
+from semraft.geometry.types import SceneOptions
 
 BATCH, CROP = 4, (56, 136)
 STAGES = "dis", "road", "near_objects", "unlabeled_objects", "static_scene"

@@ -7,7 +7,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from semraft.inference.optics.camera_file import read_camera
+from semraft.drive.optics.camera_file import read_camera
 from tests.releases.stored import assert_pickled_fields_are_restored, files_of, read_json
 from tests.releases.write_breaks import JOB, LAST_HEALTHY_STEP, begin_demo
 from tests.releases.write_files import run

@@ -12,7 +12,7 @@ import torch
 import semraft
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from semraft.inference.optics.camera_file import read_camera
+from semraft.drive.optics.camera_file import read_camera
 from semraft.results.report.drive_index import read_summary
 from semraft.runs.pair_scores import read_pair_scores
 from tests.e2e.jobs import run_jobs_in_this_process

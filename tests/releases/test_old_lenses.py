@@ -7,7 +7,7 @@ import av
 import msgspec
 import numpy as np
 import pytest
-from semraft.video.drive.camera_parameters.camera_file import read_camera
+from semraft.drive.camera_parameters.camera_file import read_camera
 
 from tests.releases.stored import (
     assert_pickled_fields_are_restored,

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 import semraft
-from semraft.inference.optics.camera_file import read_camera
+from semraft.drive.optics.camera_file import read_camera
 from semraft.runs.device_log import read_device_log
 from tests.releases.stored import assert_pickled_fields_are_restored, files_of, read_json, rows_of
 from tests.releases.write_breaks import DIVERGED_RUN

@@ -65,7 +65,7 @@ def synthesize(
 
 def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int) -> None:
     from semraft.data.synthetic.world.drive import write_video
-    from semraft.inference.optics.camera_file import format_camera
+    from semraft.drive.optics.camera_file import format_camera
     from semraft.video.sequence.writers.overlay import ENCODER_OPTIONS, choose_codec
 
     codec = choose_codec(video)

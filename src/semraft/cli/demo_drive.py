@@ -81,7 +81,7 @@ def _score(video: Path, flows: Path) -> DriveScores:
     from semraft.data.files.formats import read_flow
     from semraft.data.frames import frame_pairs
     from semraft.data.synthetic.world.drive import video_flows
-    from semraft.inference.scene.correspondence.dense import opencv_flow
+    from semraft.drive.scene.correspondence.dense import opencv_flow
     from semraft.metrics import measure, pool
 
     predicted = []

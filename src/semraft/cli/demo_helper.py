@@ -43,7 +43,7 @@ def _work_ahead(write_data: Callable[[], None], config: RunConfig) -> None:
     import cv2
     import torch
 
-    from semraft.inference.scene.cars.fit import compile_fit
+    from semraft.drive.scene.cars.fit import compile_fit
 
     torch.set_num_threads(1)
     cv2.setNumThreads(1)

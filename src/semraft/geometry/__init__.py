@@ -1,4 +1,4 @@
-"""The types of a camera, a lens and a scene, and the rectification of distorted frames.
+"""The types of a camera, a lens and a scene, and the resizing of frames and flows.
 
-The code that estimates a camera or a scene is in `inference` and `video`.
+The code that estimates a camera or a scene is in `drive`.
 """

@@ -11,6 +11,7 @@ from torch import nn
 
 from semraft.config import Precision
 from semraft.config.data import IdTable
+from semraft.drive.optics.stated_lens import StatedLens
 from semraft.geometry.camera import Camera
 from semraft.inference.arguments import (
     names_model,
@@ -38,7 +39,6 @@ from semraft.inference.objects import (
     to_instances,
     to_instances_per_pair,
 )
-from semraft.inference.optics.stated_lens import StatedLens
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import Keep, PairInputs, Request, split_objects
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities

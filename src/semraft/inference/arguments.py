@@ -5,6 +5,9 @@ import torch
 from numpy.typing import ArrayLike
 
 from semraft.config.data import IdTable
+from semraft.drive.optics.frames import FrameShape
+from semraft.drive.optics.pinhole import Pinhole
+from semraft.drive.optics.stated_lens import StatedLens
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import (
     AnyImage,
@@ -14,9 +17,6 @@ from semraft.inference.conversions import (
 from semraft.inference.objects import (
     AnyObjects,
 )
-from semraft.inference.optics.frames import FrameShape
-from semraft.inference.optics.pinhole import Pinhole
-from semraft.inference.optics.stated_lens import StatedLens
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.sample import Image, Mask
 from semraft.system.notices import warn

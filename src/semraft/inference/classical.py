@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Shaped, UInt8
 
-from semraft.inference.scene.correspondence.dense import opencv_flow, refine_variationally
+from semraft.drive.scene.correspondence.dense import opencv_flow, refine_variationally
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import Flow, Image

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.imaging.sizes import resize_mask
+from semraft.geometry.sizes import resize_mask
 from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
 from semraft.inference.objects.instances import as_regions, split_into_parts
 from semraft.inference.objects.labeling.class_names import VEHICLES, common_class

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import numpy as np
 
+from semraft.drive.scene.foreground.carried_labels import carry_labels
+from semraft.drive.scene.pipeline import refine_scene
+from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import Scene, SceneOptions
-from semraft.imaging.sizes import resize_flow, resize_mask
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import (
     EARLY_UPDATES,
 )
 from semraft.inference.network_passes import run_network, run_short_pass
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
-from semraft.inference.scene.foreground.carried_labels import carry_labels
-from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.segmentation import (
     has_occlusion_head,
 )

@@ -11,7 +11,7 @@ from jaxtyping import Float, Float32, Shaped
 from torch.nn import functional as F
 
 from semraft.config import Precision
-from semraft.imaging.sizes import resize, resize_mask
+from semraft.geometry.sizes import resize, resize_mask
 from semraft.inference.settings import Start, TopPadding, resolve_start
 from semraft.inference.shared_features import shared_features
 from semraft.models.custom import unwrap_module

@@ -5,8 +5,10 @@ from typing import Any
 
 import numpy as np
 
-from semraft.imaging.derived import to_gray
-from semraft.imaging.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask
+from semraft.drive.scene.correspondence.dense import dense_inverse_search
+from semraft.drive.scene.picture.bars import find_picture
+from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask
 from semraft.inference.network import (
     EARLY_UPDATES,
     network_turn,
@@ -14,8 +16,6 @@ from semraft.inference.network import (
     to_estimate,
 )
 from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.scene.correspondence.dense import dense_inverse_search
-from semraft.inference.scene.picture.bars import find_picture
 from semraft.inference.settings import (
     SHORT_PASS_PIXELS,
     SHORT_PASS_UPDATES,

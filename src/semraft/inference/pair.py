@@ -5,18 +5,18 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
-from semraft.geometry.rectification import Rectifier
-from semraft.geometry.types import Hints
-from semraft.imaging.derived import cache_of, enable_cache
-from semraft.imaging.sizes import resize
+from semraft.drive.hints import Hints
+from semraft.drive.optics.frames import FrameShape, assume_camera
+from semraft.drive.optics.pinhole import Pinhole, measure_pinhole
+from semraft.drive.optics.rectification import Rectifier
+from semraft.drive.optics.restoring import restore_estimate
+from semraft.drive.scene.picture.bars import mark_bars, mark_black_corners
+from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
+from semraft.geometry.derived import cache_of, enable_cache
+from semraft.geometry.sizes import resize
 from semraft.inference.finishing import apply_finish, predict_and_finish, refine_classical, with_scene
 from semraft.inference.network_passes import resize_estimate
-from semraft.inference.optics.frames import FrameShape, assume_camera
-from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
-from semraft.inference.optics.restoring import restore_estimate
 from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.scene.picture.bars import mark_bars, mark_black_corners
-from semraft.inference.scene.picture.quality import denoise_pair, measure_picture
 from semraft.inference.segmentation import (
     has_decoder,
     is_segmented_unchanged,

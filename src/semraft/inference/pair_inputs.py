@@ -6,15 +6,16 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
-from semraft.geometry.rectification import Rectifier
-from semraft.geometry.types import Hints, SceneOptions
-from semraft.imaging.sizes import resize_flow, resize_mask, shrink
+from semraft.drive.hints import Hints
+from semraft.drive.optics.rectification import Rectifier
+from semraft.drive.scene.correspondence.matches import ObjectIds
+from semraft.geometry.sizes import resize_flow, resize_mask, shrink
+from semraft.geometry.types import SceneOptions
 from semraft.inference.network import (
     HEAD_OUTPUTS,
     HeadOutput,
 )
 from semraft.inference.objects.instances import Instances
-from semraft.inference.scene.correspondence.matches import ObjectIds
 from semraft.inference.settings import (
     TopPadding,
 )

@@ -7,8 +7,10 @@ import torch
 from numpy.typing import ArrayLike
 
 from semraft.config.data import IdTable
+from semraft.drive.hints import Hints
+from semraft.drive.optics.stated_lens import StatedLens
 from semraft.geometry.camera import Camera
-from semraft.geometry.types import Hints, Scene, SceneOptions
+from semraft.geometry.types import Scene, SceneOptions
 from semraft.inference.arguments import (
     require_pair,
     to_fixed_mask,
@@ -30,7 +32,6 @@ from semraft.inference.objects import (
     to_instances,
     to_instances_per_pair,
 )
-from semraft.inference.optics.stated_lens import StatedLens
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
 from semraft.inference.settings import (

@@ -6,9 +6,9 @@ import torch
 from jaxtyping import Float32
 from torch.nn import functional as F
 
-from semraft.imaging.sizes import interpolate, reduced_size, shrink
+from semraft.drive.scene.picture.bars import find_picture
+from semraft.geometry.sizes import interpolate, reduced_size, shrink
 from semraft.inference.network import padding_of, predicting
-from semraft.inference.scene.picture.bars import find_picture
 from semraft.inference.settings import Settings, working_size
 from semraft.models.custom import unwrap_module
 from semraft.models.inputs import size_multiple_of

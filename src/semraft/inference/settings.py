@@ -8,7 +8,7 @@ from jaxtyping import Float32
 
 from semraft import runtime
 from semraft.config import Precision
-from semraft.imaging.sizes import reduced_size
+from semraft.geometry.sizes import reduced_size
 from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor

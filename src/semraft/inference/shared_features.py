@@ -10,7 +10,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from semraft.imaging.derived import cache_of
+from semraft.geometry.derived import cache_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, list_modules
 from semraft.ops.kernels.plain_layers import has_hooks

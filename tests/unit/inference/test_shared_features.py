@@ -6,7 +6,7 @@ import torch
 from torch.testing._internal.two_tensor import TwoTensor
 
 import semraft
-from semraft.imaging.derived import enable_cache
+from semraft.geometry.derived import enable_cache
 from semraft.inference.shared_features import _describe_encoder, shared_features
 
 

@@ -5,7 +5,7 @@ import pytest
 import torch
 
 import semraft
-from semraft.imaging import sizes
+from semraft.geometry import sizes
 from semraft.video.sequence.writers.contact_sheet import untrusted
 from tests.helpers import needs_tracing
 

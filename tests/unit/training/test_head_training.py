@@ -26,7 +26,7 @@ from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
 from tests.e2e.commands import lines, weights
 from tests.helpers import collate, make_sample
-from tests.unit.inference.scene.street import street
+from tests.unit.drive.scene.street import street
 from tests.unit.training.head_configs import ALONE, CPU, with_only
 
 

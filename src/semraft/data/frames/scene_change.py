@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, UInt8
 
+from semraft.geometry.sizes import reduced_size, resize, resize_mask
 from semraft.geometry.types import Region
-from semraft.imaging.sizes import reduced_size, resize, resize_mask
 from semraft.ops.warp import match_positions
 from semraft.sample import Image
 

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 import cv2
 import numpy as np
 
-from semraft.geometry.body import Body
+from semraft.drive.body import Body
 from semraft.geometry.camera import Camera
-from semraft.imaging.derived import to_gray
+from semraft.geometry.derived import to_gray
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.inference.objects.labeling.class_names import is_car
 from semraft.inference.objects.readers.matching import FrameKey

@@ -1,1 +1,1 @@
-"""Estimation of ego-motion, depth and object motion over the consecutive pairs of a drive."""
+"""The documented path of `ObjectMotion`, which pickles name. The code is in `semraft.drive`."""

@@ -11,13 +11,13 @@ from typing import Literal, TypedDict
 import numpy as np
 
 from semraft.data.files.pictures import read_full_depth
+from semraft.drive.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.matrix import Matrix
-from semraft.imaging.sizes import resize_mask
+from semraft.geometry.sizes import resize_mask
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import ObjectOptions
-from semraft.inference.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
 from semraft.inference.settings import Finish, NamedStart, Purpose, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.sample import Mask

@@ -12,31 +12,31 @@ from torch import nn
 from semraft.config.data import IdTable
 from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
+from semraft.drive.camera.travel import metric_depth
+from semraft.drive.objects.motions import ObjectMotion
+from semraft.drive.optics.bending import describe_distortion
+from semraft.drive.pairs.clock import Clock, to_stamp
+from semraft.drive.pairs.live_lens import LiveLens
+from semraft.drive.pairs.steps import Steps, find_moving_regions
+from semraft.drive.pairs.tasks import Task
 from semraft.geometry.camera import Camera
+from semraft.geometry.derived import enable_cache
 from semraft.geometry.types import Scene
-from semraft.imaging.derived import enable_cache
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import naming_max_side
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
-from semraft.inference.optics.bending import describe_distortion
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.sample import Estimate, Image
 from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import inform, warn
-from semraft.video.drive.camera.travel import metric_depth
-from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.options import (
     Intrinsics,
     StreamOptions,
     convert_camera,
 )
-from semraft.video.sequence.pairs.clock import Clock, to_stamp
-from semraft.video.sequence.pairs.live_lens import LiveLens
-from semraft.video.sequence.pairs.steps import Steps, find_moving_regions
-from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.writers.tables import REPEATED, measured_travel
 
 

@@ -10,8 +10,8 @@ from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.cli import main
 from semraft.data.synthetic.world import dashcam
+from semraft.drive.optics.camera_file import read_camera
 from semraft.inference.objects.readers.json_files import read_json_file
-from semraft.inference.optics.camera_file import read_camera
 
 SIZE = (96, 160)
 

@@ -13,7 +13,7 @@ from semraft.cli.main import run
 from semraft.data.files.masks import read_mask
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.inference.objects import InputFrames, open_objects
-from tests.unit.inference.scene.street import HEIGHT, WIDTH, degraded, street
+from tests.unit.drive.scene.street import HEIGHT, WIDTH, degraded, street
 
 SCENE = street(car_m=(1.5, 0.0, 0.0))
 CARS = SCENE.objects > 0

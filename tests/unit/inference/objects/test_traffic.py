@@ -17,8 +17,8 @@ from semraft.inference.objects.labeling.labeler import Labeler, without_overlaps
 from semraft.inference.objects.labeling.pretrained import Pretrained
 from semraft.inference.objects.own_vehicle import is_own_vehicle
 from semraft.inference.objects.traffic import KeyFrames, Outlook, follow_traffic
+from tests.unit.drive.scene.street import street
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
-from tests.unit.inference.scene.street import street
 
 SAM = Pretrained(SimpleNamespace(device=torch.device("cpu")), None, "masks")
 LABELER = SimpleNamespace(is_detector=True, sam=SAM, description="")

@@ -8,8 +8,8 @@ import pytest
 import torch
 
 import semraft
-from semraft.inference.scene import pipeline
-from semraft.inference.scene.correspondence import dense
+from semraft.drive.scene import pipeline
+from semraft.drive.scene.correspondence import dense
 from semraft.ops.kernels import side_tasks
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, map_side_by_side
 from tests.patience import PATIENCE_S

@@ -21,13 +21,13 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, write_ids
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
-from semraft.inference.optics.camera_file import write_camera
+from semraft.drive.optics.camera_file import write_camera
+from semraft.drive.pairs.steps import Steps
 from semraft.storage.spreadsheet import format_csv
 from semraft.video.adaptation import adapt as module
 from semraft.video.adaptation import frames, targets
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.pairs.steps import Steps
 from tests.unit.data.frames.clips import frame as panned_frame
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder

@@ -4,9 +4,10 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.geometry.types import CameraMotion, Hints, Scene
-from semraft.video.drive.camera.state import Step
-from semraft.video.drive.camera.travel import Travel
+from semraft.drive.camera.state import Step
+from semraft.drive.camera.travel import Travel
+from semraft.drive.hints import Hints
+from semraft.geometry.types import CameraMotion, Scene
 from semraft.video.sequence.writers.tables import PairFacts
 
 IMAGE, FLOW = np.zeros((40, 60, 3), np.uint8), np.zeros((40, 60, 2), np.float32)

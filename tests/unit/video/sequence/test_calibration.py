@@ -12,16 +12,16 @@ from benchmarks.tools.footage import Footage, Motion, drive
 import semraft
 from semraft.cli.main import run
 from semraft.data.frames import Cut, FramePair
+from semraft.drive.optics.camera_file import read_camera, write_camera
+from semraft.drive.optics.pinhole import Pinhole
+from semraft.drive.optics.rectification import Rectifier
 from semraft.geometry.camera import Certainty
-from semraft.geometry.rectification import Rectifier
-from semraft.inference.optics.camera_file import read_camera, write_camera
-from semraft.inference.optics.pinhole import Pinhole
 from semraft.video.sequence.jobs import job
 from semraft.video.sequence.jobs.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
+from tests.unit.drive.known_speeds import film, follow
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
-from tests.unit.video.drive.known_speeds import film, follow
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 

@@ -6,7 +6,7 @@ import pytest
 
 import semraft
 from semraft.data.files.pictures import read_ids, read_image
-from semraft.video.sequence.pairs import classes, steps
+from semraft.drive.pairs import classes, steps
 from semraft.video.sequence.writers.panels import LINE_PX, draw_classes
 from tests.unit.inference.decoders import color_network, random_network
 from tests.unit.video.sequence.drives import SIZE, drive_frames, write_folder

@@ -8,10 +8,10 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePair
-from semraft.video.sequence.pairs import known_drive, labels, steps
+from semraft.drive.pairs import known_drive, labels, steps
 from semraft.video.sequence.writers.tables import TABLES
-from tests.unit.inference.scene.street import CROSSING, street
-from tests.unit.video.drive.known_speeds import film
+from tests.unit.drive.known_speeds import film
+from tests.unit.drive.scene.street import CROSSING, street
 from tests.unit.video.sequence.drives import drive_pairs
 from tests.unit.video.sequence.pair_facts import facts_of
 

@@ -19,6 +19,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, read_image, write_ids
 from semraft.data.frames import Cut, pictures_of
+from semraft.drive.pairs import steps
 from semraft.inference import finishing
 from semraft.inference.identity.networks import identify_network
 from semraft.results.report.drive_index import read_summary
@@ -31,11 +32,10 @@ from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.pairs import steps
 from semraft.video.sequence.writers import outputs, overlay, tables
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
+from tests.unit.drive.dashcam import film
 from tests.unit.storage.edited_source import edit_source
-from tests.unit.video.drive.dashcam import film
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
 from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
 

@@ -7,10 +7,10 @@ from benchmarks.results.real_pairs import read_video
 
 import semraft
 from semraft.data.frames import Cut
-from semraft.inference.optics.bending import with_bending
+from semraft.drive.camera.follower import CameraFollower
+from semraft.drive.optics.bending import with_bending
+from semraft.drive.pairs.live_lens import LiveLens
 from semraft.storage.table_rows import read_table
-from semraft.video.drive.camera.follower import CameraFollower
-from semraft.video.sequence.pairs.live_lens import LiveLens
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
 from tests.unit.video.sequence.drives import write_folder

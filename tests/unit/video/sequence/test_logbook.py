@@ -8,12 +8,12 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePairs
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
 from semraft.geometry.lens import centered_intrinsics
 from semraft.results.report.drive_index import read_summary
 from semraft.results.report.drive_log import CAUSES, ROW
 from semraft.system.notices import SemraftWarning
-from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.writers import logbook
 from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 from tests.unit.data.frames.clips import write_clip

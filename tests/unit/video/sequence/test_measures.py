@@ -13,16 +13,16 @@ import semraft
 from semraft.cli.main import run
 from semraft.cli.predict_command import predict
 from semraft.data.frames import FramePair
-from semraft.inference.optics.frames import FrameShape
+from semraft.drive.objects.motions import ObjectMotion
+from semraft.drive.optics.frames import FrameShape
+from semraft.drive.pairs import steps
 from semraft.sample import Estimate
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
-from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.summary import list_outcomes
 from semraft.video.sequence.options import StreamOptions, to_matrix
-from semraft.video.sequence.pairs import steps
 from semraft.video.sequence.writers.captions import caption_pair, draw_captions
 from semraft.video.sequence.writers.outputs import PairOutput, write_files
 from semraft.video.sequence.writers.tables import TABLES

@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.drive.pairs.labels import LabelFollower
+from semraft.drive.pairs.steps import Steps
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.pairs.labels import LabelFollower
-from semraft.video.sequence.pairs.steps import Steps
 from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
 

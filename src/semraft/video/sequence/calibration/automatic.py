@@ -3,12 +3,12 @@
 from pathlib import Path
 
 from semraft.data.frames import FramePair
+from semraft.drive.camera.follower import WARM_UP_PAIRS
+from semraft.drive.camera_parameters.height import with_measured_height
+from semraft.drive.optics.frames import FrameShape
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
-from semraft.inference.optics.frames import FrameShape
 from semraft.system.notices import inform
-from semraft.video.drive.camera.follower import WARM_UP_PAIRS
-from semraft.video.drive.camera_parameters.height import with_measured_height
 from semraft.video.sequence.calibration.distortion_search import measure_distortion
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens

@@ -11,14 +11,14 @@ import torch
 from semraft import runtime
 from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.data.frames import WHOLE, Cut
+from semraft.drive.camera_parameters.height import with_known_scale, with_measured_height
+from semraft.drive.optics.camera_file import is_own_file, write_camera
+from semraft.drive.optics.frames import FrameShape, scale_camera
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import open_objects
-from semraft.inference.optics.camera_file import is_own_file, write_camera
-from semraft.inference.optics.frames import FrameShape, scale_camera
 from semraft.runs.outputs.checks import require_writable
 from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.system.notices import inform, option, warn
-from semraft.video.drive.camera_parameters.height import with_known_scale, with_measured_height
 from semraft.video.sequence.calibration.distortion_search import measure_distortion
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens

@@ -4,14 +4,14 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from semraft.geometry.camera import Camera
-from semraft.inference.optics.bending import (
+from semraft.drive.optics.bending import (
     Evidence,
     describe_distortion,
     examine_pair,
     is_distortion_unknown,
     with_bending,
 )
+from semraft.geometry.camera import Camera
 from semraft.sample import Mask
 from semraft.system.notices import inform
 from semraft.video.sequence.calibration.footage import Footage

@@ -10,8 +10,8 @@ import numpy as np
 from semraft.data.frames import Cut, FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
 from semraft.data.frames.video import frame_times
+from semraft.drive.camera.repeats import ASSUMED_STEP_S
 from semraft.sample import Image
-from semraft.video.drive.camera.repeats import ASSUMED_STEP_S
 from semraft.video.sequence.jobs.clips import Clip
 
 

@@ -8,15 +8,15 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.drive.camera_parameters.adjustment import MIN_FRAMES, LensFit, fit_lens
+from semraft.drive.camera_parameters.corner_tracks import track_through
+from semraft.drive.camera_parameters.lens import combine_fits, is_usable, with_measured_lens
+from semraft.drive.camera_parameters.turns import MAX_TURN_S, SCAN_PIXELS, find_turns, measure_sweep
 from semraft.geometry.camera import Camera
-from semraft.imaging.derived import to_gray
-from semraft.imaging.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.sample import Mask
 from semraft.system.thread_limits import one_blas_thread
-from semraft.video.drive.camera_parameters.adjustment import MIN_FRAMES, LensFit, fit_lens
-from semraft.video.drive.camera_parameters.corner_tracks import track_through
-from semraft.video.drive.camera_parameters.lens import combine_fits, is_usable, with_measured_lens
-from semraft.video.drive.camera_parameters.turns import MAX_TURN_S, SCAN_PIXELS, find_turns, measure_sweep
 from semraft.video.sequence.calibration.footage import Footage
 
 SCAN_STEP_S = 1 / 6

@@ -5,15 +5,16 @@ from itertools import chain
 
 import numpy as np
 
+from semraft.drive.camera.follower import WARM_UP_PAIRS, CameraFollower
+from semraft.drive.camera.road import ground_axes
+from semraft.drive.camera_parameters.height import SPEEDOMETER_STD, measure_heights, with_known_scale
+from semraft.drive.hints import Hints
+from semraft.drive.optics.pinhole import Pinhole
 from semraft.geometry.camera import Camera
-from semraft.geometry.types import CameraMotion, Hints
-from semraft.imaging.sizes import resize_mask
+from semraft.geometry.sizes import resize_mask
+from semraft.geometry.types import CameraMotion
 from semraft.inference.objects import ObjectSource
-from semraft.inference.optics.pinhole import Pinhole
 from semraft.sample import Mask
-from semraft.video.drive.camera.follower import WARM_UP_PAIRS, CameraFollower
-from semraft.video.drive.camera.road import ground_axes
-from semraft.video.drive.camera_parameters.height import SPEEDOMETER_STD, measure_heights, with_known_scale
 from semraft.video.sequence.calibration.footage import Footage
 
 MAX_HEADING_STD = 0.012

@@ -3,13 +3,13 @@
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty, scale_focal_length
-from semraft.inference.optics.frames import (
+from semraft.drive.camera_parameters.kitti import find_kitti_camera
+from semraft.drive.optics.frames import (
     FrameShape,
     scale_camera,
 )
+from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty, scale_focal_length
 from semraft.system.notices import inform, option, warn
-from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.options import StreamOptions
 
 

@@ -18,9 +18,9 @@ from semraft.data.frames.image_files import folder_pairs
 from semraft.data.frames.reading import is_video, name_selected, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
-from semraft.imaging.sizes import reduced_size, resize
+from semraft.drive.scene.correspondence.dense import opencv_flow
+from semraft.geometry.sizes import reduced_size, resize
 from semraft.inference.objects import InputFrames
-from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.storage.hashes import digest_files
 from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.system.notices import inform, option, warn

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import torch
 
 import semraft
+from semraft.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.identity.requests import EDITS, USER_PARTS, Request, as_stored
@@ -17,7 +18,6 @@ from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.system.notices import inform, warn
-from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import StreamOptions

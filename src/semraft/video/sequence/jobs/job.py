@@ -11,6 +11,9 @@ from pathlib import Path
 from semraft.config.formats import formats_that_need
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
+from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
+from semraft.drive.pairs.steps import Steps, find_moving_regions
+from semraft.drive.pairs.tasks import Task
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.identity.networks import NetworkIdentity
@@ -21,7 +24,6 @@ from semraft.inference.settings import Settings
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.system.notices import inform, option, warn
-from semraft.video.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.stated import describe_assumed
@@ -34,8 +36,6 @@ from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
-from semraft.video.sequence.pairs.steps import Steps, find_moving_regions
-from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.scheduling.meter import Meter
 from semraft.video.sequence.scheduling.workers import choose_workers, map_in_order
 from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files

@@ -9,9 +9,11 @@ import numpy as np
 
 from semraft.config.formats import FORMATS
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
+from semraft.drive.optics.camera_file import write_camera
+from semraft.drive.pairs.steps import Steps
+from semraft.drive.pairs.tasks import Task
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import Instances, ObjectSource
-from semraft.inference.optics.camera_file import write_camera
 from semraft.results.report.drive_log import ROW
 from semraft.sample import Estimate
 from semraft.storage.atomic import errors_with_path
@@ -26,8 +28,6 @@ from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import Progress, Workspace, write_description
 from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
-from semraft.video.sequence.pairs.steps import Steps
-from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.writers.captions import Captions, caption_pair
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.comparison import Comparison

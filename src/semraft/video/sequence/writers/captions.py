@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 import cv2
 
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.sample import Image
-from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.writers.tables import PairFacts
 
 SHORT_TIME_S = 4.0

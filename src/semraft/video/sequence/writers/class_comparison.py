@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import cv2
 
-from semraft.imaging.derived import to_gray
+from semraft.geometry.derived import to_gray
 from semraft.ops.class_lists import (
     COMMON_LIST,
     Lookup,

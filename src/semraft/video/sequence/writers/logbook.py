@@ -8,12 +8,12 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePairs
+from semraft.drive.camera.mounting import REMEDIES, Fault
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import Camera
-from semraft.imaging.sizes import resize
+from semraft.geometry.sizes import resize
 from semraft.results.report.drive_log import CAUSES, ROW, Encounter, printable
 from semraft.sample import Image
-from semraft.video.drive.camera.mounting import REMEDIES, Fault
-from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.calibration.stated import describe_uncertain_scale
 from semraft.video.sequence.writers.drive_page import write_drive_page
 from semraft.video.sequence.writers.tables import PairFacts

@@ -16,13 +16,13 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.frames import FramePair
 from semraft.data.labels.predicted_labels import write_labels
-from semraft.imaging.derived import to_gray
+from semraft.drive.camera.travel import Travel, metric_depth
+from semraft.geometry.derived import to_gray
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.sample import ClassList, Estimate, Flow, Image, Labels, Mask
 from semraft.storage.atomic import atomic_write
 from semraft.system.notices import warn
-from semraft.video.drive.camera.travel import Travel, metric_depth
 from semraft.video.sequence.writers.comparison import Comparison
 from semraft.video.sequence.writers.contact_sheet import (
     contact_sheet,

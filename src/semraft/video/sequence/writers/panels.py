@@ -6,7 +6,7 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
-from semraft.imaging.derived import to_gray
+from semraft.geometry.derived import to_gray
 from semraft.metrics import display_name
 from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.classes import Color

@@ -7,12 +7,12 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
+from semraft.drive.camera.state import Step
+from semraft.drive.camera.travel import Travel
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
-from semraft.video.drive.camera.state import Step
-from semraft.video.drive.camera.travel import Travel
-from semraft.video.drive.objects.motions import ObjectMotion
 
 Row = Sequence[str | float | None]
 SHARED_COLUMNS = ("name", "frame", "time_s")

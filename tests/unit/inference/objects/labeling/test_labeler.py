@@ -26,8 +26,8 @@ from semraft.inference.objects.labeling.labeler import Labeler, without_duplicat
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.patience import PATIENCE_S
 from tests.torch_state import convolves_in_tf32, default_type
+from tests.unit.drive.scene.street import street
 from tests.unit.inference.objects.labeling.tiny_models import save_published_families, save_tiny_models
-from tests.unit.inference.scene.street import street
 
 
 @pytest.fixture(scope="module")

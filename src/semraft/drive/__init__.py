@@ -1,0 +1,1 @@
+"""The estimator of a drive, which serves single pairs, streams and videos."""

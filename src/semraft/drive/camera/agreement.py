@@ -1,0 +1,60 @@
+"""Reconciliation of a pair's scene with the ego-motion that is estimated over the drive."""
+
+from dataclasses import replace
+
+import numpy as np
+
+from semraft.drive.camera.travel import Travel
+from semraft.drive.scene.correspondence.matching import Map, Region
+from semraft.drive.scene.ego_motion.camera import to_parallax_model
+from semraft.geometry.types import CameraMotion, Scene
+from semraft.sample import required
+
+UNKNOWN_SPEED_CONFIDENCE = 0.3
+"""The factor on the road's confidence while the speed is unknown."""
+SAMPLES_PER_SIDE = 40
+
+
+def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
+    """Replace a scene's camera motion with the drive's, and lower its confidence if the speed is unknown.
+
+    `fixed` marks the pixels that are fixed to the camera, which keep their confidence.
+    """
+    if scene.camera is None:
+        return scene
+    if scene.status == "standing" and travel.distance_m != 0:
+        scene = replace(
+            scene, status="unknown", reason="there is no evidence whether the camera is stationary"
+        )
+    elif scene.status == "standing" and travel.camera is not None:
+        scene = replace(scene, camera=travel.camera)
+    elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():
+        inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
+        scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
+    if travel.distance_m is None:
+        height = len(scene.moving)
+        focus = required(scene.camera).focus_of_expansion
+        horizon = focus[1] if focus is not None and 0 < focus[1] < height else height / 2
+        is_uncertain = (np.arange(height)[:, None] > horizon) & ~scene.moving & ~fixed
+        confidence = np.where(is_uncertain, scene.confidence * UNKNOWN_SPEED_CONFIDENCE, scene.confidence)
+        scene = replace(scene, confidence=confidence)
+    return scene
+
+
+def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Map:
+    """Return the inverse depth that explains the static flow under another fit of the same motion.
+
+    The two differ by a factor and a plane. Fitting those avoids the noise near the focus of expansion.
+    """
+    height, width = inverse_depth.shape
+    grid = np.s_[:: 1 + height // SAMPLES_PER_SIDE, :: 1 + width // SAMPLES_PER_SIDE]
+    rows, columns = (axis.astype(np.float32) for axis in np.ogrid[:height, :width])
+    pixels = np.stack(np.broadcast_arrays(columns[:, grid[1]], rows[grid[0]]))
+    on_grid = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, pixels)
+    wanted, weights = on_grid.parallax(pixels + scene.static_flow[grid].transpose(2, 0, 1))
+    weights = (weights * (inverse_depth[grid] != 0)).ravel()
+    terms = np.stack([inverse_depth[grid], *pixels, np.ones_like(wanted)]).reshape(4, -1).astype(float)
+    solution = np.linalg.lstsq((terms * weights).T, wanted.ravel() * weights, rcond=None)[0]
+    factor, by_x, by_y, offset = solution.astype(np.float32)
+    converted = factor * inverse_depth + by_x * columns + (by_y * rows + offset)
+    return np.asarray(np.maximum(converted, 0) * (inverse_depth != 0))

@@ -1,0 +1,175 @@
+"""Detection of the parts that are fixed to the camera: the hood, the body, overlaid text and black bars.
+
+While the vehicle drives, the street blurs in the mean image and the edges of these parts stay sharp. Their
+interior is ambiguous, because paint reflects the moving street and asphalt has no texture. They are therefore
+detected by their outlines.
+"""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.drive.camera.exposure import (
+    EDGE_NOISE,
+    MIN_FRAMES,
+    Exposure,
+    add_agreement,
+    expose,
+    gradient,
+    is_across,
+    needed_persistence,
+)
+from semraft.drive.camera.hood import find_hood, shows_road
+from semraft.drive.hints import RoadMotion
+from semraft.drive.optics.rectification import Rectifier
+from semraft.drive.scene.correspondence.corners import GrayPair
+from semraft.drive.scene.correspondence.matching import Gray, Map, Region, dilate
+from semraft.geometry.types import CameraMotion
+
+FIXED_EVERY = 8
+"""The fixed parts are searched for in one of this many pairs."""
+FIRST_SEARCHES = 3, 4
+"""They are also searched for at these numbers of frames, and when the road is first known."""
+KEPT_SEARCHES = 4
+"""A fixed part is forgotten when this many searches in a row have missed it."""
+TRIAL_FRAMES = 16
+"""Up to this number of frames, a part is forgotten at once if a lane mark shows that it is a reflection."""
+FOUND_AGAIN_FRAC = 0.75
+"""Until then, a search that finds this fraction of the earlier parts replaces their less exact outlines."""
+WINDOW_PX = 21
+"""The side of the window in which reflections are measured."""
+MIN_REFLECTION = 0.1
+"""Reflections count where their mean squared gradient is above this value."""
+MIN_VEILED_DIP = 0.05
+"""The minimum angle below the horizon at which reflections can obscure the road, in radians."""
+DARK_LEVEL = 45
+"""The largest mean gray level of a bar or a matte part."""
+DARK_SPREAD = 4.0
+"""The largest standard deviation of its gray level."""
+DARK_GRADIENT = 1.5
+"""The minimum gradient of such a part's outline. It excludes the glow of a town in the night sky."""
+CLEAR_VIEW = 0.2
+"""No fixed parts are detected within this angle of the heading, in radians, where there is little flow."""
+TEXT_MARGIN_FRAC = 0.12
+"""In this fraction of the rows at the top and the bottom, any text is taken as opaque."""
+OPAQUE_LEVEL = 200
+"""Elsewhere, text on the road that is darker than this is a watermark, which counts as a reflection."""
+TEXT_GRADIENT = 8.0
+"""Text has at least this gradient in two directions."""
+
+
+class FixedParts(NamedTuple):
+    """The occluders and reflections that were detected in the mean image."""
+
+    fixed: Region
+    """The opaque parts."""
+    reflection: Map
+    """The local mean of the squared gradient of reflections in the windshield, or 0 where there are none."""
+    support: Map
+    """A score that is 1 where the last search found a part, and fades with each search that does not."""
+
+
+def learn_fixed_parts(
+    before: Exposure | None, parts: FixedParts, pair: GrayPair, camera: CameraMotion, road: RoadMotion | None
+) -> tuple[Exposure, FixedParts]:
+    """Add a pair with ego-motion to the running means, and periodically search them for fixed parts."""
+    exposure = expose(before or expose(None, pair.grays[0]), pair.grays[1])
+    is_due = exposure.frames in FIRST_SEARCHES or exposure.frames % FIXED_EVERY == 0
+    if road is not None:
+        is_due = is_due or (exposure.frames > FIRST_SEARCHES[0] and not exposure.agreement.any())
+        exposure = replace(exposure, agreement=add_agreement(exposure, pair.grays, road))
+    if is_due:
+        parts = find_fixed_parts(exposure, camera, parts, pair.rectifier)
+    return exposure, parts
+
+
+def find_fixed_parts(
+    exposure: Exposure, camera: CameraMotion, before: FixedParts, rectifier: Rectifier | None = None
+) -> FixedParts:
+    """Find the opaque parts that are fixed to the camera, and the reflections."""
+    x, y = gradient(exposure.gray)
+    kept = x * x + y * y
+    persistence = kept / (exposure.gradients + np.float32(EDGE_NOISE**2))
+    needed = needed_persistence(exposure.frames)
+    rows, columns = np.indices(kept.shape, np.float32)
+    focus = (camera.intrinsics @ camera.translation).astype(np.float32)
+    along = focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
+    across = is_across(x, y, along)
+    outlines = (persistence > needed) & (kept > DARK_GRADIENT**2) & (across | (np.abs(x) < 0.02 * np.abs(y)))
+    is_ahead = np.hypot(*along) < CLEAR_VIEW * camera.intrinsics[0, 0]
+    hood = np.zeros_like(is_ahead)
+    if exposure.frames >= MIN_FRAMES or exposure.agreement.any():
+        hood = find_hood(exposure, along, bool(is_ahead.any()), rectifier)
+    fixed = hood | _find_dark_parts(exposure, outlines, is_ahead)
+    reflection = np.zeros_like(kept)
+    if exposure.frames >= MIN_FRAMES:
+        is_clear = _may_hold_text(exposure.gray, camera) & ~is_ahead & ~dilate(fixed, 5)
+        fixed |= _find_text(x, y, (persistence > 0.75) & is_clear)
+        lasting = across & (persistence > 2 * needed) & ~dilate(fixed, 9)
+        reflection = cv2.blur(kept * lasting, (WINDOW_PX, WINDOW_PX))
+    # A hood's outline vanishes for a while if the paint mirrors something of the road's brightness.
+    support = np.maximum(before.support - 1 / KEPT_SEARCHES, 0)
+    if exposure.frames <= TRIAL_FRAMES and support.any():
+        is_found_again = fixed[support > 0].mean() > FOUND_AGAIN_FRAC
+        if is_found_again or shows_road(support > 0, exposure.agreement):
+            support[:] = 0
+    # In a few frames, the shadow under a bridge is as constant as a dark part. The first search has seen
+    # too little of the road to recognize a reflection.
+    if exposure.frames > FIRST_SEARCHES[0]:
+        support[fixed if exposure.frames >= MIN_FRAMES else hood] = 1
+    return FixedParts(dilate(fixed | (support > 0), 3), reflection, support)
+
+
+def find_veiled_road(parts: FixedParts, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
+    """Find the road pixels of image 1 in which reflections dominate."""
+    veiled = parts.reflection > MIN_REFLECTION
+    if not veiled.any():
+        return None
+    x, y = gradient(cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1))
+    veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + parts.reflection
+    # A car that keeps its distance persists as well, but near the horizon.
+    slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane))
+    rows, columns = np.arange(len(veiled))[:, None], np.arange(veiled.shape[1])
+    veiled &= slope[0] * columns > MIN_VEILED_DIP - slope[1] * rows - slope[2]
+    return veiled if veiled.mean() > 0.005 else None
+
+
+def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Region:
+    """Find the dark and constant regions at the image's border whose outline is a persistent edge.
+
+    A region that reaches the pixels ahead is the night sky.
+    """
+    level = min(DARK_LEVEL, 0.4 * float(exposure.gray.mean()))  # At night, most of the image is dark.
+    dark = (exposure.gray < level) & (exposure.squares - exposure.gray**2 < DARK_SPREAD**2)
+    dark = dilate(~dilate(~dark, 3), 3)
+    count, parts = cv2.connectedComponents(dark.view(np.uint8))
+    outline = dark & dilate(~dark, 3)
+    length = np.bincount(parts[outline], minlength=count)
+    sharp = np.bincount(parts[outline & dilate(edges, 5)], minlength=count)
+    at_border = np.bincount(np.r_[parts[0], parts[-1], parts[:, 0], parts[:, -1]], minlength=count)
+    is_fixed = (sharp > 0.75 * length) & (at_border > 0.3 * length) & (length > 30)
+    is_fixed[parts[is_ahead]] = False
+    return np.asarray(is_fixed[parts])
+
+
+def _may_hold_text(gray: Map, camera: CameraMotion) -> Region:
+    """Exclude watermarks and the horizon, where distant buildings and traffic stay as sharp as text."""
+    rows = np.arange(len(gray))[:, None]
+    focus = camera.focus_of_expansion
+    horizon = focus[1] if focus is not None and 0 < focus[1] < len(gray) else camera.intrinsics[1, 2]
+    dip = (rows - horizon) / camera.intrinsics[1, 1]
+    is_margin = np.abs(rows / len(gray) - 0.5) > 0.5 - TEXT_MARGIN_FRAC
+    is_opaque = dilate(gray > OPAQUE_LEVEL, 9)
+    return np.asarray(is_margin | (dip < -CLEAR_VIEW) | ((dip > CLEAR_VIEW) & is_opaque))
+
+
+def _find_text(x: Map, y: Map, persistent: Region) -> Region:
+    """Find rows of persistent strokes of high contrast."""
+    xx, xy, yy = (cv2.blur(product * persistent, (9, 5)) for product in (x * x, x * y, y * y))
+    weaker = (xx + yy) / 2 - np.hypot((xx - yy) / 2, xy)
+    strokes = persistent & (x * x + y * y > TEXT_GRADIENT**2) & dilate(weaker > TEXT_GRADIENT**2, 7, 11)
+    lines = ~dilate(~dilate(strokes, 5, 21), 5, 21)  # This covers digits that change, too.
+    _, parts, boxes, _ = cv2.connectedComponentsWithStats(lines.view(np.uint8))
+    return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts])

@@ -1,0 +1,190 @@
+"""The state of a camera over a drive, and how one pair updates it."""
+
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.drive.camera import speed
+from semraft.drive.camera.cadence import Cadence
+from semraft.drive.camera.exposure import Exposure
+from semraft.drive.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
+from semraft.drive.camera.heading import Heading, observe_heading
+from semraft.drive.camera.measurements import Measurements, measure_pair
+from semraft.drive.camera.mounting import Fault, Mounting, check_mounting
+from semraft.drive.camera.odometry import Odometry, Prior, distance_ratio
+from semraft.drive.camera.repeats import Repeats, is_repeat, measure_change
+from semraft.drive.camera.road import LEVELS, Tilt, ground_axes
+from semraft.drive.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
+from semraft.drive.camera.stationary import drop_crossing_traffic, may_be_fixed
+from semraft.drive.camera.travel import Travel
+from semraft.drive.hints import Hints, RoadMotion
+from semraft.drive.scene.correspondence.corners import GrayPair
+
+USUAL_M_S = 10.0
+"""The speed that is assumed while the speed is unknown."""
+ROCKING = 0.003
+"""The maximum rotation of a stationary camera, in radians. A panning camera is solved pair by pair."""
+MAX_STD_FRAC = 0.1
+"""The largest standard deviation of a speed that is reported, as a fraction of the speed."""
+MAX_ROAD_STD_FRAC = 0.2
+"""The same limit for a speed that still gives the road's flow."""
+STD_ALLOWANCE_M_S = 0.2
+"""The constant that is added to both limits."""
+
+
+class Step(NamedTuple):
+    """The estimates of a drive for one pair."""
+
+    hints: Hints
+    is_cut: bool = False
+    """Whether the two images show different scenes."""
+    is_repeated: bool = False
+    """Whether image 2 is a copy of image 1."""
+    travel: Travel = Travel()
+    fault: Fault | None = None
+    """The mounting fault that prevents a speed estimate."""
+    is_resampled: bool = False
+    """Whether the pair's duration is based on a changed frame rate."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DriveState:
+    """The state of a `CameraFollower`, at its working size. The arrays are never modified."""
+
+    parts: FixedParts
+    exposure: Exposure | None = None
+    heading: Heading = field(default_factory=Heading)
+    mounting: Mounting = field(default_factory=Mounting)
+    tilt: Tilt = field(default_factory=Tilt)
+    belief: speed.Belief = field(default_factory=speed.Belief)
+    repeats: Repeats = field(default_factory=Repeats)
+    odometry: Odometry | None = None
+    """The odometry of the last pair, whose depths are compared with the next pair's depths."""
+    cadence: Cadence = field(default_factory=Cadence)
+
+    @property
+    def duration_s(self) -> float:
+        """The time between the last pair's exposures, allowing for a padded or resampled video."""
+        return self.belief.duration_s * self.repeats.stretch / self.cadence.interval_span
+
+    @property
+    def is_stationary(self) -> bool:
+        """Whether the camera is known to be stationary."""
+        return self.belief.below(STATIONARY_M_S) > CERTAIN
+
+    def speed_within(self, std_frac: float) -> speed.SpeedEstimate | None:
+        """Return the speed of a moving camera, if it is known with this relative standard deviation."""
+        estimate = self.belief.estimate()
+        is_moving = self.belief.below(STATIONARY_M_S) < 1 - CERTAIN
+        is_precise = estimate.std_m_s < STD_ALLOWANCE_M_S + std_frac * estimate.speed_m_s
+        return estimate if is_moving and is_precise and estimate.probability > CERTAIN else None
+
+
+def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
+    """Update the state with a pair that is not a cut."""
+    # A repeated frame only adds its time to the next pair.
+    change = measure_change(*pair.grays)
+    if is_repeat(state.repeats, pair, change, state.is_stationary):
+        return replace(state, repeats=state.repeats.repeat(pair.step_s)), Step(Hints(), is_repeated=True)
+
+    distance_m = _rough_distance_m(state, pair.step_s)
+    if state.belief.below(SLOW_M_S) > CERTAIN:
+        pair = drop_crossing_traffic(pair, state.heading.direction, distance_m)
+
+    # The heading comes first, because the pair's rotation and its road are measured along it.
+    state = replace(state, heading=observe_heading(state.heading, pair, distance_m, state.is_stationary))
+
+    # The speed's filter also finds the pair's true duration.
+    state, measured, level = update_speed(state, pair)
+    duration_s = state.belief.duration_s
+    state = replace(state, repeats=state.repeats.advance(change, pair.step_s, duration_s))
+    is_slow = state.belief.below(SLOW_M_S) > 0.5
+
+    # A camera that is not upright and rigid, or that may be on a pole, gets no speed, and no road from it.
+    if measured.odometry is not None:
+        mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, level, duration_s)
+        state = replace(state, mounting=mounting)
+    fault = state.mounting.fault
+    if not state.is_stationary and (
+        fault is not None or measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
+    ):
+        return state, Step(Hints(), travel=Travel(duration_s=state.duration_s), fault=fault)
+
+    # The speed gives the road's flow, which shows where the road ends and the hood begins.
+    state, road = find_road(state, measured, level)
+    # In a slow drive, distant buildings stay as sharp in the mean image as the hood does.
+    if not is_slow and (road is not None or measured.odometry is not None):
+        exposure, parts = learn_fixed_parts(state.exposure, state.parts, pair, measured.camera, road)
+        state = replace(state, exposure=exposure, parts=parts)
+    veiled = None
+    if road is not None and state.exposure is not None:
+        veiled = find_veiled_road(state.parts, state.exposure, pair.grays[0], road)
+
+    only_rocks = bool(np.trace(measured.stationary.rotation) > 3 - ROCKING**2)
+    hints = Hints(road=road, veiled=veiled, is_stationary=state.is_stationary and only_rocks)
+    return state, Step(hints, travel=_travel(state, measured), is_resampled=state.cadence.is_resampled)
+
+
+def update_speed(
+    state: DriveState, pair: GrayPair, is_backward: bool = False
+) -> tuple[DriveState, Measurements, float | None]:
+    """Measure a pair and run the speed filter. Also return the distance on the road, in camera heights.
+
+    With `is_backward`, the pair precedes the state's last pair.
+    """
+    distance_m = _rough_distance_m(state, pair.step_s)
+    may_reverse = state.belief.below(SLOW_M_S) > 0.05
+    prior = Prior(state.heading.direction, state.heading.std, distance_m, may_reverse)
+    measured = measure_pair(pair, prior, state.tilt, state.exposure, state.belief)
+
+    ratio = None
+    if state.odometry is not None and measured.odometry is not None:
+        if not is_backward:
+            ratio = distance_ratio(state.odometry, measured.odometry)
+        elif (inverse := distance_ratio(measured.odometry, state.odometry)) is not None:
+            ratio = -inverse[0], inverse[1]
+    predicted = speed.predict(state.belief, pair.step_s, state.repeats.frozen_s, ratio, state.cadence.odds)
+    belief = speed.update(predicted, pair.height_m * LEVELS, measured.evidence)
+
+    heading = state.heading.facing(measured.odometry)
+    state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
+    known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
+    if known is None:
+        return state, measured, None
+    if not state.repeats.frozen_s:  # A pair that makes up for a stall is no uneven step.
+        cadence = state.cadence.advance(belief.duration_s / pair.step_s, known.speed_m_s)
+        state = replace(state, cadence=cadence)
+    return state, measured, known.speed_m_s * belief.duration_s / pair.height_m
+
+
+def find_road(
+    state: DriveState, measured: Measurements, level: float | None
+) -> tuple[DriveState, RoadMotion | None]:
+    """Correct the road's tilt with the pair's patches, and return the road that the speed gives."""
+    if level is None or measured.road is None:
+        return state, None
+    tilt = state.tilt.corrected(measured.road, level, state.belief.duration_s)
+    plane = level * ground_axes(measured.camera, tilt)[:, 2]
+    return replace(state, tilt=tilt), RoadMotion(measured.camera, plane)
+
+
+def _rough_distance_m(state: DriveState, step_s: float) -> float:
+    known = state.speed_within(MAX_ROAD_STD_FRAC)
+    return step_s * (USUAL_M_S if known is None else max(known.speed_m_s, 1.0))
+
+
+def _travel(state: DriveState, measured: Measurements) -> Travel:
+    """Return the ego-motion of a pair, with None for the values that are unknown."""
+    seconds = state.belief.duration_s
+    duration_s = state.duration_s
+    if state.is_stationary:
+        std_m = STATIONARY_M_S / 2 * seconds
+        return Travel(camera=measured.stationary, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
+    known = state.speed_within(MAX_STD_FRAC)
+    if known is None:
+        is_driving = measured.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None
+        return Travel(camera=measured.camera if is_driving else None, duration_s=duration_s)
+    distance_m = known.speed_m_s * seconds
+    std_m = float(np.hypot(known.std_m_s, known.speed_m_s * state.tilt.distance_std)) * seconds
+    return Travel(camera=measured.camera, distance_m=distance_m, distance_std_m=std_m, duration_s=duration_s)

@@ -1,0 +1,1 @@
+"""The objects on a drive: their tracks, distances and speeds, and whether they move."""

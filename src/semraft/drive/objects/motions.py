@@ -1,0 +1,103 @@
+"""The motion of each object of a frame: its flow, its distance, its speed and its time to collision."""
+
+from dataclasses import dataclass, field
+
+import cv2
+import numpy as np
+
+from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.marks import decide_reported_motion
+from semraft.drive.objects.reading import Reading
+from semraft.geometry.types import Scene
+from semraft.inference.objects import Instances
+from semraft.storage.pickles import accepts_old_pickles
+
+MAX_SAMPLED_SIDE = 32
+"""An object is sampled on a grid of about this many points per side, unless it is very thin."""
+
+
+@accepts_old_pickles
+@dataclass(frozen=True, kw_only=True, eq=False)
+class ObjectMotion:
+    """One object in the first frame of a pair."""
+
+    id: int
+    """The number that the object keeps from frame to frame. Discovered objects start at 1,000,001."""
+    is_labeled: bool
+    """False for an object that was discovered only by its motion."""
+    class_name: str
+    """The class as its source names it, or "" if it is unknown."""
+    box: tuple[int, int, int, int]
+    """The left, top, right and bottom edge in pixels. Right and bottom lie just outside the object."""
+    mask: np.ndarray = field(repr=False)
+    """The object's pixels within its box."""
+    flow: tuple[float, float]
+    """The median flow in pixels."""
+    relative_flow: tuple[float, float] | None
+    """The median difference from the flow that the object would have if it were static."""
+    is_moving: bool | None
+    """Whether the object is known to move in the scene. It is None if that is unknown in a rejected pair."""
+    time_to_collision_frames: float | None
+    """The time until the object reaches the camera's plane at the present speed, if it approaches. Its unit
+    is the duration of this pair, so frames that were skipped do not count."""
+    time_to_collision_s: float | None
+    """The same time in seconds, if the frame rate is known."""
+    distance_m: float | None = None
+    """The depth of the object's nearest side."""
+    speed_m_s: float | None = None
+    """The object's speed over the ground, which is 0 if it is known to be stationary."""
+    is_motion_known: bool = True
+    """False until the object is classified as moving or stationary. `is_moving` is then not True."""
+    is_on_collision_course: bool = False
+    """Whether the object is known to arrive within 1 m to the side of the camera, at the present velocity."""
+
+
+def describe_objects(
+    objects: Instances, readings: list[Reading], scene: Scene, facts: CameraFacts, is_labeled: bool = True
+) -> list[ObjectMotion]:
+    """Return the motion of each object of the scene's first frame."""
+    motions = []
+    for at, (box, reading) in enumerate(zip(objects.boxes.tolist(), readings, strict=True)):
+        left, top, right, bottom = box
+        mask = objects.ids[top:bottom, left:right] == at + 1
+        step = max(min(round(mask.size**0.5) // MAX_SAMPLED_SIDE, min(mask.shape) // 16), 1)
+        grid = slice(top, bottom, step), slice(left, right, step)
+        inside = _interior(mask[::step, ::step])
+        if not inside.any():
+            continue
+        flow = scene.flow[grid]
+        moves = decide_reported_motion(reading, scene, scene.moving[grid][inside], facts, is_labeled)
+        relative_flow = None if scene.is_rejected else _median((flow - scene.static_flow[grid])[inside])
+        time_s = reading.time_to_collision_s
+        frame_s = facts.frame_s or facts.duration_s
+        has_seconds = facts.travel.duration_s is not None
+        motions.append(
+            ObjectMotion(
+                id=objects.numbers[at],
+                is_labeled=is_labeled,
+                class_name=objects.classes[at] if objects.classes else "",
+                box=(left, top, right, bottom),
+                mask=mask,
+                flow=_median(flow[inside]),
+                relative_flow=relative_flow,
+                is_moving=None if scene.is_rejected and moves is None else bool(moves),
+                time_to_collision_frames=None if time_s is None else time_s / frame_s,
+                time_to_collision_s=time_s if has_seconds else None,
+                distance_m=reading.distance_m,
+                speed_m_s=reading.speed_m_s if has_seconds and moves is not None else None,
+                is_motion_known=moves is not None,
+                is_on_collision_course=reading.is_on_collision_course,
+            )
+        )
+    return motions
+
+
+def _interior(mask: np.ndarray) -> np.ndarray:
+    """Remove the rim of a mask, where rough labels and the flow mix with the background."""
+    distance = cv2.distanceTransform(np.pad(mask, 1).view(np.uint8), cv2.DIST_C, 3)[1:-1, 1:-1]
+    return np.asarray(distance > distance.max() / 5)
+
+
+def _median(vectors: np.ndarray) -> tuple[float, float]:
+    x, y = np.median(vectors, axis=0).tolist()
+    return x, y

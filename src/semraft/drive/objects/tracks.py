@@ -1,0 +1,128 @@
+"""The tracks of all objects in a drive, which are updated, evaluated and predicted for each pair."""
+
+from dataclasses import replace
+from itertools import chain
+
+import cv2
+import numpy as np
+
+from semraft.drive.body import Body, Vector
+from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.kinds import Kind, kind_of
+from semraft.drive.objects.reading import Reading, estimate_from_track
+from semraft.drive.objects.shift import measure_shift, search_shift, shift_of_flow
+from semraft.drive.objects.track_filter import State, Track, add_outline, add_texture, continue_track
+from semraft.geometry.derived import once_per_frame, to_gray
+from semraft.inference.objects import Instances
+from semraft.sample import Flow, Image, Mask
+
+LOST_S = 1.0
+"""A track ends if its object is missing for this time."""
+GUESSED_SPEEDS = 1.0, 0.0, 0.5, 1.5, 2.0, 2.5, 3.0
+"""The speeds of approach that are tried for a new or lost object, as multiples of the camera's speed."""
+MIN_HEIGHT_PX = 12
+"""A smaller object has too little texture to be matched."""
+BORDER_FRAC = 0.01
+"""A label within this fraction of the width from the image's border may be cut by that border."""
+MAX_HIDDEN_FRAC = 0.9
+"""An object's foot is hidden if this fraction of its lowest row touches another object or the hood."""
+
+ObjectTracks = dict[int, Track]
+"""The state of each id."""
+
+
+def follow_objects(
+    earlier: ObjectTracks,
+    objects: Instances,
+    images: tuple[Image, Image],
+    facts: CameraFacts,
+    flow: Flow | None = None,
+    is_labeled: bool = True,
+) -> tuple[list[Reading], ObjectTracks]:
+    """Measure the objects of a pair's first frame. Return a reading of each, and the next value of `earlier`.
+
+    `flow` gives an initial guess of each motion. The outlines of unlabeled objects have a low weight.
+    """
+    pyramids = [_halve_repeatedly(image) for image in images] if objects.count else []
+    readings = []
+    tracks = dict(earlier)
+    for index, (box, number) in enumerate(zip(objects.boxes, objects.numbers, strict=False)):
+        mask = objects.ids[box[1] : box[3], box[0] : box[2]] == index + 1
+        height_px, width_px = mask.shape
+        # A region without a label may be any part of an object, so its shape tells nothing.
+        is_slender = is_labeled and height_px > 2 * width_px
+        kind = kind_of(objects.classes[index] if objects.classes else "", is_slender)
+        track = continue_track(earlier, number, kind, height_px, facts)
+
+        # The outline measures the depth.
+        is_new_outline = not (facts.is_repeated or number in facts.carried)
+        is_flat = width_px > kind.max_aspect * height_px
+        if is_new_outline and not is_flat and is_whole(objects.ids, box, mask, facts.fixed):
+            track = add_outline(track, box, facts, is_labeled)
+
+        # The texture measures the rate.
+        body = _body_of(track, kind, box, facts)
+        matched = None
+        if not facts.is_repeated and height_px >= MIN_HEIGHT_PX:
+            guesses = iter(_guess_shifts(box, mask, body, facts, flow))
+            if flow is None and is_new_outline and track.moves is None:
+                guesses = chain(guesses, search_shift([levels[0] for levels in pyramids], box, mask, body))
+            shift = measure_shift(pyramids, box, mask, body, guesses)
+            if shift is not None:
+                track = add_texture(track, shift, facts)
+                matched = body._replace(shift=shift.mean)
+
+        lanes = [
+            neighbor.lane for key, neighbor in earlier.items() if key != number and neighbor.lane is not None
+        ]
+        reading = estimate_from_track(track, kind, box, body, facts, lanes)
+        readings.append(reading._replace(matched=matched))
+        tracks[number] = replace(
+            track, unseen_s=0.0, moves=reading.moves, speed_m_s=reading.speed_m_s, lane=reading.lane
+        )
+    if facts.is_repeated:
+        return readings, earlier
+    present = {number: track for number, track in tracks.items() if track.unseen_s < LOST_S}
+    return readings, {number: track.advanced(facts.duration_s) for number, track in present.items()}
+
+
+def _halve_repeatedly(image: Image) -> list[np.ndarray]:
+    levels = [to_gray(image)]
+    while min(levels[-1].shape) > 100:
+        levels.append(once_per_frame(cv2.pyrDown)(levels[-1]))
+    return levels
+
+
+def is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | None) -> bool:
+    """Return whether neither the image's border, the hood nor another object hides an object's height."""
+    left, top, right, bottom = box
+    height, width = ids.shape
+    if min(left, top, width - right, height - bottom) <= BORDER_FRAC * width:
+        return False
+    is_hidden = ids[bottom, left:right] > 0
+    if fixed is not None:
+        is_hidden |= fixed[bottom : bottom + 1 + round(BORDER_FRAC * width), left:right].any(axis=0)
+    return bool(is_hidden[mask[-1]].mean() < MAX_HIDDEN_FRAC)
+
+
+def _body_of(track: Track, kind: Kind, box: np.ndarray, facts: CameraFacts) -> Body:
+    left_x, right_x = (box[::2] - facts.intrinsics[0, 2]) / facts.intrinsics[0, 0]
+    return Body(
+        intrinsics=facts.intrinsics,
+        rotation=np.eye(3) if facts.travel.camera is None else facts.travel.camera.rotation,
+        shift=track.mean[State.RATE] * facts.duration_s,
+        depth_m=float(np.exp(track.mean[State.DEPTH])),
+        length_m=max(kind.length_m - track.passed_length_m, 0.1),
+        inner=float(np.clip(0, left_x, right_x)),
+    )
+
+
+def _guess_shifts(
+    box: np.ndarray, mask: np.ndarray, body: Body, facts: CameraFacts, flow: Flow | None
+) -> list[Vector]:
+    """Return the shifts near which an object is searched, the most likely first."""
+    if flow is not None:
+        return [shift_of_flow(flow, box, mask, body), body.shift]
+    if facts.translation_m is None:
+        return [body.shift]
+    return [body.shift, *(facts.translation_m / body.depth_m * factor for factor in GUESSED_SPEEDS)]

@@ -1,0 +1,62 @@
+"""The conversion of a pinhole's estimate to the pixels of the distorted frames."""
+
+from dataclasses import replace
+from typing import Any
+
+import cv2
+import numpy as np
+
+from semraft.drive.optics.rectification import Field, Rectifier
+from semraft.drive.scene.correspondence.dense import opencv_flow
+from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
+from semraft.sample import Estimate, Image, Mask
+
+BORDER_PIXELS = 60_000
+"""The frame's border beyond the pinhole gets the flow of DIS at this size."""
+MIN_BORDER_FRAC = 0.002
+"""A smaller border gets the flow of its nearest pixels."""
+
+
+def restore_estimate(
+    rectifier: Rectifier,
+    estimate: Estimate,
+    image1: Image,
+    image2: Image,
+    fixed: Mask | None,
+    input_flow: Field | None,
+) -> Estimate:
+    """Convert the estimate of the pinhole's images to two frames, whose `fixed` pixels get zero flow.
+
+    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one.
+    """
+    flows = [rectifier.flow_to_frame(flow) for flow in estimate.flows]
+    if input_flow is None:
+        _fill_border(flows[-1], image1, image2, rectifier.beyond)
+    else:
+        # Files mark unknown flow with huge values.
+        is_known = np.abs(input_flow).max(axis=2) < max(input_flow.shape)
+        np.copyto(flows[-1], input_flow, where=(rectifier.beyond & is_known)[..., None])
+    fields: dict[str, Any] = {
+        name: rectifier.labels_to_frame(values)
+        for name in ("occluded1", "labels1", "labels2", "uncertainty")
+        if (values := getattr(estimate, name)) is not None
+    }
+    if estimate.backward_flow is not None:
+        fields["backward_flow"] = rectifier.flow_to_frame(estimate.backward_flow)
+        _fill_border(fields["backward_flow"], image2, image1, rectifier.beyond)
+    for flow in (flows[-1], fields.get("backward_flow")):
+        if flow is not None and fixed is not None:
+            flow[fixed] = 0
+    if estimate.scene is not None:
+        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1])
+        fields["moving1"] = None if estimate.moving1 is None else fields["scene"].moving
+    return replace(estimate, flows=flows, **fields)
+
+
+def _fill_border(flow: Field, image1: Image, image2: Image, beyond: Mask) -> None:
+    """Write the flow of the pixels beyond the pinhole, with DIS started from their neighbors' flow."""
+    size = reduced_size(flow.shape, BORDER_PIXELS)
+    if resize_mask(beyond, size).mean() > MIN_BORDER_FRAC and np.isfinite(flow).all():
+        first, second = (shrink(image, size) for image in (image1, image2))
+        border = opencv_flow(first, second, start=resize_flow(flow, size))
+        cv2.copyTo(resize_flow(border, flow.shape), beyond.view(np.uint8), flow)

@@ -1,0 +1,161 @@
+"""The options by which a user states a lens, for pairs, streams and jobs alike."""
+
+import os
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from semraft.drive.optics.camera_entries import normalize_name
+from semraft.drive.optics.camera_file import COEFFICIENTS, MODELS, read_camera
+from semraft.drive.optics.frames import (
+    FrameShape,
+    as_fisheye,
+    assume_camera,
+    camera_with_angle,
+    check_principal_point,
+    scale_camera,
+)
+from semraft.geometry.camera import Camera
+from semraft.geometry.lens import HEIGHT_RANGE_M
+from semraft.geometry.matrix import Matrix
+from semraft.sample import required
+from semraft.storage.paths import user_path
+from semraft.system.notices import option, warn
+
+FIELD_OF_VIEW_RANGE_DEG = 5, 170
+MAX_PINHOLE_DEG = 95.0
+"""Wider lenses on vehicles are seldom free of distortion."""
+
+
+@dataclass(frozen=True, eq=False)
+class StatedLens:
+    """What a user has said about a lens. `Stream` describes the fields."""
+
+    camera: Camera | None = None
+    intrinsics: Matrix | None = None
+    field_of_view: float | None = None
+    fisheye: bool = False
+
+    @classmethod
+    def of(
+        cls, camera: object, intrinsics: object, field_of_view: float | None, fisheye: bool
+    ) -> "StatedLens":
+        """Read and check the arguments of a public function."""
+        lens = cls(to_camera(camera), to_matrix(intrinsics), field_of_view, fisheye)
+        lens.check()
+        return lens
+
+    @property
+    def focal_options(self) -> list[str]:
+        """The names of the given options that state a focal length."""
+        return [name for name in ("camera", "intrinsics", "field_of_view") if getattr(self, name) is not None]
+
+    @property
+    def options(self) -> list[str]:
+        """The names of all given options."""
+        return self.focal_options + (["fisheye"] if self.fisheye else [])
+
+    def check(self) -> None:
+        """Raise a ValueError if the angle has another unit, or if two options contradict each other."""
+        require_range("field_of_view", self.field_of_view, FIELD_OF_VIEW_RANGE_DEG, "degrees")
+        rivals = self.focal_options if self.camera is None else self.options
+        if len(rivals) > 1:
+            raise ValueError(f"{option(rivals[0])} and {option(rivals[1])} both describe the lens: omit one")
+
+    def for_frames(self, shape: FrameShape, may_be_cropped: bool = False) -> Camera:
+        """Return the camera for frames of a shape. What is not stated is assumed.
+
+        Unless the frames may be cropped, a principal point far from their center causes a warning.
+
+        Raises:
+            ValueError: The camera is for frames of another aspect ratio.
+        """
+        if self.camera is not None:
+            camera = _from_file(self.camera, shape)
+            if self.camera.size is None and not may_be_cropped:
+                check_principal_point(
+                    camera, option("camera"), "add image_width and image_height to the file"
+                )
+            return camera
+        if self.intrinsics is not None:
+            camera = Camera(size=shape.size, intrinsics=self.intrinsics)
+            if not may_be_cropped:
+                check_principal_point(camera, option("intrinsics"), "scale the values to this size")
+            return as_fisheye(camera) if self.fisheye else camera
+        if self.field_of_view is None:
+            return assume_camera(shape, self.fisheye)
+        if self.field_of_view > MAX_PINHOLE_DEG and not self.fisheye:
+            warn(
+                f"{option('field_of_view', self.field_of_view)} assumes a lens without distortion: "
+                f"if straight lines look bent, add {option('fisheye')}, or the speeds will be far too low"
+            )
+        return camera_with_angle(shape, self.field_of_view, self.fisheye)
+
+
+def require_range(name: str, value: float | None, limits: tuple[float, float], unit: str) -> None:
+    """Raise a ValueError if an option is given and lies outside its limits."""
+    low, high = limits
+    if value is not None and not low <= value <= high:
+        raise ValueError(f"{option(name)} is {value}: expected {low:g} to {high:g} {unit}")
+
+
+def _from_file(stated: Camera, shape: FrameShape) -> Camera:
+    camera = scale_camera(stated, shape)
+    if camera is None:
+        assert stated.size is not None
+        raise ValueError(
+            f"{option('camera')} is for frames of {stated.size[1]}x{stated.size[0]} pixels (width x height), "
+            f"but the input has another aspect ratio at {shape.size[1]}x{shape.size[0]}: pass the file "
+            "of this video mode, or measure one with `semraft calibrate`"
+        )
+    return camera
+
+
+def to_camera(camera: object) -> Camera | None:
+    """Check a camera, or read it from its file."""
+    if camera is None:
+        return None
+    if isinstance(camera, Camera):
+        return _checked_camera(camera)
+    if not isinstance(camera, str | os.PathLike):
+        raise ValueError(
+            "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
+        )
+    return read_camera(user_path(camera))
+
+
+def _checked_camera(camera: Camera) -> Camera:
+    """Convert and check the values that a program has put into a camera, such as OpenCV's arrays."""
+    matrix = required(to_matrix(camera.intrinsics))
+    if (model := MODELS.get(normalize_name(camera.model))) is None:
+        warn(
+            f"camera: the unknown model {camera.model!r} is read as plumb_bob: use {', '.join(COEFFICIENTS)}"
+        )
+        model = "plumb_bob"
+    distortion = tuple(np.ravel(camera.distortion).tolist())
+    if model == "equidistant":
+        if any(distortion[4:]):
+            raise ValueError(f"camera: the model equidistant has 4 coefficients, but got {len(distortion)}")
+        distortion = (*distortion, 0.0, 0.0, 0.0, 0.0)[:4]
+    if not HEIGHT_RANGE_M[0] <= camera.height_m <= HEIGHT_RANGE_M[1]:
+        warn(f"camera: height_m is {camera.height_m:g}: check that it is in meters")
+    if getattr(camera.intrinsics, "shape", ()) == matrix.shape:  # Its data type is part of a job's key.
+        matrix = camera.intrinsics
+    return replace(camera, intrinsics=matrix, model=model, distortion=distortion)
+
+
+def to_matrix(intrinsics: object) -> Matrix | None:
+    """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
+    if intrinsics is None:
+        return None
+    values = np.array(intrinsics, np.float64)
+    if values.shape == (4,):
+        fx, fy, cx, cy = values
+        values = np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]])
+    is_matrix = values.shape == (3, 3) and np.allclose([values[1, 0], *values[2]], [0, 0, 0, 1])
+    if not (is_matrix and np.isfinite(values).all() and min(values[0, 0], values[1, 1]) >= 2):
+        raise ValueError(
+            f"{option('intrinsics')}: expected fx, fy, cx and cy in pixels, or their matrix K, "
+            f"got {np.asarray(intrinsics).tolist()}"
+        )
+    return values

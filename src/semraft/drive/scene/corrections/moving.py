@@ -1,0 +1,70 @@
+"""Detection of independently moving pixels."""
+
+import cv2
+import numpy as np
+
+from semraft.drive.scene.choice.proposals import Proposals
+from semraft.drive.scene.correspondence.matches import ObjectIds
+from semraft.drive.scene.correspondence.matching import Box, Map, Positions, Region, close_gaps, dilate
+from semraft.drive.scene.ego_motion.consistency import FOOT_FRAC, MOVING_PX, is_not_static
+from semraft.drive.scene.foreground.objects import object_masks
+
+MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
+"""A moving camera needs more evidence, because errors of the flow and the road also look like motion."""
+_MIN_REGION = 3
+_MAX_GAP = 7
+
+
+def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> Region:
+    """Find the points whose flow is inconsistent with a static scene, if the selector confirms it.
+
+    A labeled object is marked as a whole. Traffic that drives parallel to the camera stays on its epipolar
+    lines and looks like a static object at another distance. It is found if it would lie below the road, or
+    if it is labeled and its contact with the road is visible.
+    """
+    road = proposals.geometry.road
+    objects = proposals.objects
+    parallax, px_per_unit = proposals.geometry.camera.parallax(targets)
+    deviates = is_not_static(proposals.pair, proposals.geometry, targets)
+    unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
+    if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
+        unlabeled = close_gaps(unlabeled, _MAX_GAP)
+    moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
+    for box, mask in object_masks(objects):
+        moves = deviates[box][mask].mean() > 0.5
+        if not moves and road is not None:
+            moves = _is_off_the_road(box, mask, parallax, px_per_unit, road, objects)
+        if moves:
+            moving[box] |= mask
+    return np.asarray(moving)
+
+
+def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:
+    """Return the parallax of the flow. A moving object gets the parallax of the road at its lowest row."""
+    parallax = proposals.geometry.camera.parallax(targets)[0]
+    road = proposals.geometry.road
+    if road is not None and moving.any():
+        count, regions = cv2.connectedComponents((moving & (proposals.objects == 0)).astype(np.uint8))
+        regions = np.where(moving & (proposals.objects > 0), count + proposals.objects, regions)
+        for box, mask in object_masks(regions):
+            parallax[box][mask] = road[box][-1].mean()
+    return np.asarray(parallax.clip(0))
+
+
+def _is_off_the_road(
+    box: Box, mask: Region, parallax: Map, px_per_unit: Map, road: Map, objects: ObjectIds
+) -> bool:
+    """Return whether an object would float above the road or sink into it if it were static."""
+    rows, columns = box
+    foot = mask & (np.arange(len(mask)) >= 0.75 * len(mask))[:, None]
+    expected = float(np.median(road[rows.stop - 1, columns]))
+    if not foot.any() or expected <= 0:
+        return False
+    excess = float(np.median(parallax[box][foot])) - expected
+    if abs(excess) < FOOT_FRAC * expected + MOVING_PX / 2 / float(np.median(px_per_unit[box][foot])):
+        return False
+    # A static object also seems to float if the image border or something else hides its lowest part.
+    below = np.s_[rows.stop + 2 : rows.stop + 4, columns]  # The rows above still take on its flow.
+    is_hidden = objects[below].size == 0 or (objects[below] > 0).mean() > 0.5
+    is_hidden = is_hidden or np.median(parallax[below] - road[below]) > FOOT_FRAC * expected
+    return excess < 0 or not is_hidden

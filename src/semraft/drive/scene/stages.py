@@ -1,0 +1,109 @@
+"""The stages between the proposals and the scene. Each decides whether it applies to a pair."""
+
+import cv2
+import numpy as np
+
+from semraft.drive.hints import Hints
+from semraft.drive.scene.cars.stage import is_car_shape_enabled, shape_cars
+from semraft.drive.scene.choice.proposals import Proposals
+from semraft.drive.scene.choice.selection import Selection, select
+from semraft.drive.scene.choice.walls import find_walls
+from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
+from semraft.drive.scene.corrections.labels import apply_labels
+from semraft.drive.scene.corrections.moving import find_moving
+from semraft.drive.scene.correspondence.dense import refine_variationally
+from semraft.drive.scene.correspondence.matches import ObjectIds
+from semraft.drive.scene.correspondence.matching import from_half_grid
+from semraft.drive.scene.draft import Draft, flow_to_targets, targets_to_flow
+from semraft.drive.scene.inputs import SceneInputs
+from semraft.geometry.sizes import resize_flow
+from semraft.geometry.types import SceneOptions
+from semraft.sample import Flow
+
+OFF_ROAD_SMOOTHNESS = 15.0
+"""The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
+
+
+def choose_flow(
+    proposals: Proposals, dense_flow: Flow, full: SceneInputs, working: SceneInputs, options: SceneOptions
+) -> Draft:
+    """Select among the proposals, repeat that with labels, and add subpixel detail.
+
+    Without an input flow, the selection takes `dense_flow`, which is DIS at the working size.
+    """
+    if full.flow is None and full.objects is None and proposals.is_road_known:
+        return _choose_on_half_grid(proposals, dense_flow)
+    input_flow = resize_flow(dense_flow, full.size) if full.flow is None else full.flow
+    selection = select(proposals, input_flow, None)
+    objects = full.objects
+    if objects is not None:
+        proposals, selection, objects = apply_labels(
+            proposals, selection, input_flow, objects, working.hints, options
+        )
+    flow = selection.flow
+    if options.subpixel:
+        flow = _add_subpixel_detail(full, working, selection, proposals)
+    return _start_draft(proposals, selection, objects, flow)
+
+
+def _choose_on_half_grid(proposals: Proposals, dense_flow: Flow) -> Draft:
+    """No proposal has more detail than the half grid, and a median does most of what the refinement would."""
+    height, width = proposals.pair.size
+    selection = select(proposals, resize_flow(dense_flow, (height // 2, width // 2)), None)
+    return _start_draft(proposals, selection, None, np.asarray(cv2.medianBlur(selection.flow, 5)))
+
+
+def _start_draft(proposals: Proposals, selection: Selection, objects: ObjectIds | None, flow: Flow) -> Draft:
+    targets = flow_to_targets(flow, proposals.pair)
+    return Draft(proposals, selection, objects, flow, targets, moving=np.zeros(targets.shape[1:], bool))
+
+
+def _add_subpixel_detail(
+    full: SceneInputs, working: SceneInputs, selection: Selection, proposals: Proposals
+) -> Flow:
+    """Refine the selected flow. A network's flow that the selector prefers has its own detail."""
+    image1, image2, *_ = working if working.size == full.size else full.standardized(full.size)
+    refined_flow = selection.flow.copy()
+    if proposals.geometry.road is None:
+        refined_flow = refine_variationally(image1, image2, refined_flow, smoothness=OFF_ROAD_SMOOTHNESS)
+    else:  # On a road, occlusions and reflections make further iterations useless.
+        refined_flow = refine_variationally(image1, image2, refined_flow, iterations=2)
+    if full.flow is not None:
+        refined_flow += (selection.flow - refined_flow) * cv2.merge([selection.input_share] * 2)
+    return refined_flow
+
+
+def restore_hidden_parts(draft: Draft) -> Draft:
+    """Give the parts of moving objects that become hidden their objects' flow, and count them as objects."""
+    proposals = draft.proposals
+    if proposals.geometry.motion is None or (draft.objects is None and not proposals.on_object.any()):
+        return draft
+    hidden, corrected = find_hidden_parts(proposals, draft.targets)
+    if not hidden.any():
+        return draft
+    size = draft.flow.shape
+    hidden_pixels = from_half_grid(np.uint8(255) * hidden, proposals.pair, size) > 100
+    cv2.copyTo(targets_to_flow(corrected, proposals.pair, size), hidden_pixels.view(np.uint8), draft.flow)
+    return draft._replace(
+        proposals=proposals._replace(on_object=proposals.on_object | hidden),
+        targets=np.where(hidden, corrected, draft.targets),
+    )
+
+
+def mark_moving(draft: Draft, hints: Hints) -> Draft:
+    """Mark the points that move independently, and tell a sequence where its objects and walls are."""
+    if hints.memory:
+        hints.memory.on_object = draft.proposals.on_object
+        hints.memory.on_wall = find_walls(draft.proposals)
+    if draft.proposals.geometry.motion is None:
+        return draft
+    return draft._replace(moving=find_moving(draft.proposals, draft.targets, draft.selection.moving))
+
+
+def shape_near_cars(draft: Draft, hints: Hints, options: SceneOptions) -> Draft:
+    """Give the near labeled cars the flow of their shapes."""
+    if draft.objects is None or not is_car_shape_enabled(options):
+        return draft
+    proposals = shape_cars(draft.flow, draft.proposals, draft.selection, draft.objects, hints)
+    moving = draft.moving & ~proposals.box_background
+    return draft.with_flow(draft.flow)._replace(proposals=proposals, moving=moving)

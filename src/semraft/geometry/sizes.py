@@ -1,0 +1,62 @@
+"""The working sizes of images, and the resizing of images, flows and masks."""
+
+import cv2
+import numpy as np
+from jaxtyping import Float, Float32
+
+from semraft.geometry.derived import once_per_frame
+
+MIN_SIDE_PX = 64
+MAX_SIDE_PX = 32766
+"""The longest side that OpenCV can warp."""
+
+
+def reduced_size(size: tuple[int, ...], max_pixels: float, min_side_px: int = MIN_SIDE_PX) -> tuple[int, int]:
+    """Scale a height and width down to at most `max_pixels`, but no side below `min_side_px`."""
+    scale = min(1.0, max((max_pixels / (size[0] * size[1])) ** 0.5, min_side_px / min(size[:2])))
+    return round(size[0] * scale), round(size[1] * scale)
+
+
+def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Float[np.ndarray, "3 3"]:
+    """Return the map of pixel centers when an image is resized from one height and width to another."""
+    x, y = new[1] / old[1], new[0] / old[0]
+    return np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
+
+
+@once_per_frame
+def resize(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize an image to a height and width, by averaging or by bilinear interpolation."""
+    if array.shape[:2] == size[:2]:
+        return array
+    method = cv2.INTER_AREA if size[1] < array.shape[1] else cv2.INTER_LINEAR
+    return np.asarray(cv2.resize(array, (size[1], size[0]), interpolation=method))
+
+
+def interpolate(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize bilinearly, also to a smaller size. This is fast, and suits values that have no texture."""
+    return array if array.shape[:2] == size[:2] else np.asarray(cv2.resize(array, (size[1], size[0])))
+
+
+@once_per_frame
+def shrink(image: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Reduce an image nearly as `resize` does, but faster: OpenCV averages quickly only over whole pixels."""
+    factor = round(image.shape[1] / size[1])
+    return resize(image if factor < 2 else interpolate(image, (factor * size[0], factor * size[1])), size)
+
+
+def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
+    """Resize a flow to a height and width, and scale its vectors to the new pixels."""
+    if flow.shape[:2] == size[:2]:
+        return flow
+    factors = scaling(flow.shape, size)[:2, :2]
+    if size[1] > flow.shape[1]:  # The smaller of the two is scaled, which is faster.
+        return interpolate(cv2.transform(flow, factors), size)
+    return np.asarray(cv2.transform(interpolate(flow, size), factors))
+
+
+def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize a bool mask or an int32 map of ids to a height and width, without mixing values."""
+    if mask.shape == size[:2]:
+        return mask
+    values = mask.view(np.uint8) if mask.dtype == bool else mask
+    return cv2.resize(values, (size[1], size[0]), interpolation=cv2.INTER_NEAREST_EXACT).view(mask.dtype)

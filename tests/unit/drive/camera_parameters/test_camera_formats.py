@@ -1,0 +1,159 @@
+"""The files of other calibration tools are used completely, or the user is told what was ignored."""
+
+import io
+import json
+import pickle
+
+import cv2
+import numpy as np
+import pytest
+import yaml
+
+from semraft import SemraftWarning
+from semraft.drive.optics.camera_file import read_camera
+from tests.unit.drive.camera_parameters.camera_files import DISTORTION, ROS, K, camera_for, read
+
+pytestmark = pytest.mark.filterwarnings("error::semraft.SemraftWarning")
+
+D = np.array([DISTORTION])
+KALIBR = """cam0:
+  cam_overlaps: []
+  camera_model: pinhole
+  distortion_coeffs: [-0.3, 0.1, 1e-05, -0.002]
+  distortion_model: radtan
+  intrinsics: [500, 510, 322, 178]
+  resolution: [640, 360]
+  rostopic: /front/image_raw
+"""
+INI = """# oST version 5.0 parameters
+[image]
+width
+640
+height
+360
+
+[narrow_stereo]
+camera matrix
+500 0 322
+0 510 178
+0 0 1
+
+distortion
+-0.3 0.1 0.00001 -0.002 0
+rectification
+1 0 0
+0 1 0
+0 0 1
+"""
+
+
+def opencv(suffix=".yaml", **entries):
+    storage = cv2.FileStorage(suffix, cv2.FILE_STORAGE_WRITE | cv2.FILE_STORAGE_MEMORY)
+    for name, value in entries.items():
+        storage.write(name, value)
+    return storage.releaseAndGetString()
+
+
+def message(width=640, height=360, matrix=K, **entries):
+    lens = {"K": matrix.ravel().tolist(), "D": list(DISTORTION)}
+    return yaml.safe_dump({"width": width, "height": height, **lens, **entries})
+
+
+def roi(left, top, width, height):
+    return {"x_offset": left, "y_offset": top, "width": width, "height": height, "do_rectify": False}
+
+
+def interactive_calibration(suffix):
+    size = np.array([[640, 360]], np.int32)
+    return opencv(suffix, cameraResolution=size, cameraMatrix=K, dist_coeffs=D, dist_coeffs_std_dev=D / 9)
+
+
+FILES = {
+    "xml": interactive_calibration(".xml"),
+    "json": interactive_calibration(".json"),
+    "yaml": interactive_calibration(".yaml"),
+    "autoware": opencv(CameraExtrinsicMat=np.eye(4), CameraMat=K, DistCoeff=D) + "ImageSize: [640, 360]",
+    "script": json.dumps({"mtx": K.tolist(), "dist_coefs": D.tolist(), "DIM": [640, 360]}, indent="\t"),
+    "distortion": ROS.replace("distortion_coefficients", "distortion"),
+    "dist_coefficients": ROS.replace("distortion_coefficients", "dist_coefficients"),
+    "target": f"{ROS}board_width: 9\nsquare_size: 0.025\navg_reprojection_error: 0.2\npixel_format: rgb8",
+    "kalibr": KALIBR,
+    "ini": INI,
+    "ini with carriage returns": INI.replace("\n", "\r"),
+    "whole sensor": message(roi=roi(0, 0, 0, 0), binning_x=0, binning_y=0, P=[0] * 12),
+    "roi": message(1280, 720, K + np.outer([318, 180, 0], [0, 0, 1]), roi=roi(318, 180, 640, 360)),
+    "unequal binning": message(1280, 360, np.array([[1000, 0, 644.5], *K[1:]]), binning_x=2, binning_y=1),
+}
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_each_format_gives_the_same_camera_without_a_warning(tmp_path, name):
+    camera = read(tmp_path, FILES[name])
+    np.testing.assert_allclose(camera.intrinsics, K)
+    assert (camera.size, camera.model, camera.distortion[:4]) == ((360, 640), "plumb_bob", DISTORTION[:4])
+
+
+@pytest.mark.parametrize("line", ["fisheye_model: true", "fisheye_model: 1", "camera_model: equidistant"])
+def test_a_fisheye_is_recognized(tmp_path, line):
+    assert read(tmp_path, opencv(K=K, D=D[:, :4] / 10) + line).model == "equidistant"
+
+
+def test_an_off_center_roi_is_cropped_before_it_is_binned(tmp_path):
+    stated = read(tmp_path, message(roi=roi(0, 100, 400, 200), binning_x=2, binning_y=2))
+    found = camera_for((100, 200), camera=stated).intrinsics
+    np.testing.assert_allclose(found, [[250, 0, 160.75], [0, 255, 38.75], [0, 0, 1]])
+
+
+@pytest.mark.parametrize(
+    ("text", "named"),
+    [
+        (message(1280, 720, binning_x=2, binning_y=2), r"principal point at \(322, 178\).*1280x720"),
+        (message(960, 360), "principal point"),
+        (message(roi=roi(100, 0, 640, 360)), "roi .* not applied"),
+        (message(P=[410, 0, 325, -90, 0, 480, 177, 0, 0, 0, 1, 0]), "intrinsics 410.0 480.0 325.0 177.0"),
+        (message(roi=[3, 5, 600, 340]), "not read: roi"),
+        (message(resolution=[1280, 720]), "not read: resolution"),
+        (message(resolution="720p"), "not read: resolution"),
+        (message(right_matrix=K.tolist()), "not read: right_matrix"),
+        (message(video={"frame_shape": [720, 1280]}), "not read: video.frame_shape"),
+        (f"width: 1280\n{message()}", "not read: width"),
+    ],
+    ids=range(10),
+)
+def test_what_is_ignored_or_contradictory_gets_one_warning(tmp_path, text, named):
+    with pytest.warns(SemraftWarning, match=named) as caught:
+        np.testing.assert_array_equal(read(tmp_path, text).intrinsics, K)
+    assert len(caught) == 1
+
+
+@pytest.mark.parametrize("line", ["k1: -0.3", "distorsion: [-0.3, 0.1]", "lens: [-0.3, 0.1, 0, 0, 0]"])
+def test_an_unread_distortion_is_not_reported_as_a_stated_zero(tmp_path, line):
+    with pytest.warns(SemraftWarning, match=line.partition(":")[0]):
+        assert read(tmp_path, opencv(K=K) + line).distortion_certainty.source == "assumed"
+
+
+def saved_by_numpy():
+    buffer = io.BytesIO()
+    np.savez(buffer, mtx=K)
+    return buffer.getvalue()
+
+
+REJECTED = {
+    "npz": saved_by_numpy(),
+    "pickle": pickle.dumps({"mtx": K}),
+    "COLMAP": b"1 PINHOLE 640 360 500 510 322 178",
+    "KITTI": b"P0: 7.2e+02 0 6.0e+02 0",
+    "ORB-SLAM": b"%YAML:1.0\nCamera.fx: 500",
+    "XML with the root <calibration>": b"<calibration><f>500</f></calibration>",
+    "XML is malformed": FILES["xml"][:-30].encode(),
+    "omni": KALIBR.replace("pinhole", "omni").encode(),
+    "cam0, cam1": (KALIBR + KALIBR.replace("cam0", "cam1")).encode(),
+    "M1, M2": opencv(M1=K, M2=K).encode(),
+}
+
+
+@pytest.mark.parametrize("named", REJECTED)
+def test_an_unsupported_file_is_rejected_by_name(tmp_path, named):
+    (tmp_path / "camera").write_bytes(REJECTED[named])
+    with pytest.raises(ValueError, match=f"camera: .*{named}"):
+        read_camera(tmp_path / "camera")
