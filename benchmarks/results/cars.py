@@ -29,9 +29,9 @@ from benchmarks.results.tables import Cell, Table, add_store_option, report_tabl
 import semraft
 from semraft import Instances, SceneOptions, runtime
 from semraft.data.datasets.kitti_raw import IMAGES
+from semraft.data.labels.synonyms import CAR, common_class
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.objects.instances import as_regions, split_into_parts
-from semraft.inference.objects.labeling.class_names import CAR, common_class
 from semraft.inference.objects.labeling.labeler import shared_labeler
 from semraft.inference.objects.own_vehicle import is_own_vehicle
 from semraft.inference.objects.sources import instances_of_sample

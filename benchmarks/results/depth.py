@@ -37,8 +37,8 @@ from benchmarks.tools.footage import drive
 import semraft
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import WHOLE, Cut
+from semraft.drive.objects.tracker import MIN_REGION_FRAC
 from semraft.geometry.sizes import scaling, shrink
-from semraft.inference.objects.tracker import MIN_REGION_FRAC
 from semraft.sample import Image
 
 SHADOW_FRAC = 0.25

@@ -39,7 +39,7 @@ import numpy as np
 from benchmarks.results.tables import Table
 from scipy import special
 
-from semraft.inference.objects.labeling.class_names import CAR
+from semraft.data.labels.synonyms import CAR
 from semraft.metrics import evaluate_flow
 from semraft.ops.classes import THINGS
 from semraft.results.analysis.statistics import Sums, crossed_interval, half_width

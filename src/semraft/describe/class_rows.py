@@ -11,8 +11,8 @@ from semraft.data.labels.class_table import IDS
 from semraft.data.labels.label_counts import LabelCounts
 from semraft.data.labels.label_images import ClassGuess
 from semraft.data.labels.public_classes import CAMVID_32_CLASSES
+from semraft.data.labels.synonyms import common_class
 from semraft.describe.name_lists import ListedClass, NameList
-from semraft.inference.objects.labeling.class_names import common_class
 from semraft.ops.class_lists import BLACK, MAX_NAMED, require_capacity
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, SourceClass

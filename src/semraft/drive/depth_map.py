@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 
 from semraft.drive.hints import RoadMotion
+from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.reading import Reading
 from semraft.drive.scene.correspondence.matching import (
     Map,
@@ -29,7 +30,6 @@ from semraft.drive.scene.foreground.objects import object_masks
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import CameraMotion, Scene, SceneOptions
-from semraft.inference.objects import Instances
 from semraft.sample import Image, required
 
 GRID_PIXELS = 120_000

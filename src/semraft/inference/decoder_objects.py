@@ -4,10 +4,10 @@ from pathlib import Path
 
 import numpy as np
 
+from semraft.data.labels.synonyms import VEHICLES, common_class
 from semraft.geometry.sizes import resize_mask
 from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
 from semraft.inference.objects.instances import as_regions, split_into_parts
-from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
 from semraft.inference.objects.own_vehicle import without_own_vehicle
 from semraft.inference.objects.readers.matching import FrameKey
 from semraft.inference.segmentation import (

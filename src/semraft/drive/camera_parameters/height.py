@@ -7,10 +7,10 @@ import numpy as np
 
 from semraft.drive.body import Vector
 from semraft.drive.hints import Hints
+from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.kinds import KINDS, kind_of
 from semraft.drive.objects.tracks import is_whole
 from semraft.geometry.camera import Camera, Certainty, scale_focal_length
-from semraft.inference.objects import Instances
 
 MIN_CAR_RAD = 0.035
 """The minimum angular height of a car. It selects cars within about 40 m, where the road is flat."""

@@ -8,8 +8,18 @@ from semraft.drive.body import Vector
 from semraft.drive.camera.repeats import ASSUMED_STEP_S
 from semraft.drive.camera.travel import Travel
 from semraft.geometry.matrix import Matrix
-from semraft.inference.objects.traffic import Outlook
 from semraft.sample import Mask
+
+
+class Outlook(NamedTuple):
+    """The camera's state at a frame, and its motion in the pair that the frame starts."""
+
+    duration_s: float
+    focus: tuple[float, float] | None = None
+    """The x and y toward which the camera drives, if it does."""
+    turn_px: float = 0.0
+    """How far the camera's turn moves the image."""
+    fixed: Mask | None = None
 
 
 class CameraFacts(NamedTuple):

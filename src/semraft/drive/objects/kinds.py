@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from semraft.inference.objects.labeling.class_names import common_class
+from semraft.data.labels.synonyms import common_class
 from semraft.ops.classes import CLASSES
 
 

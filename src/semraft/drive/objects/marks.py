@@ -15,12 +15,12 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.instances import Instances, Size, number_parts
 from semraft.drive.objects.reading import Reading
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.foreground.carried_labels import draw_points
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Region, Scene
-from semraft.inference.objects.instances import Instances, Size, number_parts
 
 MIN_CONFIRMED_FRAC = 0.1
 """The fraction of a moving region that must have moved in the preceding pair."""

@@ -6,10 +6,10 @@ import cv2
 import numpy as np
 
 from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.marks import decide_reported_motion
 from semraft.drive.objects.reading import Reading
 from semraft.geometry.types import Scene
-from semraft.inference.objects import Instances
 from semraft.storage.pickles import accepts_old_pickles
 
 MAX_SAMPLED_SIDE = 32

@@ -8,12 +8,12 @@ import numpy as np
 
 from semraft.drive.body import Body, Vector
 from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.kinds import Kind, kind_of
 from semraft.drive.objects.reading import Reading, estimate_from_track
 from semraft.drive.objects.shift import measure_shift, search_shift, shift_of_flow
 from semraft.drive.objects.track_filter import State, Track, add_outline, add_texture, continue_track
 from semraft.geometry.derived import once_per_frame, to_gray
-from semraft.inference.objects import Instances
 from semraft.sample import Flow, Image, Mask
 
 LOST_S = 1.0

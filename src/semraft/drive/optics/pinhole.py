@@ -7,6 +7,7 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels
+from semraft.drive.objects.instances import Instances
 from semraft.drive.optics.bending import examine_pair, with_bending
 from semraft.drive.optics.rectification import Field, Rectifier
 from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
@@ -14,7 +15,6 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.derived import enable_cache
 from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import CameraMotion
-from semraft.inference.objects import Instances
 from semraft.sample import Image, Mask, required
 
 

@@ -9,6 +9,7 @@ from semraft.drive.camera.agreement import adopt_travel
 from semraft.drive.camera.depth import use_known_depth
 from semraft.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.drive.imaging.levels import standardize
+from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.marks import confirm_moving, mark_moving, useful_labels
 from semraft.drive.pairs.tasks import Handover, Task
 from semraft.drive.scene.correspondence.matching import Box
@@ -16,7 +17,6 @@ from semraft.drive.scene.picture.bars import find_picture
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region
 from semraft.inference.finishing import with_scene
-from semraft.inference.objects import Instances
 from semraft.inference.pair_inputs import PairInputs
 from semraft.inference.settings import working_size
 from semraft.sample import Estimate, Mask, required

@@ -1,7 +1,7 @@
 """The labeled objects of each pair, which come from the caller, from files or from a model."""
 
 from semraft.data.frames import FramePair
-from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.facts import CameraFacts, Outlook
 from semraft.drive.objects.reading import Reading
 from semraft.drive.objects.tracks import follow_objects
 from semraft.drive.pairs.classes import ClassTask
@@ -11,7 +11,7 @@ from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.objects import Instances, ObjectSource, Tracker
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.sources import ModelSource
-from semraft.inference.objects.traffic import Outlook, follow_traffic
+from semraft.inference.objects.traffic import follow_source, follow_traffic
 
 
 class LabelFollower:
@@ -50,7 +50,7 @@ class LabelFollower:
                 self.source, self.tracker, self.key_frames, pair.image1, outlook
             )
             return objects
-        return self.tracker.follow(self.source, pair.source, pair.image1)
+        return follow_source(self.source, self.tracker, pair.source, pair.image1)
 
     def follow(
         self, pair: FramePair, objects: Instances, facts: CameraFacts, camera: Camera

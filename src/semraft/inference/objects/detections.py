@@ -7,8 +7,8 @@ import cv2
 import numpy as np
 
 from semraft.data.labels.label_sizes import require_same_aspect, resize_labels
+from semraft.data.labels.synonyms import is_car, is_scenery
 from semraft.inference.objects.instances import Instances, Size, box_overlaps
-from semraft.inference.objects.labeling.class_names import is_car, is_scenery
 from semraft.sample import Mask
 
 MIN_SCORE = 0.25

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from semraft.data.labels.synonyms import VEHICLES, common_class
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
 from semraft.sample import Mask
 from semraft.system.notices import warn
 

@@ -8,9 +8,9 @@ import torch
 from jaxtyping import Int32
 
 from semraft.config.label_models import ObjectOptions
+from semraft.data.labels.synonyms import name_objects
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.instances import Instances, number_values
-from semraft.inference.objects.labeling.class_names import name_objects
 from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import instances_of_classes, shared_labeler, without_overlaps
 from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_vehicle

@@ -10,14 +10,16 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.labels.synonyms import VEHICLES, common_class, is_car
+from semraft.drive.objects.facts import Outlook
+from semraft.drive.objects.tracker import Tracker
 from semraft.inference.objects.detections import Detection, mask_detection, paint
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily
 from semraft.inference.objects.labeling.box_masks import masks_in_tiles
-from semraft.inference.objects.labeling.class_names import VEHICLES, common_class, is_car
 from semraft.inference.objects.labeling.pretrained import Pretrained
-from semraft.inference.objects.sources import ModelSource
-from semraft.inference.objects.tracker import Tracker
-from semraft.sample import Image, Mask
+from semraft.inference.objects.readers.matching import FrameKey
+from semraft.inference.objects.sources import ModelSource, ObjectSource
+from semraft.sample import Image
 
 MAX_INTERVAL_S = 0.6
 """The time after which a key frame is due in any case."""
@@ -52,17 +54,6 @@ GOOD_OVERLAP = 0.6
 TRUSTED_SIGHTINGS = 2
 """An object that was detected in this many key frames in a row is carried through one that misses it."""
 _ROUNDING_S = 1e-3
-
-
-class Outlook(NamedTuple):
-    """The camera's state at a frame, and its motion in the pair that the frame starts."""
-
-    duration_s: float
-    focus: tuple[float, float] | None = None
-    """The x and y toward which the camera drives, if it does."""
-    turn_px: float = 0.0
-    """How far the camera's turn moves the image."""
-    fixed: Mask | None = None
 
 
 class Outline(NamedTuple):
@@ -107,6 +98,13 @@ class KeyFrames:
                 key: outline._replace(age_s=outline.age_s + step_s) for key, outline in self.outlines.items()
             },
         )
+
+
+def follow_source(source: ObjectSource, tracker: Tracker, frame: FrameKey, image: Image) -> Instances:
+    """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
+    is_key = tracker.gray.shape != image.shape[:2] or tracker.carried + 1 >= source.every
+    is_key &= frame not in source.skipped
+    return tracker.update(image, source.instances(frame, image) if is_key else None)
 
 
 def follow_traffic(

@@ -18,9 +18,10 @@ from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
 from semraft.data.frames.sequences import numbered_pairs
 from semraft.data.labels.class_table import COMMON
+from semraft.data.labels.synonyms import common_class
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.inference.objects import Instances, ObjectOptions, ObjectSource, Tracker, open_objects
-from semraft.inference.objects.labeling.class_names import common_class
+from semraft.inference.objects.traffic import follow_source
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, spread
 from semraft.storage.atomic import write_text
@@ -94,7 +95,7 @@ def copy_frames(drive: Drive, out: Path) -> None:
             tracker.reset()
         number = copy.add(pair, _find_moment(pair, numbers))
         if drive.source is not None:
-            instances = tracker.follow(drive.source, pair.source, pair.image1)
+            instances = follow_source(drive.source, tracker, pair.source, pair.image1)
             _write_labels(folder / "labels", number, instances, copy.size)
     for copy in copies.values():
         copy.write_times()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from semraft.inference.objects.labeling.class_names import common_class
+from semraft.data.labels.synonyms import common_class
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ import pytest
 import torch
 
 import semraft
+from semraft.drive.objects.facts import Outlook
 from semraft.inference.objects import ObjectOptions, Tracker, open_objects, sources, traffic
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.labeling import box_masks
@@ -16,7 +17,7 @@ from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import Labeler, without_overlaps
 from semraft.inference.objects.labeling.pretrained import Pretrained
 from semraft.inference.objects.own_vehicle import is_own_vehicle
-from semraft.inference.objects.traffic import KeyFrames, Outlook, follow_traffic
+from semraft.inference.objects.traffic import KeyFrames, follow_traffic
 from tests.unit.drive.scene.street import street
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
 

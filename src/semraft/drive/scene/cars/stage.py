@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from semraft.data.labels.synonyms import CAR, common_class, is_car
 from semraft.drive.hints import Hints
 from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.cars.estimate import estimate_car
@@ -19,7 +20,6 @@ from semraft.drive.scene.correspondence.matching import HALF, Positions, length
 from semraft.drive.scene.foreground.objects import object_masks
 from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import SceneOptions
-from semraft.inference.objects.labeling.class_names import CAR, common_class, is_car
 from semraft.sample import IGNORE_LABEL, Flow
 
 MIN_PIXELS = 3500

@@ -9,10 +9,10 @@ import torch
 from jaxtyping import Bool, Float, Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.data.labels.synonyms import VEHICLES, class_lookup, common_class
 from semraft.inference.objects.detections import Detection, is_wanted, mark_possible_cars, paint
 from semraft.inference.objects.instances import Instances, box_overlaps, number_parts, split_into_parts
 from semraft.inference.objects.labeling.box_masks import masks_of_boxes
-from semraft.inference.objects.labeling.class_names import VEHICLES, class_lookup, common_class
 from semraft.inference.objects.labeling.fovea import Fovea
 from semraft.inference.objects.labeling.pretrained import load_pretrained
 from semraft.ops.classes import THINGS

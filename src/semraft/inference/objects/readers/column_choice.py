@@ -8,8 +8,8 @@ from itertools import product, takewhile
 
 import numpy as np
 
+from semraft.data.labels.synonyms import common_class
 from semraft.inference.objects.checks import MAX_METERS
-from semraft.inference.objects.labeling.class_names import common_class
 from semraft.inference.objects.readers.box_columns import (
     COORDINATES,
     MIXED,

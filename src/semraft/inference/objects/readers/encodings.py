@@ -12,6 +12,7 @@ import numpy as np
 from semraft.config.data import ID_TABLES
 from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_ids
+from semraft.data.labels.synonyms import name_objects
 from semraft.inference.objects.detections import MAX_OBJECTS
 from semraft.inference.objects.instances import (
     Instances,
@@ -20,7 +21,6 @@ from semraft.inference.objects.instances import (
     number_values,
     split_into_parts,
 )
-from semraft.inference.objects.labeling.class_names import name_objects
 from semraft.inference.objects.readers.class_numbers import describe_class_numbers
 from semraft.inference.objects.readers.masks import (
     COLOR,

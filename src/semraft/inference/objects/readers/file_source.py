@@ -13,10 +13,10 @@ from semraft.config.label_models import ObjectOptions
 from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import single_frames
+from semraft.data.labels.synonyms import with_common_names
 from semraft.inference.objects.checks import MAX_USUAL_OBJECTS, check_traffic, check_units, resize_checked
 from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.labeling.class_names import with_common_names
 from semraft.inference.objects.own_vehicle import without_windshield
 from semraft.inference.objects.readers.box_rows import located
 from semraft.inference.objects.readers.detection_files import SAMPLED_FRAMES, DetectionFiles

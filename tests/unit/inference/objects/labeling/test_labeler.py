@@ -15,12 +15,12 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
+from semraft.data.labels.synonyms import class_lookup
 from semraft.inference import network
 from semraft.inference.objects import InputFrames, ObjectOptions, open_objects, sources
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.labeling import box_masks, pretrained
 from semraft.inference.objects.labeling.box_masks import _decode, _embed_with_sam2, _embed_without_padding
-from semraft.inference.objects.labeling.class_names import class_lookup
 from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import Labeler, without_duplicates
 from tests.helpers import REAL_DATA, needs_real_data

@@ -8,6 +8,7 @@ import pytest
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_ids
 from semraft.inference.objects import InputFrames, Tracker, open_objects
+from semraft.inference.objects.traffic import follow_source
 from semraft.sample import DamagedFile
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
 from tests.unit.inference.objects.readers.detection_forms import MOT, SIZED, YOLO, lines, write
@@ -94,7 +95,7 @@ def test_a_generated_track_id_is_not_the_id_of_a_later_object(first, tmp_path):
     rows = f"0,10,20,30,40,{first}\n0,50,20,70,40,\n1,50,20,70,40,\n1,100,50,120,70,2"
     source = open_for_video(write(tmp_path, "a.csv", f"{CORNERS},id\n{rows}"), 3)
     tracker = Tracker()
-    before, after = (tracker.follow(source, frame, FRAME) for frame in range(2))
+    before, after = (follow_source(source, tracker, frame, FRAME) for frame in range(2))
     assert 2 not in before.track_ids
     assert set(after.track_ids) == {2, before.track_ids[before.ids[30, 60] - 1]}
 

@@ -13,6 +13,7 @@ import torch
 from semraft import SemraftWarning
 from semraft.inference.objects import Tracker, to_instances, to_instances_per_pair
 from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.objects.traffic import follow_source
 from semraft.sample import FlowSample
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
 from tests.unit.inference.objects.passing_cars import frame, track_map
@@ -149,7 +150,7 @@ def test_a_stride_is_noticed_and_can_be_stated(name, first, labeled, tmp_path):
     source, tracker = open_for_video(tmp_path, 9, objects_step=3), Tracker()
     for at in range(8):
         image, _, true = frame(at)
-        found = track_map(tracker.follow(source, at, image))
+        found = track_map(follow_source(source, tracker, at, image))
         assert np.mean(found != true * (at >= labeled[0])) <= 0.1 * np.mean(true > 0) * (at not in labeled)
 
 

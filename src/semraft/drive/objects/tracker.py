@@ -7,13 +7,11 @@ from typing import Any, NamedTuple
 import cv2
 import numpy as np
 
+from semraft.data.labels.synonyms import is_car
 from semraft.drive.body import Body
+from semraft.drive.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import to_gray
-from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
-from semraft.inference.objects.labeling.class_names import is_car
-from semraft.inference.objects.readers.matching import FrameKey
-from semraft.inference.objects.sources import ObjectSource
 from semraft.sample import Flow, Image, Mask
 from semraft.system.notices import warn
 
@@ -80,12 +78,6 @@ class Tracker:
         """The number of frames since the last detections."""
         self.outlined: set[int] = set()
         """The ids whose outline in the latest frame was detected, and not carried."""
-
-    def follow(self, source: ObjectSource, frame: FrameKey, image: Image) -> Instances:
-        """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
-        is_key = self.gray.shape != image.shape[:2] or self.carried + 1 >= source.every
-        is_key &= frame not in source.skipped
-        return self.update(image, source.instances(frame, image) if is_key else None)
 
     def update(self, image: Image, detections: Instances | None, flow: np.ndarray | None = None) -> Instances:
         """Return the objects of the next frame with their track ids.

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 from semraft.inference.objects import Instances, Tracker, moving_regions
+from semraft.inference.objects.traffic import follow_source
 from tests.unit.inference.objects.drawn import CARS, SIZE
 from tests.unit.inference.objects.passing_cars import frame, track_map
 
@@ -26,7 +27,7 @@ def test_objects_keep_their_ids_and_follow_the_images(every):
     )
     for number in range(8):
         image, _, true = frame(number)
-        found = tracker.follow(source, number, image)
+        found = follow_source(source, tracker, number, image)
         assert np.mean(track_map(found) != true) < 0.1 * np.mean(true > 0)
         assert dict(zip(found.track_ids.tolist(), found.classes, strict=True)) == {1: "car", 2: "bus"}
     assert asked == list(range(0, 8, every))
