@@ -37,7 +37,6 @@ LAYERS = [
     ["studies"],
     ["api"],
     ["video"],
-    ["compat"],
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
@@ -49,10 +48,6 @@ INNER_ORDER = [
     ["video.sequence", "video.adaptation"],
 ]
 """The parts of the larger packages, from bottom to top."""
-UPWARD_IMPORTS = {
-    ("semraft.video.sequence.jobs.finished", "semraft.compat.job_keys"),
-}
-"""The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""
 READS_FILES_ONLY = {
     "results.analysis": {"results", "config", "metrics", "runs", "storage"},
     "results.report": {"results", "config", "data", "metrics", "ops", "runs", "storage"},
@@ -125,7 +120,7 @@ def forbidden_imports(module: str) -> set[str]:
 def test_imports_go_down() -> None:
     modules = MODULES.keys() - {"semraft", "semraft.__main__"}
     found = {(module, name) for module in modules for name in forbidden_imports(module)}
-    assert {pair for pair in found - UPWARD_IMPORTS if package_of(pair[0]) != "drive"} == set()
+    assert {pair for pair in found if package_of(pair[0]) != "drive"} == set()
 
 
 @pytest.mark.parametrize("parts", INNER_ORDER, ids=lambda parts: package_of(parts[0]))

@@ -88,7 +88,7 @@ def test_an_edit_that_autoreload_may_have_applied_equals_neither_version(loss_fi
 def test_a_package_in_a_zip_file_has_no_edits(tmp_path):
     package = own_code.PACKAGE
     with ZipFile(tmp_path / "packed.zip", "w") as archive:
-        for pattern in ("*.py", "compat/*.py", "storage/*.*", "system/*.py"):
+        for pattern in ("*.py", "storage/*.*", "system/*.py"):
             for file in package.glob(pattern):
                 archive.write(file, file.relative_to(package.parent))
     lines = (

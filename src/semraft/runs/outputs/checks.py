@@ -18,15 +18,12 @@ LOST_AND_FOUND = "lost+found"
 START_BYTES = 4096
 
 
-def require_writable(
-    path: Path, *read: object, own_start: bytes = b"", creates_folder: bool = False, argument: str = "out"
-) -> None:
+def require_writable(path: Path, *read: object, creates_folder: bool = False, argument: str = "out") -> None:
     """Check that an output file can be written, and that it replaces neither an input nor a record.
 
     Args:
         path: The output file.
         read: The inputs of the request. Values that name no file or folder are ignored.
-        own_start: It has no effect, and is accepted for the programs that pass it.
         creates_folder: Whether the writer creates the folder of the file.
         argument: The argument that chooses the file, which the refusal of a read-only place names.
 

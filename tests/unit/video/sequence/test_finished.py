@@ -1,20 +1,18 @@
-"""A finished job of release 0.4.0, whose weights cannot be compared after torch was installed again."""
+"""A finished job of release 0.4.0, which has not stored its request."""
 
 import json
-import os
 
 import pytest
 
 import semraft
-from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.jobs import identity
-from semraft.video.sequence.jobs.resume import PROGRESS, SETTINGS
+from semraft.video.sequence.jobs.resume import SETTINGS
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.jobs import contents
 
 
 @pytest.mark.extended
-def test_its_results_are_not_passed_off_as_those_of_other_weights(tmp_path, monkeypatch):
+def test_its_results_are_replaced_only_on_request(tmp_path, monkeypatch):
     video = write_clip(tmp_path / "a.mp4", [frame(number) for number in range(3)])
     out = tmp_path / "out"
     model = semraft.load()
@@ -26,13 +24,10 @@ def test_its_results_are_not_passed_off_as_those_of_other_weights(tmp_path, monk
     stored = json.loads(settings.read_text("utf-8"))
     del stored["request"]
     settings.write_text(json.dumps(stored))
-    os.utime(settings.with_name(PROGRESS), (0, 0))
     before = contents(out)
 
-    with pytest.warns(SemraftWarning, match="keeping .* other weights"):
-        semraft.predict_files(model, video, out, **options)
     list(model.parameters())[-1].data += 1
-    with pytest.raises(ValueError, match=r"weights cannot be compared.*restart"):
+    with pytest.raises(ValueError, match=r"cannot be compared.*restart"):
         semraft.predict_files(model, video, out, **options)
     assert contents(out) == before
     semraft.predict_files(model, video, out, restart=True, **options)

@@ -9,16 +9,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from semraft.compat.job_keys import match_older_job
-from semraft.inference.identity.networks import NetworkIdentity, fingerprint_of
 from semraft.inference.identity.requests import EDITS, find_changes
-from semraft.inference.loading import load
-from semraft.inference.objects import ObjectSource
-from semraft.inference.settings import Settings
 from semraft.system.notices import option
-from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.identity import Description, JobKey, versions_of
-from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import PROGRESS, SETTINGS, Progress, Workspace
 from semraft.video.sequence.writers.overlay import OverlayState
 
@@ -47,62 +40,38 @@ class FinishedJob(NamedTuple):
     progress: Progress
     maker: str
     """The version that has made it."""
-    is_certain: bool
-    """False if its weights and settings could not all be compared."""
 
     def describe(self, name: str) -> str:
         """Return the notice that its results are kept."""
-        caveat = ""
-        if not self.is_certain:
-            caveat = ", perhaps with other weights or settings, which cannot be checked with a new torch"
         return (
-            f"{name}: keeping the {self.progress.done} pairs that {self.maker} has finished{caveat}: "
+            f"{name}: keeping the {self.progress.done} pairs that {self.maker} has finished: "
             f"{option('restart')} would predict them again with the present method"
         )
 
 
-def find_finished(
-    workspace: Workspace,
-    now: Description,
-    identity: NetworkIdentity,
-    clip: Clip,
-    options: JobOptions,
-    settings: Settings,
-    source: ObjectSource | None,
-) -> FinishedJob | None:
+def find_finished(workspace: Workspace, now: Description) -> FinishedJob | None:
     """Return the finished job that differs from the described one only in its version, if there is one.
 
     Raises:
-        ValueError: The call has other weights than the included ones, and they cannot be compared with the
-            weights of a finished job.
+        ValueError: A finished job on this input has recorded too little to be compared.
     """
-    uncertain = None
+    is_unknown = False
     for folder, progress, stored in _finished_jobs(workspace):
-        key = JobKey(*folder.name.split("-"))
-        if identity.edits and EDITS not in stored.get("request", {}):
-            continue  # Its release recorded no edits, so its flow may be older than the present ones.
-        if "request" in stored:
-            is_same = not any(
-                find_changes(stored.get(part, {}), now[part]) for part in ("request", "outputs")
-            )
-            if is_same and versions_of(stored) != versions_of(now):
-                maker = "semraft {} (method {}, torch {})".format(*versions_of(stored))
-                return FinishedJob(key, progress, maker, is_certain=True)
+        if "request" not in stored or (now["request"][EDITS] and EDITS not in stored["request"]):
+            is_unknown = True
             continue
-        finished_s = (folder / PROGRESS).stat().st_mtime
-        if older := match_older_job(key, stored, finished_s, now, identity, clip, options, settings, source):
-            job = FinishedJob(key, progress, f"semraft {older.version}", older.is_certain)
-            if job.is_certain:
-                return job
-            uncertain = job
-    if uncertain is not None and identity.weights != fingerprint_of(load()):
+        is_same = not any(find_changes(stored.get(part, {}), now[part]) for part in ("request", "outputs"))
+        if is_same and versions_of(stored) != versions_of(now):
+            maker = "semraft {} (method {}, torch {})".format(*versions_of(stored))
+            return FinishedJob(JobKey(*folder.name.split("-")), progress, maker)
+    if is_unknown:
         workspace.remove()
         raise ValueError(
-            f"{options.home} holds the results of {uncertain.maker} for {clip.name}, whose weights cannot be "
-            f"compared with the given weights since torch was installed again: pass {option('restart')} to "
-            f"replace the results, or choose another {option('out')}"
+            f"{workspace.path.parents[1]} holds results for {now['outputs']['name']} from an earlier version "
+            f"of semraft, which cannot be compared with this job: pass {option('restart')} to replace them, "
+            f"or choose another {option('out')}"
         )
-    return uncertain
+    return None
 
 
 def _finished_jobs(workspace: Workspace) -> Iterator[tuple[Path, Progress, Description]]:

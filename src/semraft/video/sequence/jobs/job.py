@@ -153,15 +153,7 @@ class Job:
         progress = Progress() if self.options.restart else workspace.load()
         older_job = None
         if not (self.options.restart or progress.done):
-            older_job = find_finished(
-                workspace,
-                self._description,
-                self.identity,
-                self.clip,
-                self.options,
-                self.settings,
-                self.source,
-            )
+            older_job = find_finished(workspace, self._description)
             if older_job is not None:
                 progress = older_job.progress
             elif (earlier_description := workspace.find_earlier()) is not None:

@@ -1,1 +1,0 @@
-"""Compatibility with earlier releases: their import paths, names, options and stored files."""
