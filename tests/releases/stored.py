@@ -13,7 +13,7 @@ import pytest
 import torch
 
 import semraft
-from semraft.compat.stored_runs import with_begun_variants
+from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT

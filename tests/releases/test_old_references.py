@@ -9,7 +9,7 @@ import pytest
 from torch.utils.data import default_collate
 
 import semraft
-from semraft.compat.stored_runs import with_begun_variants
+from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
 from tests.releases.stored import (
     REFERENCES,
