@@ -1,13 +1,10 @@
-"""The entry points: torch.hub, the notebook, shell completion and the viewer."""
+"""The entry points: torch.hub, the notebook and shell completion."""
 
 import os
 import shutil
 import signal
 import subprocess
 import sys
-import threading
-import urllib.error
-import urllib.request
 from pathlib import Path
 
 import cv2
@@ -21,9 +18,7 @@ from semraft.cli.main import COMMANDS, GROUPS, main
 from semraft.config import ModelConfig
 from semraft.inference.conversions import FlowArray
 from semraft.models.weights import build_model
-from semraft.results.report.viewer import Pages, make_server
-from tests.systems import needs_shell, needs_symlinks
-from tests.unit.results.analysis.fake_runs import make_run
+from tests.systems import needs_shell
 
 ROOT = Path(__file__).parents[2]
 
@@ -83,68 +78,6 @@ def test_completion_in_zsh(tmp_path: Path) -> None:
     found = completed(script, "data", "check", "--list", shell="zsh", before=before)
     assert "--list-bad" in found
     assert "--overlay" not in found
-
-
-def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
-    folder = tmp_path / "flow"
-    (folder / "scene").mkdir(parents=True)
-    cv2.imwrite(str(folder / "scene" / "a b_flow.png"), np.zeros((4, 4, 3), np.uint8))
-    cv2.imwrite(str(tmp_path / "secret.png"), np.zeros((4, 4, 3), np.uint8))
-    (folder / "notes.txt").write_text("private")
-    with make_server(folder, 0) as server:
-        host, port = server.server_address[:2]
-        assert host == "127.0.0.1"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-
-        def get(path: str, host: str = f"127.0.0.1:{port}") -> tuple[int, bytes]:
-            request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", headers={"Host": host})
-            try:
-                with urllib.request.urlopen(request) as answer:
-                    return answer.status, answer.read()
-            except urllib.error.HTTPError as error:
-                with error:
-                    return error.code, b""
-
-        status, page = get("/")
-        assert (status, b"scene/a%20b_flow.png" in page, b"notes.txt" in page) == (200, True, False)
-        assert get("/scene/a%20b_flow.png")[0] == 200
-        for path in (
-            "/../secret.png",
-            "/%2e%2e/secret.png",
-            "/..%5Csecret.png",
-            f"/{(tmp_path / 'secret.png').as_posix()}",
-            "/notes.txt",
-            "/scene",
-            "/gone.png",
-        ):
-            assert get(path)[0] == 404, path
-        assert get("/", host=f"elsewhere.example:{port}")[0] == 403
-        assert get("/", host="localhost")[0] == 200  # A browser omits port 80 from the header.
-        server.shutdown()
-
-
-@needs_symlinks
-def test_view_follows_no_link_out_of_its_folder(tmp_path: Path) -> None:
-    (tmp_path / "flow").mkdir()
-    (tmp_path / "secret.png").write_bytes(b"secret")
-    (tmp_path / "flow" / "link.png").symlink_to(tmp_path / "secret.png")
-    assert Pages(tmp_path / "flow").file("/link.png") is None
-
-
-def test_a_second_viewer_is_refused_the_same_port(tmp_path: Path) -> None:
-    with make_server(tmp_path, 0) as server, pytest.raises(OSError, match=r"(?i)in use|10048"):
-        make_server(tmp_path, server.server_address[1])
-
-
-@pytest.mark.extended
-def test_view_rewrites_the_report(tmp_path: Path) -> None:
-    run = make_run(tmp_path / "run")
-    pages = Pages(run)
-    first = pages.current()
-    assert b"<html" in first
-    assert pages.current() is first
-    pages.written_for.clear()
-    assert pages.current() is not first
 
 
 def test_threads_wait_asleep_but_in_trainings(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -159,7 +159,7 @@ def submit(
 
 
 def view(folder: Positional[Path], /, port: int = 8000) -> None:
-    """Show runs, a study or predictions in a browser, and refresh the page as they change.
+    """Show runs, a study or predictions in a browser, and update the page when they change.
 
     Args:
         folder: A run, a study, a folder of runs, or a folder of flow files, images, videos and drives' pages.

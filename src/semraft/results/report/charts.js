@@ -7,6 +7,7 @@ const DASHES = [[], [6, 4], [2, 4]]; // There are seven colors, so further varia
 const WHOLE_STEPS = [1, 2, 5].flatMap((factor) => [...Array(9).keys()].map((n) => factor * 10 ** n)).sort((a, b) => a - b);
 const CLOCK_STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, ...[1, 2, 5, 10, 15, 30, 60, 120, 360, 720, 1440].map((n) => 60 * n)];
 let smoothed = false;
+let highlighted = null;
 
 const variantButtons = [...document.querySelectorAll(".legend button[data-variant]")];
 const smoothButton = document.querySelector(".smooth");
@@ -15,12 +16,28 @@ const wholeButton = document.querySelector(".whole");
 // Colors are read on every redraw, so that they follow the light or dark color scheme.
 const css = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 
+const sum = (values) => values.reduce((total, value) => total + value, 0);
+
+// A short curve keeps its ends, and averages each other point with its two neighbors.
 function movingMean(values) {
-  const half = Math.floor(values.length * SMOOTH_OVER);
   return values.map((value, i) => {
     if (value === null) return null;
+    const half = Math.floor(values.length * SMOOTH_OVER) || Math.min(1, i, values.length - 1 - i);
     const near = values.slice(Math.max(0, i - half), i + half + 1).filter((other) => other !== null);
-    return near.reduce((sum, other) => sum + other, 0) / near.length;
+    return sum(near) / near.length;
+  });
+}
+
+// A variant's mean and spread are computed from its smoothed seeds, so that they describe what is drawn.
+function smoothLines(lines) {
+  const smooth = lines.map((line) => (line.interval ? line : { ...line, y: movingMean(line.y) }));
+  return smooth.map((line) => {
+    const seeds = smooth.filter((seed) => seed.kind === "seed" && seed.color === line.color);
+    if (!line.spread.length || !seeds.length) return line;
+    const points = line.x.map((step) => seeds.map((seed) => seed.y[seed.x.indexOf(step)]));
+    const y = points.map((values) => (values.includes(null) ? null : sum(values) / values.length));
+    const deviation = (values, i) => Math.sqrt(sum(values.map((value) => (value - y[i]) ** 2)) / (values.length - 1));
+    return { ...line, y, spread: points.map(deviation) };
   });
 }
 
@@ -48,11 +65,11 @@ function clock(seconds) {
 }
 
 // A line takes one data column. A line with a band takes three: the upper edge, the lower edge and the line.
-function columnsOf({ lines, logarithmic }) {
+function columnsOf(lines, logarithmic) {
   const lowest = Math.min(...lines.flatMap((line) => line.y.filter((value) => value !== null)));
   const tables = lines.map((line) => {
     if (line.interval) return [line.x, line.interval[1], line.interval[0], line.y];
-    const y = smoothed ? movingMean(line.y) : line.y;
+    const { y } = line;
     if (!line.spread.length) return [line.x, y];
     // The lower edge of a band can be zero or negative, which a logarithmic axis cannot show.
     const inside = (value) => (logarithmic ? Math.max(value, lowest) : value);
@@ -62,19 +79,37 @@ function columnsOf({ lines, logarithmic }) {
   return uPlot.join(tables); // A line is interrupted by non-finite values, but not by missing steps.
 }
 
+function rowOf(line, index) {
+  const value = line.y[index];
+  const spread = line.spread.length ? ` ± ${+line.spread[index]?.toPrecision(3)}` : "";
+  const ends = line.interval?.map((end) => end[index]?.toPrecision(3));
+  const interval = ends?.[0] ? ` (${ends.join(" to ")})` : "";
+  const row = make("div", { className: line.kind });
+  row.append(
+    make("span", { className: `key c${line.color % 7} d${Math.floor(line.color / 7)}` }),
+    line.label,
+    make("b", { textContent: value === null ? "-" : `${+value.toPrecision(5)}${spread}${interval}` }),
+  );
+  return row;
+}
+
 class Chart {
   constructor(figure) {
     this.figure = figure;
+    figure.chart = this;
     Object.assign(this, JSON.parse(figure.dataset.chart)); // axis, logarithmic, lines, marks, shaded
     this.isTimed = this.axis === "time";
+    this.canSmooth = this.axis === "step" && this.lines.some((line) => line.x.length > 2 && !line.interval);
     this.series = [{}];
     this.bands = [];
     for (const line of this.lines) this.addLine(line);
+    this.drawn = this.lines;
     this.tip = make("div", { className: "tip", hidden: true });
-    this.plot = new uPlot(this.options(), columnsOf(this), figure);
+    this.plot = new uPlot(this.options(), columnsOf(this.drawn, this.logarithmic), figure);
     figure.classList.add("drawn");
     figure.append(this.tip);
     new ResizeObserver(() => this.plot.setSize({ width: figure.clientWidth, height: this.height() })).observe(figure);
+    addEventListener("scroll", () => this.tip.hidden || this.readOut(this.plot));
     figure.addEventListener("blur", () => this.point(null));
     figure.addEventListener("keydown", (event) => this.key(event));
   }
@@ -91,7 +126,6 @@ class Chart {
     }
     const seed = line.kind === "seed";
     const color = () => css(`--c${line.color % 7}`) + Math.round(255 * (seed ? 0.45 : (line.opacity ?? 1))).toString(16);
-    line.column = this.series.length;
     this.series.push({
       variant: line.color,
       stroke: color,
@@ -173,28 +207,17 @@ class Chart {
     if (this.tip.hidden) return;
     const step = plot.data[0][index];
     const x = plot.valToPos(step, "x");
-    this.tip.replaceChildren(make("div", { textContent: this.isTimed ? clock(step) : `${this.axis} ${step}` }));
-    for (const line of this.lines) {
-      const value = plot.data[line.column][index];
-      if (value === undefined) continue;
-      const spread = line.spread.length ? ` ± ${+line.spread[line.x.indexOf(step)].toPrecision(3)}` : "";
-      const ends = line.interval?.map((end) => end[line.x.indexOf(step)]?.toPrecision(3));
-      const interval = ends?.[0] ? ` (${ends.join(" to ")})` : "";
-      const text = value === null ? "-" : `${+value.toPrecision(5)}${spread}${interval}`;
-      const row = make("div");
-      row.append(
-        make("span", { className: `key c${line.color % 7} d${Math.floor(line.color / 7)}` }),
-        line.label,
-        make("b", { textContent: text }),
-      );
-      this.tip.append(row);
-    }
-    for (const mark of this.marks) {
-      if (Math.abs(plot.valToPos(mark.step, "x") - x) < 5) this.tip.append(make("div", { textContent: mark.label }));
-    }
-    const at = plot.over.offsetLeft + x;
-    const beside = x > plot.over.clientWidth / 2 ? at - this.tip.offsetWidth - 10 : at + 10;
-    this.tip.style.left = `${Math.max(0, Math.min(this.figure.clientWidth - this.tip.offsetWidth, beside))}px`;
+    const heading = this.isTimed ? clock(step) : `${this.axis} ${step}${this.drawn === this.lines ? "" : ", smoothed"}`;
+    const marks = this.marks.filter((mark) => Math.abs(plot.valToPos(mark.step, "x") - x) < 5);
+    const texts = [heading, ...marks.map((mark) => mark.label)].map((textContent) => make("div", { textContent }));
+    const lines = this.drawn.filter((line) => line.x.includes(step));
+    const show = (shown) => {
+      this.tip.replaceChildren(...texts, ...shown.map((line) => rowOf(line, line.x.indexOf(step))));
+      return placeBeside(this.tip, this.figure, plot.over.getBoundingClientRect().left + x);
+    };
+    // In a small window, a variant's mean stands for its seeds, unless that variant is highlighted.
+    const hasMean = (seed) => lines.some((line) => line.kind !== "seed" && line.color === seed.color);
+    if (!show(lines)) show(lines.filter((line) => line.kind !== "seed" || line.color === highlighted || !hasMean(line)));
   }
 
   point(index) {
@@ -202,19 +225,22 @@ class Chart {
     this.plot.setCursor({ left, top: 10 });
   }
 
-  isZoomed() {
-    const { data, scales } = this.plot;
-    return scales.x.min > data[0][0] || scales.x.max < data[0].at(-1);
+  // Return the range of the horizontal axis, or null if the chart shows all of it.
+  zoom() {
+    const { min, max } = this.plot.scales.x;
+    const steps = this.plot.data[0];
+    return min !== null && (min > steps[0] || max < steps.at(-1)) ? { min, max } : null;
   }
 
   reset() {
-    this.plot.setData(columnsOf(this), true);
+    this.plot.setData(this.plot.data, true);
   }
 
   smooth() {
-    const { min, max } = this.plot.scales.x;
-    this.plot.setData(columnsOf(this), false);
-    this.plot.setScale("x", { min, max });
+    const zoom = this.zoom();
+    this.drawn = smoothed && this.canSmooth ? smoothLines(this.lines) : this.lines;
+    this.plot.setData(columnsOf(this.drawn, this.logarithmic), true);
+    if (zoom) this.plot.setScale("x", zoom);
   }
 
   pickOut(variant) {
@@ -243,14 +269,15 @@ const charts = [];
 for (const figure of document.querySelectorAll(".chart")) charts.push(new Chart(figure));
 
 function refreshTools() {
-  wholeButton.disabled = !charts.some((chart) => chart.isZoomed());
+  wholeButton.disabled = !charts.some((chart) => chart.zoom());
 }
 
 for (const button of variantButtons) {
   button.addEventListener("click", () => {
     const picked = !isPressed(button);
     for (const other of variantButtons) press(other, picked && other === button);
-    for (const chart of charts) chart.pickOut(picked ? Number(button.dataset.variant) : null);
+    highlighted = picked ? Number(button.dataset.variant) : null;
+    for (const chart of charts) chart.pickOut(highlighted);
   });
 }
 smoothButton?.addEventListener("click", () => {
@@ -258,6 +285,7 @@ smoothButton?.addEventListener("click", () => {
   press(smoothButton, smoothed);
   for (const chart of charts) chart.smooth();
 });
+if (smoothButton) smoothButton.hidden = !charts.some((chart) => chart.canSmooth);
 wholeButton.addEventListener("click", () => charts.forEach((chart) => chart.reset()));
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => charts.forEach((chart) => chart.plot.redraw(false)));
 document.querySelector(".tools").hidden = charts.length === 0;

@@ -14,11 +14,9 @@ import msgspec
 from semraft.config.formats import FORMATS
 from semraft.results.report.drive_log import printable
 from semraft.results.report.figures import format_clock
-from semraft.results.report.page import render_html
+from semraft.results.report.page import read_head, render_html
 
 INDEX = "index.html"
-HEAD_BYTES = 32_768
-"""A page's summary lies within this many bytes from its start."""
 SPARK_WIDTH = 120
 SPARK_HEIGHT = 24
 
@@ -50,9 +48,7 @@ def read_summary(page: Path) -> DriveSummary | None:
     if not page.name.endswith(FORMATS["report"].ending):
         return None
     try:
-        with page.open("rb") as file:
-            head = file.read(HEAD_BYTES).decode(errors="replace")
-        match = re.search(r'<meta name="semraft-drive" content="([^"]*)">', head)
+        match = re.search(r'<meta name="semraft-drive" content="([^"]*)">', read_head(page))
         return None if match is None else msgspec.json.decode(html.unescape(match[1]), type=DriveSummary)
     except (OSError, ValueError):
         return None
@@ -77,7 +73,7 @@ def render_index(
     top_km_h = max((speed or 0 for summary in summaries for speed in summary.speeds_km_h), default=0)
     entries = [
         _Entry(quote(os.fsencode(page.as_posix())), drives[page], _spark(drives[page].speeds_km_h, top_km_h))
-        for page in sorted(sorted(drives), key=_natural_order)
+        for page in sorted(sorted(drives), key=natural_order)
     ]
     values = {
         "title": f"{len(entries)} drive" + ("" if len(entries) == 1 else "s"),
@@ -92,8 +88,9 @@ def render_index(
     return render_html("drive_index.html.jinja", values, ["drive.css"])
 
 
-def _natural_order(page: Path) -> list[str | int]:
-    return [int(part) if at % 2 else part for at, part in enumerate(re.split(r"(\d+)", page.as_posix()))]
+def natural_order(path: Path) -> list[str | int]:
+    """Return a sort key that puts `f_10` after `f_2`."""
+    return [int(part) if at % 2 else part for at, part in enumerate(re.split(r"(\d+)", path.as_posix()))]
 
 
 def _spark(speeds: Sequence[int | None], top_km_h: int) -> str:

@@ -4,6 +4,7 @@ import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import reduce
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -129,14 +130,16 @@ def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) ->
         run_curves = [curve for curve in run_curves if curve.x.size]
         curves += run_curves
         if len(run_curves) > 1:
-            by_step = [dict(zip(curve.x.tolist(), curve.y.tolist(), strict=True)) for curve in run_curves]
-            steps = [step for step in by_step[0] if all(step in values for values in by_step)]
-            values = np.array([[points[step] for step in steps] for points in by_step])
-            mean, spread = values.mean(axis=0), values.std(axis=0, ddof=1)
-            curves.append(
-                Curve(f"{variant} mean of {len(run_curves)}", color, np.array(steps), mean, spread=spread)
-            )
+            curves.append(_mean_curve(f"{variant} mean of {len(run_curves)}", run_curves))
     return curves
+
+
+def _mean_curve(label: str, seeds: Sequence[Curve]) -> Curve:
+    """Return the mean and the standard deviation of some curves, at the steps that all of them have."""
+    steps = reduce(np.intersect1d, (seed.x for seed in seeds))
+    values = np.array([seed.y[np.intersect1d(seed.x, steps, return_indices=True)[1]] for seed in seeds])
+    with np.errstate(invalid="ignore"):  # A run that has diverged logs infinite values.
+        return Curve(label, seeds[0].color, steps, values.mean(axis=0), spread=values.std(axis=0, ddof=1))
 
 
 def refinement_curves(rows: Sequence[tuple[str, int, Mapping[str, float]]], metric: str) -> list[Curve]:
@@ -197,15 +200,7 @@ def make_chart(
     outside the range of the curves are dropped.
     """
     stretch = max((math.ceil(curve.x.size / max_points) for curve in curves if curve.x.size), default=1)
-
-    def means(values: Shaped[np.ndarray, " points"]) -> Float64[np.ndarray, " means"]:
-        starts = np.arange(0, values.size, stretch)
-        return np.add.reduceat(values, starts) / np.diff([*starts, values.size]) if values.size else values
-
-    drawn = [
-        c._replace(x=means(c.x), y=means(c.y), spread=means(c.spread), interval=tuple(map(means, c.interval)))
-        for c in curves
-    ]
+    drawn = list(curves) if stretch == 1 else _average_windows(curves, stretch)
     values = np.concatenate([curve.y[np.isfinite(curve.y)] for curve in drawn] or [np.empty(0)])
     if all(np.isfinite(curve.y).sum() < 2 for curve in drawn):
         return None
@@ -216,3 +211,27 @@ def make_chart(
     logarithmic = may_grow and bool(0 < 10 * values.min() <= values.max())
     shown = [mark for mark in marks if steps.min() <= mark.step <= steps.max()]
     return Chart(title, unit, x_label, logarithmic, stretch, drawn, shown)
+
+
+def _average_windows(curves: Sequence[Curve], stretch: int) -> list[Curve]:
+    """Average each curve over windows of `stretch` steps, which all curves of a variant share.
+
+    A variant's mean and spread are computed from its averaged seeds, so that they describe what is drawn.
+    """
+    averaged: list[Curve] = []
+    for curve in curves:
+        seeds = [seed for seed in averaged if seed.kind == "seed" and seed.color == curve.color]
+        if seeds and curve.spread.size:
+            averaged.append(_mean_curve(curve.label, seeds))
+            continue
+        steps = np.unique(np.concatenate([other.x for other in curves if other.color == curve.color]))
+        windows = np.searchsorted(steps, curve.x) // stretch
+        centers = _group_means(steps, np.arange(steps.size) // stretch)
+        y, *interval = (_group_means(values, windows) for values in (curve.y, *curve.interval))
+        averaged.append(curve._replace(x=centers[np.unique(windows)], y=y, interval=tuple(interval)))
+    return averaged
+
+
+def _group_means(values: np.ndarray, groups: np.ndarray) -> Float64[np.ndarray, " groups"]:
+    _, indices, counts = np.unique(groups, return_inverse=True, return_counts=True)
+    return np.asarray(np.bincount(indices, values) / counts)

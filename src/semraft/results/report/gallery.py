@@ -1,6 +1,7 @@
 """A page that shows the flow files, images and videos of a folder."""
 
 import html
+import math
 import os
 from collections.abc import Sequence
 from functools import lru_cache
@@ -12,78 +13,59 @@ import cv2
 import numpy as np
 
 from semraft.ops.color import color_wheel_legend, flow_to_color
+from semraft.results.report.drive_index import natural_order
+from semraft.results.report.drive_log import printable
+from semraft.results.report.page import render_html
 from semraft.results.report.pair_pictures import data_uri
 
 PICTURES = {".png": "image/png", ".jpg": "image/jpeg", ".jpeg": "image/jpeg"}
 VIDEOS = {".mp4": "video/mp4", ".webm": "video/webm"}
+MEDIA_TYPES = PICTURES | VIDEOS
 FLOWS = (".flo", ".flo5", ".pfm")
 """Suffixes of flow files. A PNG file holds flow if `_png_encoding` recognizes it."""
 
-MAX_FILES = 500
-"""The page shows at most this many files of each kind."""
-
-_STYLE = (
-    "body{font:15px/1.5 system-ui,sans-serif;margin:1.5rem 2rem}h1,figcaption{overflow-wrap:anywhere}"
-    "section>div{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(100%,380px),1fr));gap:1rem}"
-    "figure{margin:0}figure>*{width:100%}p img{vertical-align:middle}"
-)
+FILES_PER_PAGE = 500
+"""A page shows at most this many files of each kind."""
 
 
 def is_shown(path: Path) -> bool:
     """Return whether a gallery shows files with this suffix."""
-    return path.suffix.lower() in (*PICTURES, *VIDEOS, *FLOWS)
+    return path.suffix.lower() in (*MEDIA_TYPES, *FLOWS)
 
 
-def gallery_page(folder: Path, files: Sequence[Path], report_link: str = "") -> bytes:
-    """Return the page of a folder's files, with a heading for each kind and an optional link to a report."""
-    kinds: dict[str, list[Path]] = {"Flow": [], "Images": [], "Videos": []}
-    for path in files:
-        kind = "Videos" if path.suffix.lower() in VIDEOS else "Flow" if _is_flow(path) else "Images"
-        kinds[kind].append(path)
-    wheel = f'<img src="{data_uri(color_wheel_legend(64), "flat")}" alt="Flow color wheel">'
-    legend = f"<p>{wheel} Hue is direction and saturation is speed. Black pixels have no valid flow.</p>"
-    parts = [f'<p><a href="{report_link}">Report of the runs in this folder</a></p>'] if report_link else []
-    for heading, paths in kinds.items():
-        if paths:
-            figures = "".join(_figure(path.relative_to(folder)) for path in paths[:MAX_FILES])
-            more = f"<p>{len(paths) - MAX_FILES} more files are not shown.</p>" * (len(paths) > MAX_FILES)
-            note = legend if heading == "Flow" else ""
-            parts.append(f"<section><h2>{heading}</h2>{note}<div>{figures}</div>{more}</section>")
-    return simple_page(
-        folder.name, "".join(parts) or "<p>This folder has no runs, flow files, images or videos yet.</p>"
-    )
+def gallery_page(folder: Path, files: Sequence[Path], number: int, links: Sequence[tuple[str, str]]) -> str:
+    """Return a page of a folder's files, counted from 1. `links` holds the address and text of each link."""
+    kinds: dict[str, list[tuple[str, str]]] = {"Flow": [], "Images": [], "Videos": []}
+    for path in sorted(sorted(files), key=natural_order):
+        kind = "Videos" if path.suffix.lower() in VIDEOS else "Flow" if is_flow(path) else "Images"
+        name = path.relative_to(folder).as_posix()
+        kinds[kind].append((f"/{quote(os.fsencode(name))}", name))
+    count = math.ceil(max(map(len, kinds.values())) / FILES_PER_PAGE)
+    number = max(min(number, count), 1)
+    shown = slice((number - 1) * FILES_PER_PAGE, number * FILES_PER_PAGE)
+    values = {
+        "title": folder.name,
+        "links": links,
+        "number": number,
+        "count": count,
+        "kinds": {kind: entries[shown] for kind, entries in kinds.items()},
+        "wheel": data_uri(color_wheel_legend(64), "flat"),
+    }
+    return printable(render_html("gallery.html.jinja", values, ["gallery.css"]))
 
 
-def simple_page(title: str, body: str) -> bytes:
-    """Return an HTML page with a title, which is plain text, and a body, which is HTML."""
-    title = html.escape(title)
-    head = f'<meta charset="utf-8"><title>{title}</title><style>{_STYLE}</style>'
-    return f"<!doctype html><html><head>{head}</head><body><h1>{title}</h1>{body}</body></html>".encode(
-        errors="replace"
-    )
-
-
-def file_for_browser(path: Path) -> tuple[bytes, str]:
-    """Return the content and media type that display a file. A flow file is converted to a color image."""
-    if not _is_flow(path):
-        return path.read_bytes(), (PICTURES | VIDEOS)[path.suffix.lower()]
+def draw_flow(path: Path) -> tuple[bytes, str]:
+    """Return a flow file as a color image with its media type. A corrupt file gives an image of the error."""
     try:
-        return _draw_flow(path), PICTURES[".png"]
+        return _encode_flow(path), PICTURES[".png"]
     except ValueError as error:
-        text = f'<p xmlns="http://www.w3.org/1999/xhtml">{html.escape(str(error))}</p>'
+        text = f'<p xmlns="http://www.w3.org/1999/xhtml" style="color:gray">{html.escape(str(error))}</p>'
         box = f'<foreignObject width="400" height="120">{text}</foreignObject>'
         image = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 400 120">{box}</svg>'
         return image.encode(errors="replace"), "image/svg+xml"
 
 
-def _figure(relative: Path) -> str:
-    source, name = f"/{quote(os.fsencode(relative.as_posix()))}", html.escape(relative.as_posix())
-    if relative.suffix.lower() in VIDEOS:
-        return f'<figure><video controls src="{source}"></video><figcaption>{name}</figcaption></figure>'
-    return f'<figure><img loading="lazy" src="{source}" alt=""><figcaption>{name}</figcaption></figure>'
-
-
-def _draw_flow(path: Path) -> bytes:
+def _encode_flow(path: Path) -> bytes:
     """Encode a flow file as a color PNG image, with its scale written in a bar below."""
     from semraft.data.files.formats import read_flow  # It imports torch, which a report does not need.
 
@@ -103,7 +85,8 @@ def _draw_flow(path: Path) -> bytes:
     return cv2.imencode(".png", image)[1].tobytes()
 
 
-def _is_flow(path: Path) -> bool:
+def is_flow(path: Path) -> bool:
+    """Return whether a file holds flow."""
     try:
         return path.suffix.lower() in FLOWS or _png_encoding(path, path.stat().st_mtime_ns) is not None
     except OSError:

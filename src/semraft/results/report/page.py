@@ -6,6 +6,7 @@ the inlined script to run.
 
 import base64
 import hashlib
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ import jinja2
 from markupsafe import Markup
 
 from semraft.results.analysis.variants import definition, format_value
+from semraft.results.report.drive_log import printable
 from semraft.runs.directory import write_text
 
 COMMON = (
@@ -21,6 +23,11 @@ COMMON = (
     *("report.css", "vendor/uPlot.min.css", "charts.css"),
 )
 """The scripts and styles of every page: tooltips, and charts drawn with uPlot 1.6.32."""
+DIAGNOSIS = "diagnosis.html"
+"""The name of the page of `semraft diagnose` in a run's directory."""
+HEAD_BYTES = 32_768
+"""A page's title and a drive's summary lie within this many bytes from its start."""
+_HOME_LINK = Markup('<nav><a href="/">Back to the main page</a></nav>')
 _HERE = Path(__file__).parent
 # One environment serves all pages, so that each template is compiled once.
 _TEMPLATES = jinja2.Environment(
@@ -52,6 +59,39 @@ def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] =
     return _TEMPLATES.get_template(template).render(
         values,
         script=Markup(script),
-        script_hash=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
+        script_hash=_hash(script),
         style=Markup("\n".join(text for name, text in files.items() if name.endswith(".css"))),
     )
+
+
+def render_message(title: str, message: str, links_home: bool = False) -> str:
+    """Render a page that has only a title and a message."""
+    values = {"title": title, "message": message, "home": _HOME_LINK if links_home else ""}
+    return printable(render_html("message.html.jinja", values))
+
+
+def make_live(page: str, version: str, links_home: bool) -> str:
+    """Let a rendered page load its server's images and videos, and update itself (see live.js)."""
+    script = (_HERE / "live.js").read_text(encoding="utf-8")
+    page = page.replace("img-src data:;", "img-src data: 'self'; media-src 'self'; connect-src 'self';", 1)
+    page = page.replace("script-src ", f"script-src 'sha256-{_hash(script)}' ", 1)
+    page = page.replace("</head>", '<link rel="icon" href="data:,"></head>', 1)  # The server has no icon.
+    if links_home:
+        page = re.sub(r"<body[^>]*>", rf"\g<0>{_HOME_LINK}", page, count=1)
+    start, end_tag, end = page.rpartition("</body>")
+    return f'{start}<script data-version="{version}">{script}</script>{end_tag}{end}'
+
+
+def read_head(page: Path) -> str:
+    """Return the start of a page."""
+    with page.open("rb") as file:
+        return file.read(HEAD_BYTES).decode(errors="replace")
+
+
+def is_page(path: Path) -> bool:
+    """Return whether a file is a page that semraft has written."""
+    return path.suffix.lower() in (".html", ".htm") and "<title>semraft: " in read_head(path)
+
+
+def _hash(script: str) -> str:
+    return base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()

@@ -17,8 +17,10 @@ from jaxtyping import Bool, Float, Float32, Shaped, UInt8
 
 from semraft.metrics import display_name
 from semraft.ops.color import flow_to_color, labels_to_color
+from semraft.results.analysis.conclusion import with_unit
 from semraft.results.analysis.initial import NAME, initial_of
-from semraft.results.analysis.records import Comparison, Summary
+from semraft.results.analysis.metric_names import metric_label
+from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, SavedPair, load_pair
 from semraft.results.analysis.variants import format_value, lower_is_better, variants
 from semraft.results.report.figures import INITIAL_COLOR
@@ -68,7 +70,9 @@ class PairPictures(NamedTuple):
     Attributes:
         is_compared: Whether any run has an image of its change in error.
         scores: The pair's entry in the summary, or None if the runs did not score the pair.
-        difference: The difference in the deciding metric by which the pairs are sorted.
+        ranking: The two runs whose difference sorts the pairs, in words, or "" if the pairs are not sorted.
+        gain: By how much the variant is better on this pair, or None if the pair has no such score.
+        gain_text: The gain or loss in words, with its metric.
         opening: The labels of the two runs that the slider shows first.
     """
 
@@ -82,7 +86,9 @@ class PairPictures(NamedTuple):
     classes: list[tuple[str, str]]
     hover: HoverData
     scores: dict[str, Any] | None
-    difference: float = 0.0
+    ranking: str = ""
+    gain: float | None = None
+    gain_text: str = ""
     change_scale_px: float = 1.0
     opening: tuple[str, ...] = ()
     has_truth: bool = True
@@ -103,55 +109,70 @@ def pair_pictures(
     """
     shown = shown_runs(runs)
     scores = {(entry["split"], entry["id"]): entry for entry in numbers["pairs"]}
-    few = MAX_PAIRS // 2
-    main = main_comparisons(numbers)
-    leading = main[0]["variant"] if main else next(iter(numbers["against"]), "")
-    compared = [
-        run
-        for name in (numbers["against"].get(leading), leading)
-        for run, _, variant in shown
-        if variant == name
-    ]
-    metric = main[0]["metric"] if main else "epe"
-
-    def gain(pair: tuple[str, str]) -> float:
-        """Return the difference of the leading variant on a pair, which is negative where it is better."""
-        if metric != "epe" and any(metric in row for row in compared[0].per_sample.values()):
-            before, after = (run.per_sample.get(pair, {}).get(metric, math.nan) for run in compared)
-            return float(np.nan_to_num(after - before if lower_is_better(metric) else before - after))
-        return float(scores[pair]["difference"].get(leading, 0.0)) if pair in scores else 0.0
-
+    compared, metric = _choose_ranking(shown, numbers)
+    labels = [f"{variant} seed {run.seed}" for run, _, variant in compared]
+    gains = _measure_gains(*(run for run, _, _ in compared), metric=metric) if compared else {}
+    chosen: dict[tuple[str, str], list[tuple[Run, int, str, Path]]] = {}
     for split in dict.fromkeys(split for run, _, _ in shown for split in run.pair_files):
         saved: dict[str, list[tuple[Run, int, str, Path]]] = {}
         starts = [start for run, _, _ in shown if (start := initial_of(run, split, scored))]
         for run, color, variant in [*shown, *((start, INITIAL_COLOR, NAME) for start in starts[:1])]:
             for path in run.pair_files.get(split, ()):
                 saved.setdefault(path.name, []).append((run, color, variant, path))
-        ids = {name: load_pair(copies[0][-1]).id for name, copies in saved.items()}
-        ordered = sorted(saved, key=lambda name: gain((split, ids[name])))
-        for name in ordered[:few] + ordered[few:][-few:]:
-            loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in saved[name]]
-            alike = [entry for entry in loaded if entry[-1].shows_same(loaded[0][-1])]
-            drawn = _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
-            labels = [
-                f"{variant} seed {run.seed}"
-                for compared_run in compared
-                for run, _, variant, _ in alike
-                if run is compared_run
-            ]
-            yield drawn._replace(
-                difference=gain((split, ids[name])), opening=tuple(labels) if drawn.has_truth else ()
-            )
+        by_pair = {(split, load_pair(copies[0][-1]).id): copies for copies in saved.values()}
+        ranked = sorted((pair for pair in by_pair if pair in gains), key=lambda pair: -gains[pair])
+        few = MAX_PAIRS // 2
+        candidates = [*ranked[:few], *ranked[few:][-few:], *(pair for pair in by_pair if pair not in gains)]
+        chosen |= {pair: by_pair[pair] for pair in candidates[:MAX_PAIRS]}
+    for pair in sorted(chosen, key=lambda pair: -gains.get(pair, -math.inf)):
+        loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in chosen[pair]]
+        alike = [entry for entry in loaded if entry[-1].shows_same(loaded[0][-1])]
+        drawn = _pair_pictures(pair[0], alike, numbers["against"], scores.get(pair))
+        drawn_labels = {run.label for run in drawn.runs} if drawn.has_truth else set()
+        yield drawn._replace(
+            ranking=" against ".join(reversed(labels)) if gains else "",
+            gain=gains.get(pair),
+            gain_text=_describe_gain(gains.get(pair), metric),
+            opening=tuple(label for label in labels if label in drawn_labels),
+        )
 
 
-def main_comparisons(numbers: Summary) -> list[Comparison]:
-    """Return the comparisons behind the verdict: decided ones first, then by the size of the change."""
+def _choose_ranking(
+    shown: Sequence[tuple[Run, int, str]], numbers: Summary
+) -> tuple[list[tuple[Run, int, str]], str]:
+    """Return the runs of the reference and of the variant that changes most, and the metric to sort by."""
     key = itemgetter("variant", "split", "metric")
     decisive = set(map(key, numbers["verdict"]["results"]))
-    comparisons = [entry for entry in numbers["comparisons"] if key(entry) in decisive]
-    return sorted(
-        comparisons, key=lambda entry: (entry["state"] == "undecided", -abs(entry["relative_pct"][0] or 0))
+    main = min(
+        (entry for entry in numbers["comparisons"] if key(entry) in decisive),
+        key=lambda entry: (entry["state"] == "undecided", -abs(entry["relative_pct"][0] or 0)),
+        default=None,
     )
+    variant = main["variant"] if main else next(iter(numbers["against"]), "")
+    names = numbers["against"].get(variant), variant
+    compared = [entry for name in names for entry in shown if entry[-1] == name]
+    if len(compared) < len(names):
+        return [], "epe"
+    has_metric = main and any(main["metric"] in row for row in compared[0][0].per_sample.values())
+    return compared, main["metric"] if main and has_metric else "epe"
+
+
+def _measure_gains(reference: Run, run: Run, *, metric: str) -> dict[tuple[str, str], float]:
+    """Return by how much a run is better than its reference on each pair for which both have a score."""
+    sign = 1 if lower_is_better(metric) else -1
+    gains = {
+        pair: sign * (reference.per_sample.get(pair, {}).get(metric, math.nan) - row.get(metric, math.nan))
+        for pair, row in run.per_sample.items()
+    }
+    return {pair: gain for pair, gain in gains.items() if math.isfinite(gain)}
+
+
+def _describe_gain(gain: float | None, metric: str) -> str:
+    if gain is None:
+        return f"no {metric_label(metric)}"
+    if gain == 0:
+        return f"the same {metric_label(metric)}"
+    return f"{'gain' if gain > 0 else 'loss'} of {with_unit(metric, abs(gain))} in {metric_label(metric)}"
 
 
 def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:

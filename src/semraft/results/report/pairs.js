@@ -35,7 +35,7 @@ class Pair {
       const choice = this.viewer.querySelector(`.${side}`);
       choice.append(...names.map((name) => make("option", { value: name, textContent: name })));
       choice.value = this.details.dataset[side] ?? names[start];
-      choice.addEventListener("change", () => this.show());
+      choice.addEventListener("input", () => this.show());
     }
     const slide = this.viewer.querySelector(".slide");
     slide.addEventListener("input", () => this.slideTo(slide.value));
@@ -53,9 +53,11 @@ class Pair {
   }
 
   show() {
-    const source = (side) => this.layers.get(this.viewer.querySelector(`.${side}`).value).src;
-    this.stage.querySelector(".under").src = source("right");
-    this.stage.querySelector(".over").src = source("left");
+    for (const [side, layer] of [["left", "over"], ["right", "under"]]) {
+      const name = this.viewer.querySelector(`select.${side}`).value;
+      Object.assign(this.stage.querySelector(`img.${layer}`), { src: this.layers.get(name).src, alt: name });
+      this.stage.querySelector(`.${layer}-name`).textContent = name;
+    }
   }
 
   slideTo(percent) {
@@ -114,9 +116,9 @@ class Pair {
 }
 
 function sortPairs(list, order) {
-  const sign = order === "gain" ? 1 : -1;
-  const pairs = [...list.querySelectorAll(".pair")];
-  list.append(...pairs.sort((a, b) => sign * (a.dataset.difference - b.dataset.difference)));
+  const sign = order === "gain" ? -1 : 1;
+  const rank = (pair) => ("gain" in pair.dataset ? sign * pair.dataset.gain : Number.MAX_VALUE);
+  list.append(...[...list.querySelectorAll(".pair")].sort((a, b) => rank(a) - rank(b)));
 }
 
 const pairList = document.querySelector(".pair-list");

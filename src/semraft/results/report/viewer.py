@@ -1,121 +1,205 @@
 """A local web server that shows a run, a study, a folder of runs or a folder of predictions."""
 
-import html
+import hashlib
+import os
 import tempfile
-import time
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import ThreadingMixIn
 from threading import Lock
-from urllib.parse import unquote, urlsplit
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
+from wsgiref.types import StartResponse, WSGIEnvironment
+
+from werkzeug import Request, Response
+from werkzeug.exceptions import Forbidden, HTTPException, NotFound
+from werkzeug.utils import send_file
 
 from semraft.results.analysis.study_file import RUNS, STUDY, read_study
 from semraft.results.analysis.summary import SUMMARY, finished_runs
 from semraft.results.analysis.variants import variants
-from semraft.results.report.drive_index import find_drives, read_summary, render_index
-from semraft.results.report.gallery import file_for_browser, gallery_page, is_shown, simple_page
+from semraft.results.diagnosis.diagnose import diagnose
+from semraft.results.report import diagnosis_section
+from semraft.results.report.drive_index import find_drives, render_index
+from semraft.results.report.gallery import MEDIA_TYPES, draw_flow, gallery_page, is_flow, is_shown
+from semraft.results.report.page import DIAGNOSIS, is_page, make_live, render_message
 from semraft.results.report.report import write_report
+from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
 from semraft.system.connections import MAY_REUSE_ADDRESS
+from semraft.system.notices import option
 
-HTML = "text/html; charset=utf-8"
-REFRESH_S = 10
-ALIVE_S = 600
-"""The page stops refreshing when nothing has been written to the folder for this many seconds."""
-
-REPORT = "/report"
-"""The address of the report, for a folder that has both runs and images."""
+HOME = "/"
+REPORT = "/report.html"
+"""The address of the report. A stored page of this name comes first."""
+LIVE_REPORT = "/report"
+"""The address of the current report, for a folder that has both runs and images."""
 FILES = "/files"
 """The address of the flow files, images and videos, for a folder whose main page lists its drives."""
 
 
-def make_server(folder: Path, port: int) -> ThreadingHTTPServer:
+def make_server(folder: Path, port: int) -> WSGIServer:
     """Create a server for a folder on 127.0.0.1, without starting it. Port 0 selects a free port."""
     if not folder.is_dir():
         raise ValueError(f"{folder} {'is not a folder' if folder.exists() else 'does not exist'}")
-    pages = Pages(folder.resolve())
-    return Server(("127.0.0.1", port), partial(Handler, pages))
+    try:
+        server = Server(("127.0.0.1", port), Handler)
+    except OSError as error:
+        raise OSError(
+            f"cannot serve on port {port} ({error.strerror}): choose another one, or a free one with "
+            f"{option('port', 0)}"
+        ) from error
+    server.set_app(Pages(folder.resolve()))
+    return server
 
 
-class Server(ThreadingHTTPServer):
+class Server(ThreadingMixIn, WSGIServer):
     """A server that is refused a port which another one uses."""
 
     allow_reuse_address = MAY_REUSE_ADDRESS
+    daemon_threads = True
+
+
+class Handler(WSGIRequestHandler):
+    """Reads a request. One that is malformed or too long gets a page with a link to the main page."""
+
+    error_message_format = '<!DOCTYPE html><h1>%(message)s</h1><a href="/">Back to the main page</a>'
+
+    def handle(self) -> None:
+        with suppress(ConnectionError):  # A browser drops connections when it seeks in a video.
+            super().handle()
+
+    def log_message(self, format: str, *arguments: object) -> None:
+        """Suppress the log line of each request."""
 
 
 class Pages:
-    """The pages of a folder. They are cached until a file in the folder changes."""
+    """The WSGI application of a folder. Its pages are cached until a file in the folder changes."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.cache: dict[str, bytes] = {}
-        self.written_for: dict[Path, float] = {}
+        self.cache: dict[tuple[str, int], str] = {}
+        self.written_for: dict[Path, tuple[int, int]] = {}
         self.lock = Lock()
 
-    def changed(self) -> float:
-        """Return the time of the latest change in the folder."""
-        return max(self._modification_times().values(), default=0.0)
+    def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        try:
+            response = self._respond(Request(environ))
+        except HTTPException as error:
+            page = render_message(error.name, error.description or "", links_home=True)
+            response = Response(page, error.code, error.get_headers(environ))
+        return response(environ, start_response)
 
-    def _modification_times(self) -> dict[Path, float]:
-        """Return the time of each file, except the summary that a report writes."""
-        times = {}
+    def _respond(self, request: Request) -> Response:
+        # This blocks DNS rebinding by other websites.
+        if request.headers.get("Host", "").partition(":")[0] not in ("127.0.0.1", "localhost"):
+            raise Forbidden("The viewer answers only at 127.0.0.1 and localhost.")
+        try:
+            address = os.fsdecode(request.environ["PATH_INFO"].encode("latin-1"))
+            if file := self.file(address):
+                return _send(file, request)
+            if address not in (HOME, REPORT, LIVE_REPORT, FILES) and not self._diagnosed_run(address):
+                raise NotFound("This folder has no such page.")
+        except (OSError, ValueError) as error:  # The address is not a valid name, or the file is unreadable.
+            raise NotFound("This folder has no such page.") from error
+        page = self.current(address, request.args.get("page", 1, type=int))
+        version = hashlib.sha256(page.encode()).hexdigest()
+        response = Response(make_live(page, version, links_home=address != HOME), mimetype="text/html")
+        response.set_etag(version)
+        response.cache_control.no_cache = True
+        return response
+
+    def file(self, address: str) -> Path | None:
+        """Return the flow file, image, video, summary or stored page at an address, if there is one."""
+        path = self._resolve(address)
+        if path is None or not path.is_file():
+            return None
+        logs = path.with_name(METRICS)
+        if path.name == DIAGNOSIS and logs.is_file() and logs.stat().st_mtime > path.stat().st_mtime:
+            return None  # The run has trained on, so this page could contradict the report.
+        is_summary = path.name == SUMMARY and path.with_name(STUDY).is_file()
+        return path if is_shown(path) or is_summary or is_page(path) else None
+
+    def _resolve(self, address: str) -> Path | None:
+        """Return the path of an address, or None if it lies outside the folder, even through a link."""
+        relative = Path(address.lstrip("/"))
+        if relative.anchor:  # Windows would resolve the name of a share by connecting to its host.
+            return None
+        path = Path(os.path.realpath(self.folder / relative))
+        return path if path.is_relative_to(self.folder) else None
+
+    def _diagnosed_run(self, address: str) -> Path | None:
+        """Return the run whose diagnosis has this address, if there is one."""
+        path = self._resolve(address)
+        return path.parent if path and path.name == DIAGNOSIS and is_run(path.parent) else None
+
+    def current(self, address: str = HOME, number: int = 1) -> str:
+        """Return the page at an address as the files are now. A gallery has several numbered pages."""
+        with self.lock:
+            if (stamps := self._stamps()) != self.written_for:
+                self.cache = {}
+                self.written_for = stamps
+            if (address, number) not in self.cache:
+                self.cache[address, number] = self._render(address, number)
+            return self.cache[address, number]
+
+    def _stamps(self) -> dict[Path, tuple[int, int]]:
+        """Return the time and the size of each file, except the summary that a report writes."""
+        stamps = {}
         for path in self.folder.rglob("*"):
             with suppress(OSError):  # A training run may rename a temporary file at any time.
                 if path.name != SUMMARY and path.is_file():
-                    times[path] = path.stat().st_mtime
-        return times
+                    status = path.stat()
+                    stamps[path] = status.st_mtime_ns, status.st_size
+        return stamps
 
-    def current(self, address: str = "/") -> bytes:
-        """Return the main page, or the page at the address REPORT or FILES."""
-        with self.lock:
-            # The latest time alone would miss runs that are copied in with their old times.
-            if (times := self._modification_times()) != self.written_for:
-                self.cache = {}
-                self.written_for = times
-            if address not in self.cache:
-                is_report = address == REPORT or (self.folder / STUDY).is_file() or is_run(self.folder)
-                self.cache[address] = self._report() if is_report else self._main(address)
-            return self.cache[address]
+    def _render(self, address: str, number: int) -> str:
+        """Render a page, or the reason why it cannot be written yet."""
+        try:
+            if run := self._diagnosed_run(address):
+                return _read_back(partial(diagnosis_section.write_page, diagnose(run)))
+            if address in (REPORT, LIVE_REPORT) or (self.folder / STUDY).is_file() or is_run(self.folder):
+                return self._report()
+            return self._main(address, number)
+        except (ValueError, OSError) as error:
+            return render_message(self.folder.name, str(error))
 
-    def _main(self, address: str) -> bytes:
-        paths = sorted(self.folder.rglob("*"))
-        files = [path for path in paths if is_shown(path) and path.is_file()]
-        has_runs = _has_runs(self.folder)
+    def _main(self, address: str, number: int) -> str:
+        paths = [path.relative_to(self.folder) for path in self.written_for]
+        files = [self.folder / path for path in paths if is_shown(path) and self._resolve(path.as_posix())]
+        links = [(LIVE_REPORT, "Report of the runs in this folder")] if _has_runs(self.folder) else []
         # Hidden folders hold the results that a job has replaced.
-        visible = (path for path in paths if "/." not in f"/{path.relative_to(self.folder).as_posix()}")
+        visible = (self.folder / path for path in paths if "/." not in f"/{path.as_posix()}")
         if address != FILES and (drives := find_drives(self.folder, visible)):
-            links = [(FILES, "Flow files, images and videos")] if files else []
-            if has_runs:
-                links.append((REPORT, "Report of the runs in this folder"))
-            return render_index(drives, links=links).encode()
-        if not has_runs:
-            return gallery_page(self.folder, files)
-        return gallery_page(self.folder, files, REPORT) if files else self._report()
+            gallery = [(FILES, "Flow files, images and videos")] if files else []
+            return render_index(drives, links=gallery + links)
+        return self._report() if links and not files else gallery_page(self.folder, files, number, links)
 
-    def _report(self) -> bytes:
-        """Return the report, or a page with the reason why it cannot be written yet."""
+    def _report(self) -> str:
         folder = self.folder
-        with tempfile.TemporaryDirectory() as place:
-            try:
-                if (folder / STUDY).is_file():  # Until a base run has finished, show the folder of its runs.
-                    study = read_study(folder)
-                    references = {study["base"], *study["against"].values()}
-                    folder = folder if references & variants(finished_runs(folder)).keys() else folder / RUNS
-                write_report([folder], Path(place) / "page.html")
-            except (ValueError, OSError) as error:
-                return simple_page(self.folder.name, f"<p>{html.escape(str(error))}</p>")
-            return (Path(place) / "page.html").read_bytes()
+        if (folder / STUDY).is_file():  # Until a base run has finished, show the folder of its runs.
+            study = read_study(folder)
+            references = {study["base"], *study["against"].values()}
+            folder = folder if references & variants(finished_runs(folder)).keys() else folder / RUNS
+        return _read_back(partial(write_report, [folder]))
 
-    def file(self, path: str) -> Path | None:
-        """Return the flow file, image, video or drive's page at an address, or None if there is none."""
-        relative = Path(unquote(path, errors="surrogateescape").lstrip("/"))
-        if relative.anchor:  # Windows would resolve the name of a share by connecting to its host.
-            return None
-        target = (self.folder / relative).resolve()
-        if not (target.is_relative_to(self.folder) and target.is_file()):
-            return None
-        return target if is_shown(target) or read_summary(target) else None
+
+def _send(file: Path, request: Request) -> Response:
+    """Respond with a file or the requested range of it. A flow file is drawn as an image."""
+    if is_flow(file):
+        image, media_type = draw_flow(file)
+        return Response(image, mimetype=media_type)
+    media_type = (MEDIA_TYPES | {".json": "application/json"}).get(file.suffix.lower(), "text/html")
+    # By default, the name and the tag are made from the path, which may not be valid in a header.
+    return send_file(file, request.environ, media_type, download_name="", etag=str(file.stat().st_mtime_ns))
+
+
+def _read_back(write: Callable[[Path], object]) -> str:
+    """Return the page that a function writes."""
+    with tempfile.TemporaryDirectory() as place:
+        write(Path(place, "page.html"))
+        return Path(place, "page.html").read_text("utf-8")
 
 
 def _has_runs(folder: Path) -> bool:
@@ -124,38 +208,3 @@ def _has_runs(folder: Path) -> bool:
     except ValueError:
         return False
     return True
-
-
-class Handler(BaseHTTPRequestHandler):
-    """Handles the requests for a folder's pages and files."""
-
-    def __init__(self, pages: Pages, *arguments: object) -> None:
-        self.pages = pages
-        super().__init__(*arguments)  # type: ignore[arg-type]
-
-    def do_GET(self) -> None:
-        """Respond with a page, a file, or an error."""
-        path = urlsplit(self.path).path
-        host = self.headers.get("Host", "").partition(":")[0]
-        if host not in ("127.0.0.1", "localhost"):  # This blocks DNS rebinding by other websites.
-            self.send_error(403)
-        elif path in ("/", REPORT, FILES):
-            is_alive = time.time() - self.pages.changed() < ALIVE_S
-            self._send(self.pages.current(path), HTML, REFRESH_S if is_alive else None)
-        elif file := self.pages.file(path):
-            content, kind = file_for_browser(file) if is_shown(file) else (file.read_bytes(), HTML)
-            self._send(content, kind, None)
-        else:
-            self.send_error(404)
-
-    def _send(self, content: bytes, kind: str, refresh_s: int | None) -> None:
-        self.send_response(200)
-        self.send_header("Content-Type", kind)
-        self.send_header("Content-Length", str(len(content)))
-        if refresh_s is not None:
-            self.send_header("Refresh", str(refresh_s))
-        self.end_headers()
-        self.wfile.write(content)
-
-    def log_message(self, format: str, *arguments: object) -> None:
-        """Suppress the log line of each request."""

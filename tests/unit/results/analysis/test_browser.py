@@ -18,31 +18,10 @@ from semraft.results.report.diagnosis_section import write_page as write_diagnos
 from semraft.results.report.report import write_page, write_report
 from tests.unit.results.analysis.fake_runs import SPLIT, make_pair, make_study
 from tests.unit.results.analysis.fake_runs import scale as scale_metrics
+from tests.unit.results.browsing import opened
 from tests.unit.results.diagnosis.made_runs import health, pulse, set_from, write_run
 
-CHROMIUM = shutil.which("chromium")
-FLAGS = [
-    "--no-sandbox",
-    "--disable-gpu",
-    "--disable-quic",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-]
-pytestmark = [
-    pytest.mark.extended,
-    pytest.mark.skipif(CHROMIUM is None, reason="no chromium here (apt-get install chromium)"),
-]
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Any]:
-    from playwright.sync_api import sync_playwright
-
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
-        yield browser
-        browser.close()
+pytestmark = pytest.mark.extended
 
 
 @pytest.fixture(scope="module")
@@ -78,20 +57,6 @@ def page(browser: Any, report: Path) -> Iterator[Any]:
 def render(study: Path, numbers: dict[str, Any], name: str) -> Path:
     write_page(finished_runs(study), numbers, study / name)
     return study / name
-
-
-def opened(
-    browser: Any, report: Path, width: int = 1440, scheme: str = "light", height: int = 900
-) -> Iterator[Any]:
-    """Open the page in a new window. Any console message or error fails the test."""
-    page = browser.new_page(viewport={"width": width, "height": height}, color_scheme=scheme)
-    said: list[str] = []
-    page.on("console", lambda message: said.append(message.text))
-    page.on("pageerror", lambda error: said.append(str(error)))
-    page.goto(report.as_uri())
-    yield page
-    page.close()
-    assert said == []
 
 
 def numbers_in(value: Any) -> set[float]:
@@ -414,9 +379,9 @@ def test_losses_over_a_decade_have_a_logarithmic_axis(page: Any) -> None:
 def test_bands_lie_around_means_of_seeds(page: Any) -> None:
     series = page.evaluate("charts[0].plot.data.map((column) => column[1])")
     edges = page.evaluate("charts[0].plot.bands.map((band) => band.series)")
-    means = page.evaluate("charts[0].lines.filter((line) => line.spread.length).map((line) => line.column)")
-    assert len(edges) == len(means) == 2
-    for (upper, lower), mean in zip(edges, means, strict=True):
+    assert len(edges) == 2
+    for upper, lower in edges:
+        mean = lower + 1
         assert series[upper] - series[mean] == pytest.approx(series[mean] - series[lower])
         assert series[upper] > series[mean]
     figure = titled(page, "world-val-1px over step")

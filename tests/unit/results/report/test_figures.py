@@ -92,6 +92,18 @@ def test_a_long_curve_is_drawn_as_means_that_keep_its_mean() -> None:
     np.testing.assert_allclose(line["y"], np.reshape(values, (-1, 5)).mean(axis=1), rtol=1e-4)
 
 
+def test_the_spread_of_long_curves_is_the_spread_of_their_drawn_seeds(tmp_path: Path) -> None:
+    runs = [load_run(make_run(tmp_path / str(seed), seed=seed)) for seed in (0, 1)]
+    random = np.random.default_rng(0)
+    for run, last in zip(runs, (5 * MAX_POINTS, 503), strict=True):
+        run.logged["train"] = {step: {"epe": random.random()} for step in range(last)}
+    first, second, mean = lines(make_chart("epe", "step", "epe", step_curves(variants(runs), "train", "epe")))
+    assert mean["x"] == second["x"] == first["x"][:101]
+    seeds = np.array([first["y"][:101], second["y"]])
+    np.testing.assert_allclose(mean["y"], seeds.mean(axis=0), atol=1e-4)
+    np.testing.assert_allclose(mean["spread"], seeds.std(axis=0, ddof=1), atol=1e-4)
+
+
 def test_a_variant_is_drawn_as_its_seeds_and_their_mean(tmp_path: Path) -> None:
     runs = [
         load_run(make_run(tmp_path / "a", seed=0, epe=2.0)),

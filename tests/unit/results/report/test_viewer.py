@@ -2,32 +2,47 @@
 
 import json
 import os
+from http.client import HTTPConnection
 
 import cv2
 import numpy as np
 import pytest
 
+from semraft.cli.main import run
 from semraft.data.files.formats import write_flow
-from semraft.results.report.gallery import file_for_browser
-from semraft.results.report.viewer import REPORT, Pages
+from semraft.results.report.gallery import draw_flow
+from semraft.results.report.report import write_report
+from semraft.results.report.viewer import LIVE_REPORT, Pages, make_server
+from tests.systems import needs_symlinks
 from tests.unit.results.analysis.fake_runs import make_run, make_study
 from tests.unit.results.analysis.page import Page
+from tests.unit.results.browsing import serving
+
+
+def get(site, address, **headers):
+    connection = HTTPConnection(site.removeprefix("http://"))
+    try:
+        connection.request("GET", address, headers=headers)
+        response = connection.getresponse()
+        return response.status, response.read()
+    finally:
+        connection.close()
 
 
 def shown(folder, address="/"):
-    return Page(Pages(folder).current(address).decode())
+    return Page(Pages(folder).current(address))
 
 
 @pytest.mark.extended
 def test_a_folder_of_runs_shows_their_report(tmp_path):
     pages = Pages(tmp_path)
-    assert b"no runs" in pages.current()
+    assert "no runs" in pages.current()
     make_run(tmp_path / "base-seed0")
     make_run(tmp_path / "v1-seed0", "world-semantic-v1")
-    assert Page(pages.current().decode()).summary["against"] == {"v1": "base"}
+    assert Page(pages.current()).summary["against"] == {"v1": "base"}
     cv2.imwrite(str(tmp_path / "frame.png"), np.zeros((4, 4, 3), np.uint8))
-    assert ("a", {"href": REPORT}) in shown(tmp_path).tags
-    assert shown(tmp_path, REPORT).summary["against"] == {"v1": "base"}
+    assert ("a", {"href": LIVE_REPORT}) in shown(tmp_path).tags
+    assert shown(tmp_path, LIVE_REPORT).summary["against"] == {"v1": "base"}
 
 
 @pytest.mark.extended
@@ -52,17 +67,19 @@ def test_flow_files_are_shown_as_color_images(tmp_path, name, encoding):
     page = shown(tmp_path)
     assert page.outline == [("h1", tmp_path.name), ("h2", "Flow"), ("h2", "Images")]
     assert page.text.index(name) < page.text.index("Images") < page.text.index("photo.png")
-    content, kind = file_for_browser(Pages(tmp_path).file(f"/{name}"))
+    content, kind = draw_flow(Pages(tmp_path).file(f"/{name}"))
     image = cv2.imdecode(np.frombuffer(content, np.uint8), cv2.IMREAD_COLOR)[..., ::-1].astype(int)
     assert kind == "image/png"
     assert image[5, 5] == pytest.approx((255, 0, 0), abs=5)
     assert image[5, 30] == pytest.approx((0, 209, 255), abs=15)
-    assert file_for_browser(tmp_path / "photo.png")[0] == (tmp_path / "photo.png").read_bytes()
+    with serving(tmp_path) as site:
+        assert get(site, f"/{name}") == (200, content)
+        assert get(site, "/photo.png") == (200, (tmp_path / "photo.png").read_bytes())
 
 
 def test_a_corrupt_flow_file_shows_the_reason(tmp_path):
     (tmp_path / "cut.flo").write_bytes(b"PIEH")
-    content, kind = file_for_browser(tmp_path / "cut.flo")
+    content, kind = draw_flow(tmp_path / "cut.flo")
     assert (kind, b"cut.flo" in content) == ("image/svg+xml", True)
 
 
@@ -70,9 +87,82 @@ def test_the_page_follows_old_files_that_are_copied_in_or_deleted(tmp_path):
     flow = np.zeros((4, 4, 2), np.float32)
     write_flow(tmp_path / "recent.flo", flow)
     pages = Pages(tmp_path)
-    assert b"recent.flo" in pages.current()
+    assert "recent.flo" in pages.current()
     write_flow(tmp_path / "copied.flo", flow)
     os.utime(tmp_path / "copied.flo", (1e9, 1e9))
-    assert b"copied.flo" in pages.current()
+    assert "copied.flo" in pages.current()
     (tmp_path / "copied.flo").unlink()
-    assert b"copied.flo" not in pages.current()
+    assert "copied.flo" not in pages.current()
+
+
+def test_a_page_is_rendered_again_only_after_a_change(tmp_path):
+    pages = Pages(tmp_path)
+    first = pages.current()
+    assert pages.current() is first
+    (tmp_path / "notes.txt").touch()
+    assert pages.current() is not first
+
+
+def test_only_the_pictures_and_pages_inside_the_folder_are_served(tmp_path, capfd):
+    folder = tmp_path / "flow"
+    (folder / "scene").mkdir(parents=True)
+    for path in (folder / "scene" / "a b_flow.png", tmp_path / "secret.png"):
+        cv2.imwrite(str(path), np.zeros((4, 4, 3), np.uint8))
+    private = ("notes.txt", "mine.html", "summary.json", "diagnosis.html")
+    for name in private:
+        (folder / name).write_text("private")
+    make_run(tmp_path / "outside")
+    outside = ("../secret.png", "%2e%2e/secret.png", "..%5Csecret.png", "../outside/diagnosis.html")
+    wrong = ("scene", "gone.png", "a%00.png", "%ff.png", "x" * 5000, (tmp_path / "secret.png").as_posix())
+    with serving(folder) as site:
+        status, page = get(site, "/")
+        assert (status, b"scene/a%20b_flow.png" in page, b"notes.txt" in page) == (200, True, False)
+        assert get(site, "/scene/a%20b_flow.png")[0] == 200
+        for name in (*private, *outside, *wrong):
+            status, page = get(site, f"/{name}")
+            assert (status, b'<a href="/">' in page) == (404, True), name
+        assert get(site, "/", Host="elsewhere.example")[0] == 403
+        assert get(site, "/", Host="localhost")[0] == 200  # A browser omits port 80 from the header.
+    assert capfd.readouterr().err == ""
+
+
+@needs_symlinks
+def test_no_link_leads_out_of_the_folder(tmp_path):
+    (tmp_path / "flow").mkdir()
+    (tmp_path / "secret.png").write_bytes(b"secret")
+    (tmp_path / "flow" / "link.png").symlink_to(tmp_path / "secret.png")
+    (tmp_path / "flow" / "run").symlink_to(make_run(tmp_path / "outside"))
+    with serving(tmp_path / "flow") as site:
+        assert [get(site, address)[0] for address in ("/link.png", "/run/diagnosis.html")] == [404, 404]
+
+
+def test_ranges_of_a_file_are_served(tmp_path):
+    (tmp_path / "a.mp4").write_bytes(bytes(range(100)))
+    with serving(tmp_path) as site:
+        assert get(site, "/a.mp4", Range="bytes=10-12") == (206, bytes([10, 11, 12]))
+        assert get(site, "/a.mp4", Range="bytes=-2") == (206, bytes([98, 99]))
+        assert get(site, "/a.mp4", Range="bytes=100-")[0] == 416
+
+
+def test_a_busy_port_is_named_with_its_option(tmp_path, capsys):
+    with make_server(tmp_path, 0) as server:
+        host, port = server.server_address
+        assert host == "127.0.0.1"
+        assert run(["view", str(tmp_path), "--port", str(port)]) == 1
+    (line,) = capsys.readouterr().err.splitlines()
+    assert f"port {port}" in line
+    assert "--port 0" in line
+
+
+@pytest.mark.extended
+def test_a_study_serves_its_stored_pages_but_no_outdated_diagnosis(tmp_path):
+    study = make_study(tmp_path, {"base": (0.0,), "v1": (-0.3,)})
+    write_report([study], study / "report.html")
+    diagnosis = study / "runs" / "v1-seed0" / "diagnosis.html"
+    diagnosis.write_text("<title>semraft: stored</title>")
+    with serving(study) as site:
+        for name in ("report.html", "summary.json", "runs/v1-seed0/diagnosis.html"):
+            assert get(site, f"/{name}") == (200, (study / name).read_bytes())
+        assert get(site, "/runs/v1-seed0/config.json")[0] == 404
+        os.utime(diagnosis, (1e9, 1e9))
+        assert b"diagnosis of v1-seed0" in get(site, "/runs/v1-seed0/diagnosis.html")[1]

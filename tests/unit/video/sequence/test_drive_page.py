@@ -67,6 +67,15 @@ def test_the_page_shows_the_speed_and_what_is_not_known(tmp_path):
     assert summary.no_speed_frac == pytest.approx(8 / 73, abs=1e-4)
 
 
+@pytest.mark.parametrize(("fast", "top_km_h"), [(slice(15, 25), 72), (slice(40, 41), 39.6)])
+def test_the_top_speed_is_the_highest_mean_of_any_second(tmp_path, fast, top_km_h):
+    rows = make_rows(41)
+    rows["speed_m_s"][fast] = 20
+    page = write(tmp_path / "a_report.html", rows)
+    assert read_summary(tmp_path / "a_report.html").top_km_h == top_km_h
+    assert "top speed (1 s mean)" in page.text
+
+
 def test_a_drive_without_a_speed_reports_no_zero(tmp_path):
     rows = make_rows(20, speed_m_s=0)
     lose_speed(rows, slice(None), "no texture")

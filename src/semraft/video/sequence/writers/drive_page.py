@@ -120,6 +120,15 @@ def _window_means(rows: np.ndarray, field: str, pairs: int) -> Float64[np.ndarra
     return np.asarray(KM_H_PER_M_S * sums / np.where(counts > 0, counts, np.nan))
 
 
+def _top_speed_m_s(rows: np.ndarray) -> float:
+    """Return the highest mean speed of any second. A single pair may be wrong, so it does not decide."""
+    second = np.ones(max(round(1 / float(np.median(rows["duration"]))), 1))
+    counts = np.convolve(np.isfinite(rows["speed_m_s"]), second, "valid")
+    sums = np.convolve(np.nan_to_num(rows["speed_m_s"]), second, "valid")
+    is_measured = counts >= counts.max() / 2
+    return float((sums[is_measured] / counts[is_measured]).max())
+
+
 def _speed_chart(
     rows: np.ndarray,
     times: Float64[np.ndarray, " pairs"],
@@ -161,9 +170,7 @@ def _summarize(
     if has_speed.any():
         mean_m_s = np.average(rows["speed_m_s"][has_speed], weights=rows["duration"][has_speed])
         mean_km_h = round(KM_H_PER_M_S * float(mean_m_s), 1)
-        # A single pair may be wrong, so the top speed is the mean of about a second.
-        second = max(round(1 / float(np.median(rows["duration"]))), 1)
-        top_km_h = round(float(np.nanmax(_window_means(rows, "speed_m_s", second))), 1)
+        top_km_h = round(KM_H_PER_M_S * _top_speed_m_s(rows), 1)
     return DriveSummary(
         name=printable(name),
         pairs=len(rows),
