@@ -70,7 +70,7 @@ weights-gpu:
 test: setup
 	$(PYTEST) $(if $(TESTS),-m '$(TESTS)')
 
-# The quick tests of all folders, and those that take longer or start processes, a browser or an old release.
+# The quick tests of all folders, and those that take longer or start processes or a browser.
 test-extended: setup
 	$(PYTEST) -m 'not slow'
 
