@@ -4,8 +4,8 @@ Numba caches compiled code next to the sources or in the user's home directory. 
 a container whose user owns no files, the cache goes to a private folder in the system's temporary directory.
 """
 
+import glob
 import hashlib
-import io
 import os
 import pickle
 import tempfile
@@ -31,16 +31,20 @@ _reported: set[str] = set()
 
 
 class KeyedCacheFile(IndexDataCacheFile):
-    """Names each file of code after its signature and its processor, and verifies it with a checksum.
+    """Names each file of code after its source, signature and processor, and verifies it with a checksum.
 
-    Numba only numbers the files, without a lock. Two processes that save at once can take the same number,
-    and one of them then keeps loading the other's code.
+    Numba only numbers the files, and writes the index first. After a failed write, the new index would
+    name the code of an earlier source. Two processes that save at once can also take the same number.
     """
 
     def save(self, key: Any, data: Any) -> None:
-        signature, processor, *_ = key
-        digest = hashlib.sha256(repr((signature, processor)).encode()).hexdigest()[:10]
-        self._data_name_pattern = f"{self._index_name.removesuffix('.nbi')}.{digest}.{{number:d}}.nbc"
+        kernel = self._index_name.removesuffix(".nbi")
+        source = f"{kernel}.{_digest((self._source_stamp, self._version))}"
+        self._data_name_pattern = f"{source}.{_digest(key)}.{{number:d}}.nbc"
+        for file in Path(self._cache_path).glob(f"{glob.escape(kernel)}.*.nbc"):
+            if not file.name.startswith(source):
+                with suppress(OSError):  # An outdated file only takes up space.
+                    file.unlink()
         super().save(key, data)  # type: ignore[no-untyped-call]
 
     def _load_index(self) -> Any:
@@ -57,12 +61,9 @@ class KeyedCacheFile(IndexDataCacheFile):
     def _load_data(self, name: str) -> Any:
         """Load a file of code. Corrupt machine code would crash the process, or compute wrong values."""
         stored = Path(self._cache_path, name).read_bytes()
-        stream = io.BytesIO(stored)
-        content = pickle.load(stream)
-        # The files of earlier releases end with their pickle.
-        if stream.read() not in (b"", _checksum(stored[:-CHECKSUM_BYTES])):
+        if stored[-CHECKSUM_BYTES:] != _checksum(stored[:-CHECKSUM_BYTES]):
             raise pickle.UnpicklingError(f"{name} has a wrong checksum")
-        return content
+        return pickle.loads(stored)
 
 
 class KernelCache(FunctionCache):
@@ -95,6 +96,10 @@ def open_cache(func: Callable[..., Any]) -> KernelCache | NullCache:
     except RuntimeError:
         _report_unwritable(str(Path(func.__code__.co_filename).parent), "no cache folder is writable")
         return NullCache()
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:10]
 
 
 def _checksum(content: bytes) -> bytes:

@@ -26,6 +26,21 @@ def test_a_rival_that_has_read_the_empty_index_writes_another_file(other, tmp_pa
     assert first.load(key) == "first code"
 
 
+def test_a_failed_write_does_not_revive_the_code_of_an_earlier_source(tmp_path):
+    key = "float32", "avx2", "bytecode"
+    before, failing, after = (
+        cache_files.KeyedCacheFile(str(tmp_path), "kernel", stamp) for stamp in (0, 1, 1)
+    )
+    before.save(key, "earlier code")
+    failing._save_data = refuse
+    with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
+        failing.save(key, "edited code")
+    assert after.load(key) is None
+    after.save(key, "edited code")
+    assert after.load(key) == "edited code"
+    assert len(list(tmp_path.glob("*.nbc"))) == 1
+
+
 def double(number):
     return 2 * number
 
