@@ -4,6 +4,7 @@ Windows cannot send SIGTERM to another process. A group of processes shares a na
 process raises SIGTERM in itself when that event is set.
 """
 
+import ctypes
 import os
 import signal
 import sys
@@ -22,6 +23,7 @@ STOP_EVENT = "SEMRAFT_STOP_EVENT"
 """The environment variable that names the event of a process's group."""
 REPLACEABLE_HANDLERS = ("semraft.", "clearml.")
 """The packages whose handlers are not the caller's choice. ClearML's would exit before a run has saved."""
+_get_system_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
 
 
 def free_signals(numbers: Iterable[signal.Signals]) -> list[signal.Signals]:
@@ -31,12 +33,16 @@ def free_signals(numbers: Iterable[signal.Signals]) -> list[signal.Signals]:
     """
     if threading.current_thread() is not threading.main_thread():
         return []
-    return [number for number in numbers if _is_replaceable(signal.getsignal(number))]
+    return [number for number in numbers if _is_replaceable(number)]
 
 
-def _is_replaceable(handler: object) -> bool:
-    is_default = handler in (signal.SIG_DFL, signal.default_int_handler)
-    return is_default or str(getattr(handler, "__module__", "")).startswith(REPLACEABLE_HANDLERS)
+def _is_replaceable(number: signal.Signals) -> bool:
+    handler = signal.getsignal(number)
+    if handler == signal.SIG_DFL:
+        # Python also reports the default after C code, such as `faulthandler`, has installed a handler.
+        return not _get_system_handler(number)
+    is_own = str(getattr(handler, "__module__", "")).startswith(REPLACEABLE_HANDLERS)
+    return is_own or handler == signal.default_int_handler
 
 
 def absorb_repeated_requests() -> None:

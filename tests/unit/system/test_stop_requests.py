@@ -1,5 +1,6 @@
 """Every polite signal is a request to stop, unless the caller ignores or handles it."""
 
+import faulthandler
 import signal
 import threading
 from unittest.mock import Mock
@@ -30,6 +31,22 @@ def test_a_signal_of_the_caller_is_no_request(number):
             signal.raise_signal(number)
             assert not request.has_arrived()
     handler.assert_called_once()
+
+
+@needs_signals
+@pytest.mark.parametrize("name", ["SIGUSR1", "SIGTERM"])
+def test_a_handler_of_c_code_stays_in_place(name, tmp_path):
+    number = getattr(signal, name)
+    with handling(number, signal.SIG_DFL), open(tmp_path / "stacks.txt", "wb") as stacks:
+        faulthandler.register(number, stacks, all_threads=False)
+        try:
+            with catching_stop_signals(is_impatient=False) as request:
+                signal.raise_signal(number)
+                assert not request.has_arrived()
+            signal.raise_signal(number)
+        finally:
+            faulthandler.unregister(number)
+    assert (tmp_path / "stacks.txt").read_bytes().count(b"most recent call first") == 2
 
 
 @needs_signals
