@@ -17,15 +17,13 @@ from semraft.config import AugmentConfig
 from semraft.sample import FlowSample, Image
 from semraft.system.notices import option
 
-DECODERS = {"libx264": "h264", "libopenh264": "h264", "libvpx-vp9": "vp9"}
+DECODERS = {"libx264": "h264", "libvpx-vp9": "vp9"}
 """The decoder of each encoder. The first encoder that PyAV has is used."""
 PIXEL_FORMAT = "yuv420p"
 FRAMES_PER_S = 30
 """The frame rate of a dashcam. At a given rate factor, x264 quantizes a faster video more coarsely."""
-MIN_SIDE_PX = 16
-"""The side of a macroblock. OpenH264 refuses smaller frames."""
-VP9_LEVELS_PER_CRF = 63 / 51
-"""The ratio of VP9's range of quality levels to H.264's."""
+VP9_QUANTIZERS = {1: 0, 10: 12, 24: 35, 30: 46, 36: 56, 51: 63}
+"""For some rate factors of x264, the quantizer with which VP9 changes synthetic and real frames as much."""
 
 
 def choose_encoder() -> str:
@@ -83,7 +81,7 @@ def compress(images: Sequence[Image], crf: float, encoder: str) -> list[Image]:
     """
     height, width = images[0].shape[:2]
     # The colors have half the resolution, which needs even sides.
-    padded_height, padded_width = (max(side + side % 2, MIN_SIDE_PX) for side in (height, width))
+    padded_height, padded_width = (side + side % 2 for side in (height, width))
     padding = ((0, padded_height - height), (0, padded_width - width), (0, 0))
     encoding = _open_codec(encoder, "w")
     encoding.height, encoding.width = padded_height, padded_width
@@ -120,7 +118,7 @@ def _encoder_options(encoder: str, crf: float) -> dict[str, str]:
     if encoder == "libx264":
         parameters = "scenecut=0:cpu-independent=1"
         return {"crf": f"{crf:.2f}", "preset": "veryfast", "bf": "0", "x264-params": parameters}
-    if encoder == "libopenh264":
-        return {"rc_mode": "off", "qmin": str(round(crf)), "qmax": str(round(crf))}
-    level = round(crf * VP9_LEVELS_PER_CRF)
-    return {"crf": str(level), "b": "0", "deadline": "realtime", "cpu-used": "7", "lag-in-frames": "0"}
+    # VP9's own rate factor spares the first frames of a video, so its quantizer is fixed instead.
+    quantizer = round(np.interp(crf, list(VP9_QUANTIZERS), list(VP9_QUANTIZERS.values())))
+    quality = dict.fromkeys(("crf", "qmin", "qmax"), str(quantizer))
+    return quality | {"b": "0", "deadline": "realtime", "cpu-used": "7", "lag-in-frames": "0"}

@@ -16,7 +16,6 @@ from semraft.data.loader import training_batches, training_sample
 from tests.helpers import make_sample
 from tests.unit.data.memory_dataset import CONFIG, assert_same, make_dataset
 
-ENCODERS = [name for name in DECODERS if name in av.codecs_available]
 ALWAYS = AugmentConfig(compression_probability=1.0)
 SHIFT_PX = 5
 
@@ -40,7 +39,6 @@ def changed_fields(sample, other) -> set[str]:
     return {name for name in names if not np.array_equal(getattr(sample, name), getattr(other, name))}
 
 
-@pytest.mark.skipif("libx264" not in ENCODERS, reason="the faintness of the texture is chosen for x264")
 def test_the_second_frame_repeats_the_first_on_a_faint_moving_texture():
     texture = faint_texture()
     sample = make_sample(np.random.default_rng(0), 96, 160)
@@ -53,7 +51,7 @@ def test_the_second_frame_repeats_the_first_on_a_faint_moving_texture():
     assert changed_fields(sample, pair) == {"image1", "image2"}
 
 
-@pytest.mark.parametrize("encoder", ENCODERS)
+@pytest.mark.parametrize("encoder", DECODERS)
 @pytest.mark.parametrize("size", [(37, 53), (48, 33), (1, 3)])
 def test_frames_of_any_size_keep_their_order_colors_and_positions(encoder, size):
     red, blue = np.zeros((2, *size, 3), np.uint8)
@@ -66,12 +64,20 @@ def test_frames_of_any_size_keep_their_order_colors_and_positions(encoder, size)
     assert [result.sum(axis=2).argmax() for result in results] == [0, size[0] * size[1] - 1]
 
 
-@pytest.mark.parametrize("encoder", ENCODERS)
+@pytest.mark.parametrize("encoder", DECODERS)
 def test_a_higher_rate_factor_loses_more(encoder):
     sample = semraft.open_dataset("world", size=(64, 96))[0]
     images = sample.image1, sample.image2
     errors = [difference(images[1], compress(images, crf, encoder)[1]) for crf in (1, 30, 51)]
     assert errors[0] < errors[1] < errors[2]
+
+
+@pytest.mark.parametrize("crf", [24, 30, 36])
+def test_a_rate_factor_loses_about_as_much_with_each_encoder(crf):
+    sample = semraft.open_dataset("world", size=(128, 256))[0]
+    images = sample.image1, sample.image2
+    errors = [difference(images[1], compress(images, crf, encoder)[1]) for encoder in DECODERS]
+    assert max(errors) < 1.33 * min(errors)
 
 
 def test_a_fraction_of_the_samples_gets_other_images_and_nothing_else_changes():
