@@ -4,16 +4,21 @@ import inspect
 import math
 from collections.abc import Callable, Collection
 from typing import Any
+from weakref import WeakSet
 
-from torch import Tensor
+import torch
+from torch import Tensor, nn
 
 from semraft.models.encoder import STRIDE
+from semraft.ops.image_range import describe_range, has_scaled_levels, normalized_range
 from semraft.ops.kernels.backends import has_autocast
 from semraft.ops.kernels.conv2d import computed_in
-from semraft.ops.kernels.switch import fixed_shape
+from semraft.ops.kernels.switch import fixed_shape, is_transformed
+from semraft.system.notices import warn
 
 MIN_SIZE_PX = 64
 """Minimum height and width. For smaller images, the coarsest of the four pyramid levels is empty."""
+_checked_networks: WeakSet[nn.Module] = WeakSet()
 
 
 def size_multiple_of(network: object) -> int:
@@ -65,6 +70,31 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
         raise ValueError(
             f"flow_init is {tuple(flow_init.shape)}, expected {cells} (1/8 of the image size, rounded up)"
         )
+
+
+def check_range(network: nn.Module, **images: Tensor) -> None:
+    """Raise a ValueError for images that were normalized to 0..1 or -1..1.
+
+    In training, such values may also come from a dark crop, or from a generator that is not trained yet.
+    Training therefore stops only at a certain mistake, and gets a warning if it begins with such images.
+    The check waits for the device, so on a GPU only a network's first call is checked.
+    """
+    if torch.compiler.is_compiling() or is_transformed():
+        return
+    is_first_call = network not in _checked_networks
+    for name, image in images.items():
+        if type(image) not in (Tensor, nn.Parameter) or image.is_meta:
+            return
+        if not (is_first_call or image.device.type == "cpu") or not (value_range := normalized_range(image)):
+            continue
+        is_training = network.training or image.requires_grad
+        is_certain = has_scaled_levels(image) if value_range == "0..1" else name == "image1"
+        if not is_training or (is_certain and not isinstance(image, nn.Parameter)):
+            raise ValueError(describe_range(name, value_range))
+        if network not in _checked_networks:
+            warn(describe_range(name, value_range))
+            _checked_networks.add(network)
+    _checked_networks.add(network)
 
 
 def reject_keywords(names: Collection[str]) -> None:

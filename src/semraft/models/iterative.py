@@ -20,6 +20,7 @@ from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE
 from semraft.models.inputs import (
     check_inputs,
+    check_range,
     even_padding,
     reject_half_weights,
     reject_keywords,
@@ -38,9 +39,8 @@ from semraft.models.refinement import (
 )
 from semraft.models.with_heads import NetworkWithHeads
 from semraft.ops.class_lists import COMMON_LIST
-from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.kernels.conv2d import in_fast_format
-from semraft.ops.kernels.switch import is_tracing, is_transformed
+from semraft.ops.kernels.switch import is_tracing
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
@@ -80,7 +80,7 @@ class IterativeNetwork(NetworkWithHeads):
         self.correlation = correlation
         self.recompute = recompute
         self.validation_updates = self.architecture.validation_updates
-        self._has_checked_range = False
+        self._has_checked_range = False  # Nothing reads this, but the keys of stored jobs include it.
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the matching features at 1/8 resolution of padded images in -1..1."""
@@ -124,13 +124,13 @@ class IterativeNetwork(NetworkWithHeads):
             **unknown: Any other keyword raises a TypeError that shows the right call.
 
         Raises:
-            ValueError: The sizes differ or are too small, `num_updates` is below 1, or required labels are
-                missing.
+            ValueError: The sizes differ or are too small, the images are normalized, `num_updates` is
+                below 1, or required labels are missing.
         """
         reject_keywords(unknown)
         num_updates = self.architecture.num_updates if num_updates is None else num_updates
         check_inputs(image1, image2, num_updates, flow_init)
-        self._check_range(image1, image2)
+        check_range(self, image1=image1, image2=image2)
         if not with_flow:
             logits1 = self.segment(image1)
             logits2 = logits1 if image2 is image1 else self.segment(image2)
@@ -240,6 +240,7 @@ class IterativeNetwork(NetworkWithHeads):
         if self.decoder is None:
             raise ValueError("the network has no decoder: add one with `semraft train files-segmentation`")
         check_inputs(images, images, 1, None)
+        check_range(self, images=images)
         padded = self._prepare_images(images)
         return self._unpad(self._decode(self._checked_features(padded), padded), images)
 
@@ -317,26 +318,6 @@ class IterativeNetwork(NetworkWithHeads):
         inputs = (features, images) if reads_images else (features,)
         logits: Tensor = required(self.decoder)(*inputs)
         return logits
-
-    def _check_range(self, image1: Tensor, image2: Tensor) -> None:
-        """Reject a first image in -1..1, and warn once about any other image that seems to be normalized.
-
-        Such an image may be merely dark, or come from a generator that is not trained yet. The check waits
-        for the device, so on a GPU only the first call is checked.
-        """
-        if torch.compiler.is_compiling() or is_transformed() or type(image1) not in (Tensor, nn.Parameter):
-            return
-        is_on_cpu = image1.device.type == "cpu"
-        if image1.is_meta or (self._has_checked_range and not is_on_cpu):
-            return
-        value_range1 = normalized_range(image1)
-        if value_range1 == "-1..1" and not isinstance(image1, nn.Parameter):
-            raise ValueError(describe_range("image1", value_range1))
-        if not self._has_checked_range:
-            value_range = value_range1 or normalized_range(image2)
-            if value_range:
-                warn(describe_range("image1" if value_range1 else "image2", value_range))
-            self._has_checked_range = bool(value_range) or not is_on_cpu
 
     @property
     def architecture(self) -> Architecture:

@@ -9,6 +9,8 @@ MAX_NORMALIZED = 3.0
 """Upper bound on the magnitude of normalized values. ImageNet's mean and deviation give up to 2.64."""
 MAX_OVERSHOOT = 1.5
 """The largest value of an image in 0..1. A generator's output and bicubic resizing can exceed 1."""
+MIN_LEVELS = 20
+"""Interpolating a dark image gives fewer distinct multiples of 1/255 than this."""
 
 
 @torch.no_grad()
@@ -27,7 +29,17 @@ def normalized_range(image: Tensor) -> Literal["", "-1..1", "0..1"]:
     return "0..1" if highest <= MAX_OVERSHOOT and bool(image.frac().any()) else ""
 
 
+@torch.no_grad()
+def has_scaled_levels(image: Tensor) -> bool:
+    """Return whether an image consists of many gray levels divided by 255, as `ToTensor` returns them."""
+    levels = 255 * image.float()
+    return bool((levels - levels.round()).abs().max() < 1e-3) and len(levels.round().unique()) >= MIN_LEVELS
+
+
 def describe_range(name: str, value_range: str) -> str:
     """Return the message for an argument whose `normalized_range` is `value_range`."""
     fix = "(image + 1) * 127.5" if value_range == "-1..1" else "image * 255"
-    return f"{name} seems to be normalized to {value_range}: expected RGB values in 0..255, such as {fix}"
+    return (
+        f"{name} seems to be normalized to {value_range}: expected RGB values in 0..255, such as {fix}; "
+        "if it is an almost black image, pass image.clamp(min=0).round()"
+    )

@@ -14,6 +14,8 @@ import torch
 import semraft
 from semraft.config import ModelConfig
 from semraft.config.architectures import ARCHITECTURES
+from semraft.models.custom import CustomNetwork
+from semraft.models.inputs import check_range
 from semraft.models.layouts import build_empty_model
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
@@ -128,9 +130,9 @@ def test_the_range_of_the_first_images_is_checked_on_any_accelerator():
     normalized = torch.linspace(-1, 1, 9)
     with patch.object(torch.Tensor, "device", PropertyMock(return_value=torch.device("mps"))):
         with pytest.raises(ValueError, match=r"-1\.\.1"):
-            model._check_range(normalized, normalized)
-        model._check_range(255 * normalized.abs(), 255 * normalized.abs())
-        model._check_range(normalized, normalized)  # Later calls do not wait for the device.
+            check_range(model, image1=normalized)
+        check_range(model, image1=255 * normalized.abs())
+        check_range(model, image1=normalized)  # Later calls do not wait for the device.
 
 
 def test_a_plugins_network_can_recompute_its_features(frames):
@@ -220,13 +222,27 @@ def test_a_subclass_gets_only_the_keywords_that_its_forward_names(frames):
 @pytest.mark.parametrize(
     ("name", "scale", "shift"), [("image2", 1, 0), ("image2", 2, -1), ("image1", 1.02, 0)]
 )
-def test_a_normalized_image_gets_one_warning_also_after_a_correct_call(name, scale, shift, generator):
-    model = semraft.raft_tiny()
+def test_a_normalized_image_is_refused_also_after_a_correct_call(name, scale, shift, generator):
+    model = semraft.raft_tiny().eval()
     image = torch.rand(1, 3, 64, 72, generator=generator)
     right = {"image1": 255 * image, "image2": 255 * image, "num_updates": 1}
-    wrong = right | {name: scale * image + shift}
     model(**right)
-    with pytest.warns(semraft.SemraftWarning, match=f"^{name} .*255"):
-        model(**wrong)
+    with pytest.raises(ValueError, match=f"^{name} .*255"):
+        model(**right | {name: scale * image + shift})
+
+
+class Difference(torch.nn.Module):
+    def forward(self, image1, image2, num_updates):
+        return [(image2 - image1)[:, :2]]
+
+
+@pytest.mark.parametrize("build", [semraft.raft_tiny, lambda: CustomNetwork(Difference())])
+def test_training_stops_at_images_of_to_tensor_but_not_at_dark_crops(build, generator):
+    model = build().train()
+    image = torch.randint(256, (2, 3, 64, 72), generator=generator)
+    dark = torch.nn.functional.interpolate((image[..., :22, :24] > 200).float(), (64, 72), mode="bilinear")
+    model(image.float(), image.float(), 1)
     with warnings.catch_warnings(action="error"):
-        model(**wrong)
+        model(dark, 0.7 * dark, 1)
+    with pytest.raises(ValueError, match="255"):
+        model(image / 255, image / 255, 1)
