@@ -5,7 +5,6 @@ import os
 import platform
 import re
 import subprocess
-import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -28,6 +27,7 @@ from semraft.ops.kernels.backends import cpu_by_default
 from semraft.ops.kernels.conv2d import exact_float32
 from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
+from semraft.system import notices
 from semraft.system.engine.tasks import SlotFailed
 from semraft.system.full_memory import FREE_THE_GPU, is_gpu_full
 from semraft.system.limits import CORES, usable_cores, usable_memory
@@ -320,7 +320,7 @@ def environment_record(device: torch.device, precision: str, processes: Processe
         "processes": processes.count,
         "threads": torch.get_num_threads(),
         "commit": _commit(),
-        "command": sys.argv,
+        "command": list(notices.command),
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
     }
 

@@ -100,7 +100,8 @@ def test_a_checkpoint_or_run_that_names_a_plugin_imports_nothing(call):
         "evaluate run/checkpoints/last.pt --dataset world --pairs 1",
     ):
         output = call(command, 2)
-        assert f"--plugin {Path('mine.py').resolve()}" in output
+        # A checkpoint records only the name of the file.
+        assert f"--plugin {'mine.py' if 'last.pt' in command else Path('mine.py').resolve()}" in output
         assert output.count("\n") == 1
     call("diagnose run")
     with pytest.raises(ValueError, match="--plugin"):

@@ -87,7 +87,7 @@ def test_weights_keep_their_identity_and_their_history_in_any_place():
     whole = semraft.open_dataset("files", "yard", "train")
     scored, by_default = (select_pairs(whole, files, "0.25", None, False)[0] for files in (["copy.pt"], []))
     assert [pair.id for pair in scored.pairs] == held_out != [pair.id for pair in by_default.pairs]
-    assert "fine-tuned from a.safetensors" in training_overlap("copy.pt", scored)
+    assert "fine-tuned from an earlier checkpoint" in training_overlap("copy.pt", scored)
 
 
 def test_a_study_without_a_validation_set_does_not_start(capsys):

@@ -205,7 +205,7 @@ def test_the_job_of_a_study_finds_the_modules_of_the_working_directory_last(monk
 
 
 @pytest.mark.parametrize("file", ["shared.safetensors", "shared.pt"])
-def test_converted_weights_name_no_folder_or_scene_and_recognize_their_data(file, tmp_path, capsys):
+def test_weights_name_no_folder_or_scene_and_recognize_their_data(file, tmp_path, capsys):
     Path("yard").rename("acme-yard")
     table = Path("acme-yard/pairs.csv")
     table.write_text(table.read_text("utf-8").replace(",scene", ",acme").replace("acme,", "scene,"), "utf-8")
@@ -215,10 +215,13 @@ def test_converted_weights_name_no_folder_or_scene_and_recognize_their_data(file
     train("second", model={"weights": "acme-first"}, **options)
     assert run(["convert", "second", file, "--plugin", "acme/net.py"]) == 0
     content = Path(file).read_bytes()
+    content += Path("second/checkpoints/best.pt").read_bytes()
     assert [name for name in (b"acme", tmp_path.name.encode()) if name in content] == []
     training, validation = (semraft.open_dataset("files", "acme-yard", split) for split in ("train", "val"))
     assert "4 of the 4 scored pairs" in training_overlap(file, training)
     assert not training_overlap(file, validation)
+    Path("second/checkpoints/best.pt").rename("copy.pt")
+    assert "4 of the 4 scored pairs" in training_overlap("copy.pt", training)
     Path("acme/acme_core/size.py").write_text("CHANNELS = 2 * 3", "utf-8")
     semraft.load(file, plugins=["acme/net.py"])
     assert "acme_core/size.py" in capsys.readouterr().err

@@ -15,6 +15,7 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft import distributed, runtime
+from semraft.cli.messages import command_messages
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import Prediction
 from semraft.system.notices import SemraftWarning
@@ -282,6 +283,14 @@ def test_the_record_says_what_it_ran_on() -> None:
     assert record["precision"] == "float32"
     assert record["processes"] == 1
     assert {"semraft", "numpy", "opencv", "python", "commit", "command", "started"} <= record.keys()
+
+
+def test_the_record_has_only_semrafts_own_command(monkeypatch) -> None:
+    monkeypatch.setattr("sys.argv", ["program.py", "--password", "secret"])
+    with command_messages(["train", "world-base"]):
+        record = runtime.environment_record(CPU, "float32", distributed.Processes())
+    assert record["command"] == ["semraft", "train", "world-base"]
+    assert runtime.environment_record(CPU, "float32", distributed.Processes())["command"] == []
 
 
 @pytest.mark.extended

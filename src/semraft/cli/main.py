@@ -201,7 +201,7 @@ def run(arguments: Sequence[str]) -> int:
         return 2
     try:
         plugins, options = split_plugins(arguments[words:])
-        with command_messages(), command_plugins(command, plugins, options):
+        with command_messages(arguments), command_plugins(command, plugins, options):
             function = COMMANDS[command]
             options = translate_spellings(command, function, options)
             if HELP_FLAGS & set(options) and command != "train":  # Its help depends on the recipe.

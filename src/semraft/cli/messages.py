@@ -3,7 +3,7 @@
 import logging
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from semraft.system import notices
@@ -30,7 +30,7 @@ def show_warning(message: Warning | str, category: type[Warning], *location: obj
 
 
 @contextmanager
-def command_messages() -> Iterator[None]:
+def command_messages(arguments: Sequence[str] = ()) -> Iterator[None]:
     """Make the library name options instead of arguments, and print its notices and progress messages.
 
     The notices are part of a command's output, so they are printed whatever the warning filters are. Any
@@ -39,6 +39,8 @@ def command_messages() -> Iterator[None]:
     logger, handler = notices.logger, _StderrHandler()
     before = notices.is_command_line, logger.level, logger.propagate, logger.handlers
     notices.is_command_line, logger.propagate, logger.handlers = True, False, [handler]
+    outer_command = notices.command
+    notices.command = ("semraft", *arguments)
     logger.setLevel(logging.INFO)
     try:
         with warnings.catch_warnings(action="default", category=notices.SemraftWarning):
@@ -53,4 +55,5 @@ def command_messages() -> Iterator[None]:
             raise
     finally:
         notices.is_command_line, level, logger.propagate, logger.handlers = before
+        notices.command = outer_command
         logger.setLevel(level)

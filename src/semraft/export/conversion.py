@@ -20,7 +20,7 @@ from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network
-from semraft.models.training_history import HISTORY
+from semraft.models.training_history import HISTORY, history_of
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES
 from semraft.storage.atomic import trial_path, write_bytes
@@ -121,7 +121,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         notes["plugins"] = json.dumps(plugins) if out.suffix == ".safetensors" else plugins
     if untrained := list(model.untrained_heads):
         notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
-    if history := portable_history(model.source):
+    if history := portable_history(history_of(model.source)):
         notes[HISTORY] = history
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None

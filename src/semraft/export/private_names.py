@@ -1,5 +1,6 @@
 """Removal of the names of a user's folders and scenes from weights that may be published."""
 
+import copy
 import json
 import re
 from pathlib import PureWindowsPath
@@ -9,8 +10,7 @@ import torch
 from torch import Tensor
 
 from semraft.data.identity import scene_digests
-from semraft.models.training_history import history_of
-from semraft.runs.schema import TrainedScenes
+from semraft.runs.schema import Stage, TrainedScenes
 from semraft.storage.hashes import digest_name
 from semraft.storage.shipped.hugging_face import is_repository
 from semraft.storage.shipped.public import identify
@@ -18,11 +18,12 @@ from semraft.storage.user_code import PluginRecord
 
 BACKBONE = "backbone.description"
 """The end of the name of the tensor that describes a decoder's backbone."""
+FRACTION = re.compile(r"0?[.,]\d+")
 
 
-def portable_history(weights: str) -> str:
+def portable_history(history: list[Stage]) -> str:
     """Return the value of HISTORY for a file that may be published."""
-    stages = history_of(weights)
+    stages = copy.deepcopy(history)
     for number, stage in enumerate(stages):
         name = PureWindowsPath(stage["weights"]).name
         is_public = "trained_on" in stage and identify(name) is not None
@@ -36,8 +37,10 @@ def portable_history(weights: str) -> str:
 
 
 def _portable_data(data: dict[str, Any]) -> dict[str, Any]:
-    """Clear the paths in a `DataConfig`, and number the datasets that are named like `files-night`."""
-    data = data | {"root": "", "split": "", "shapes": data.get("shapes", {}) | {"textures": ""}}
+    """Clear the paths and names in a `DataConfig`, and number the datasets named like `files-night`."""
+    shapes = data.get("shapes", {}) | {"textures": ""}
+    split = data.get("split", "") if FRACTION.fullmatch(data.get("split", "")) else ""
+    data = data | {"root": "", "split": split, "no_truth_in": [], "shapes": shapes}
     numbers: dict[str, int] = {}
 
     def number_dataset(name: re.Match[str]) -> str:
@@ -59,9 +62,9 @@ def portable_plugin(plugin: PluginRecord) -> PluginRecord:
 
 def portable_tensors(tensors: dict[str, Tensor]) -> dict[str, Tensor]:
     """Replace the folder from which a backbone was loaded by the digest of its path."""
-    return tensors | {
-        name: _portable_backbone(tensor) for name, tensor in tensors.items() if name.endswith(BACKBONE)
-    }
+    portable = copy.copy(tensors)  # A state dict also has the versions of its modules.
+    portable |= {name: _portable_backbone(tensors[name]) for name in tensors if name.endswith(BACKBONE)}
+    return portable
 
 
 def _portable_backbone(description: Tensor) -> Tensor:

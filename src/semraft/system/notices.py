@@ -19,6 +19,8 @@ logger = logging.getLogger("semraft")
 
 is_command_line = False
 """Whether the caller is the command `semraft`, whose users know options and not arguments."""
+command: tuple[str, ...] = ()
+"""The words of that command. `sys.argv` may belong to a calling program, and hold its secrets."""
 
 _FLAGS = {"plugins": "--plugin", "cut": "--frames and --every"}
 """The arguments whose command-line options have other names."""

@@ -17,6 +17,7 @@ from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
+from semraft.export.private_names import portable_history
 from semraft.losses.terms import TERMS
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
@@ -277,7 +278,7 @@ def _begin(
             _write_run(run, config, prepared.record | _describe_code(state, prepared.without_gradient))
         if state.step < config.optim.steps:
             record_video_encoder(run, config.data, state.step)
-        state._history = json.dumps(history_of_run(run))
+        state._history = portable_history(history_of_run(run))
         if prepared.record is not None:
             keep_start(state, run, config)
         _record_classes(run, state)

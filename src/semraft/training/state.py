@@ -13,6 +13,7 @@ from torch.nn.parallel import DistributedDataParallel
 from semraft import runtime
 from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
+from semraft.export.private_names import portable_plugin, portable_tensors
 from semraft.losses.schedules import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.heads import is_of_head
@@ -135,7 +136,7 @@ class TrainingState:
         return True
 
     def save(self, path: Path, config: RunConfig) -> None:
-        """Write a checkpoint atomically.
+        """Write a checkpoint atomically, without the names of the user's folders and scenes.
 
         The key "model" holds the weights to use, which are the moving average if there is one. In that case
         "unaveraged" holds the optimizer's weights, which a resumed run also needs.
@@ -149,7 +150,7 @@ class TrainingState:
             **validated,
             **(self.model.initial_settings or {}),
             "step": self.step,
-            "model": self.scored.state_dict(),
+            "model": portable_tensors(self.scored.state_dict()),
             "optimizer": self.optimizer.state_dict(),
             "scaler": self.scaler.state_dict(),
             "window": self.window,
@@ -164,11 +165,11 @@ class TrainingState:
         if self.model.predicts_mixtures:
             saved["flow_loss"] = self.model.flow_loss
         if self.plugins:
-            saved["plugins"] = self.plugins
+            saved["plugins"] = [portable_plugin(plugin) for plugin in self.plugins]
         if self._history:
             saved[HISTORY] = self._history
         if self.average is not None:
-            saved["unaveraged"] = self.model.state_dict()
+            saved["unaveraged"] = portable_tensors(self.model.state_dict())
         # Serialize in memory first, because torch.save hides the cause if the disk is full.
         packed = io.BytesIO()
         torch.save(saved, packed)
