@@ -60,6 +60,11 @@ def test_a_subset_is_scored_on_its_pairs(tmp_path):
             semraft.evaluate("dis", wrong)
 
 
-def test_scores_of_augmented_pairs_get_a_warning(tmp_path):
-    with pytest.warns(semraft.SemraftWarning, match="transform"):
+def test_scores_of_augmented_pairs_are_refused(tmp_path):
+    with pytest.raises(ValueError, match="transform"):
         semraft.evaluate("zero", Subset(open_yard(tmp_path, transform=semraft.Augment(SIZE)), [0]))
+
+
+def test_a_label_table_for_an_open_dataset_is_refused(tmp_path):
+    with pytest.raises(ValueError, match="open_dataset"):
+        semraft.evaluate("zero", open_yard(tmp_path), label_table="camvid")

@@ -127,11 +127,13 @@ def evaluate(
     if not isinstance(dataset, str):
         dataset = _to_flow_dataset(dataset)
         if is_augmented(dataset):
-            warn(f"{dataset.name} is augmented, so its scores are random: open it again without `transform`")
+            raise ValueError(
+                f"{dataset.name} is augmented, so its scores are random: open it again without `transform`"
+            )
     if not isinstance(dataset, str) and (size or photographs or split != "val"):
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
     if not isinstance(dataset, str) and label_table not in (None, dataset.label_table):
-        warn("label_table has no effect on a dataset that is already open: pass it to open_dataset")
+        raise ValueError("label_table cannot change a dataset that is already open: pass it to open_dataset")
     files = ScoreFiles(expand_home(json), expand_home(per_sample))
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)

@@ -74,7 +74,9 @@ class ObjectReading:
             object.__setattr__(self, "object_classes", classes)
         formats = ("auto", *get_args(MaskFormat), *get_args(TextFormat))
         if self.objects_format not in formats:
-            warn(f"{option('objects_format', self.objects_format)} is unknown: use {', '.join(formats)}")
+            raise ValueError(
+                f"{option('objects_format', self.objects_format)} is unknown: use {', '.join(formats)}"
+            )
         for name in ("detect_every", "objects_step"):
             if (value := getattr(self, name)) is not None and value < 1:
                 raise ValueError(f"{option(name)} is {value}: expected 1 or more")

@@ -19,7 +19,6 @@ from semraft.losses.flow_loss import pixel_losses, supervised_pixels, uses_mixtu
 from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
 from semraft.ops.classes import THINGS
 from semraft.sample import MAX_FLOW_PX, required, trusted_pixels
-from semraft.system.notices import warn
 
 MIN_FRAC = 0.01
 """The divisor is at least this fraction of the supervised pixels, which limits the weight of one pixel."""
@@ -86,8 +85,8 @@ def _weights_by_id(classes: object) -> dict[int, Any]:
             raise _wrong_classes(classes)
         weights[int(class_id)] = weight
     if len(weights) < len(entries):
-        warn(
-            f"classes is {reprlib.repr(classes)}, in which a repeated id counts once: if these are the "
+        raise ValueError(
+            f"classes is {reprlib.repr(classes)}, which repeats an id: if these are the "
             "weights of the classes, pass {id: weight}, such as dict(enumerate(weights))"
         )
     return weights

@@ -9,7 +9,7 @@ from semraft.config.recipes import RECIPES
 from semraft.plugins.loading import registries
 from semraft.plugins.registry import defines_network
 from semraft.storage.shipped.public import find_downloadable
-from semraft.system.notices import inform, warn
+from semraft.system.notices import inform
 
 GRADIENT_SCALES: dict[FlowLoss, float] = {"l1": 1.0, "laplace-mixture": 0.5}
 """The size of each flow loss's gradient where the flow is certain. The mixture averages the two components of
@@ -93,7 +93,7 @@ def _skip_feature_terms(config: RunConfig) -> RunConfig:
     kept = without_feature_terms(config.loss.terms)
     for term in config.loss.terms:
         if term not in kept:
-            warn(
+            inform(
                 f"the recipe's loss term {term.name!r} needs the features of a semraft.IterativeNetwork: "
                 f"skipped for {config.model.arch!r}"
             )

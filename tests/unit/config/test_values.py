@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from semraft import Camera, ObjectOptions, SemraftWarning
+from semraft import Camera, ObjectOptions
 from semraft.api.training import _apply_options
 from semraft.cli.options import run_config
 from semraft.config import RunConfig, changed, to_json
@@ -46,7 +46,7 @@ def test_an_invalid_term_has_the_same_error_after_an_equal_sign(words):
 def test_classes_may_be_one_name_or_numbers():
     assert ObjectOptions(object_classes="car").object_classes == ("car",)
     assert ObjectOptions(object_classes=[2, "bus"]).object_classes == ("2", "bus")
-    with pytest.warns(SemraftWarning, match="centers"):
+    with pytest.raises(ValueError, match="centers"):
         ObjectOptions(objects_format="center")
 
 

@@ -31,10 +31,9 @@ def test_ids_and_weights_may_come_from_arrays(classes):
     assert semraft.losses.class_weight(FLOW, 0 * FLOW, IDS, IDS > 0, classes).item() == pytest.approx(2)
 
 
-def test_a_repeated_id_counts_once_with_a_warning():
-    with pytest.warns(semraft.SemraftWarning, match=re.escape("{id: weight}")):
-        loss = semraft.losses.class_weight(FLOW, 0 * FLOW, IDS, IDS > 0, [1, 2, 2, 1])
-    assert loss.item() == pytest.approx(2)
+def test_a_repeated_id_is_refused():
+    with pytest.raises(ValueError, match=re.escape("{id: weight}")):
+        semraft.losses.class_weight(FLOW, 0 * FLOW, IDS, IDS > 0, [1, 2, 2, 1])
 
 
 def test_the_error_for_a_pyramid_names_both_sizes():
