@@ -8,7 +8,7 @@ from typing import Any
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU, OF_HEADS
 from semraft.runs.directory import METRICS
-from semraft.runs.schema import MetricsLine
+from semraft.runs.schema import TRAIN_SUFFIX, MetricsLine
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_lines
 
@@ -114,7 +114,11 @@ def deciding_score(scores: Sequence[ValidationScore]) -> ValidationScore:
     """Return the score that selects best.pt: the first set with ground truth, or else the first set.
 
     If the flow is frozen, only the scores of the heads count, and without any the error is infinite.
+    It is also infinite if only training pairs were scored.
     """
+    if not (held_out := [score for score in scores if not score.split.endswith(TRAIN_SUFFIX)]):
+        return replace(scores[0], error=math.inf)
+    scores = held_out
     of_heads = _of_trained_heads(scores[0].heads)
     preferred = (score for metric in of_heads or (EPE,) for score in scores if score.metric == metric)
     return next(preferred, replace(scores[0], error=math.inf) if of_heads else scores[0])

@@ -6,7 +6,7 @@ has to train on this machine is refused if none of its data opens.
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from semraft.config import DataConfig
@@ -28,6 +28,7 @@ from semraft.studies.preflight import started_jobs
 from semraft.studies.study import Study
 from semraft.system.notices import option, warn
 from semraft.training import run_data
+from semraft.training.checks.validation_pairs import name_training_splits, refuse_trained_pairs
 from semraft.training.head_training import adapt_to_heads
 from semraft.training.records.data_changes import find_changes, find_lost_scores
 from semraft.training.records.refused_files import read_refused_files
@@ -36,6 +37,7 @@ from semraft.training.records.release import (
     release_of_run,
     release_of_study,
     selected_other_pairs,
+    validated_on_training_pairs,
 )
 from semraft.training.required_roles import join_roles, recorded_roles, required_by
 
@@ -70,6 +72,8 @@ def check_data(
         opened = _open_variants(
             study, [*started, *unfinished], required, needs_one=is_local and bool(unfinished)
         )
+        if not validated_on_training_pairs(release):
+            opened = _separate_validation(study, opened, new)
         changes = _find_changes(study, started, opened, unfinished) + plugin_changes(study, folder)
         if new:
             _require_same_samples(study, opened)
@@ -114,6 +118,17 @@ def _open(config: DataConfig, required: RequiredRoles) -> _Data | Exception:
     except (ValueError, OSError) as error:
         return error
     return _Data(training=training, validation=validation, left_out=left_out)
+
+
+def _separate_validation(study: Study, opened: dict[str, _Data], new: Collection[str]) -> dict[str, _Data]:
+    """Name the splits as the runs do, and refuse training pairs in the validation of the `new` variants."""
+    separated: dict[_Data, _Data] = {}
+    for variant, data in opened.items():
+        config = study.variants[variant].data
+        separated.setdefault(data, replace(data, validation=name_training_splits(config, data.validation)))
+    for config, data in {study.variants[name].data: opened[name] for name in new if name in opened}.items():
+        refuse_trained_pairs(config, data.training, separated[data].validation)
+    return {variant: separated[data] for variant, data in opened.items()}
 
 
 def _find_changes(

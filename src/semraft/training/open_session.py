@@ -41,6 +41,7 @@ from semraft.training import run_data
 from semraft.training.checks.decoder_classes import label_warnings, settle_classes
 from semraft.training.checks.gradient_checks import terms_on_frozen_encoder, try_shares
 from semraft.training.checks.plugin_checks import try_plugin_parts, try_validation_pair
+from semraft.training.checks.validation_pairs import separate_validation
 from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.decoded_fields import for_training, for_validation
 from semraft.training.gradient_sums import NoShare
@@ -183,6 +184,7 @@ def _prepare(
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
+    validation = separate_validation(run, config.data, training, validation, recorded)
     if recorded and config.data.root != load_config(run / directory.CONFIG).data.root:
         run_data.require_same_roots(config.data, validation, recorded)
     validation = run_data.without_left_out(validation, recorded)
@@ -268,6 +270,8 @@ def _begin(
     state.plugins = used_plugins(replace(config, loss=asked.loss))
     if processes.is_main:
         inform(runtime.describe_device(device, config.precision, processes, prepared.feeding.workers))
+        if prepared.record is not None and config.model.weights:
+            inform(f"initial weights: {config.model.weights}")
         if prepared.record is None:
             state.truncate_records(run)
             record_code_changes(run, state, config, prepared.without_gradient)

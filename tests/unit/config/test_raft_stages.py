@@ -100,8 +100,8 @@ def test_both_stages_run_one_after_the_other(root: Path, tmp_path: Path) -> None
     toy = ["--data.root", str(root), "--data.crop", "64", "64", "--data.small-frames", "enlarge"]
     toy += ["--optim.steps", "2", "--optim.batch", "2", "--num-updates", "1", "--validation-updates", "1"]
     for recipe, weights, validated in (
-        ("sintel", "small", {"sintel-val", "sintel-final-val"}),
-        ("kitti", str(tmp_path / "sintel"), {"kitti"}),
+        ("sintel", "small", {"sintel-train", "sintel-final-train"}),
+        ("kitti", str(tmp_path / "sintel"), {"kitti-train"}),
     ):
         run = tmp_path / recipe
         assert main.run(["train", recipe, *toy, "--model.weights", weights, "--output", str(run)]) == 0

@@ -9,7 +9,7 @@ from semraft.config.formats import IMAGE_FORMATS
 from semraft.plugins.records import plugin_options_of
 from semraft.results.diagnosis.commands import evaluate_command
 from semraft.runs.directory import CHECKPOINTS, VERDICT
-from semraft.runs.schema import TRAIN_SUFFIX, VerdictFile
+from semraft.runs.schema import VerdictFile
 from semraft.runs.scores import (
     EPE,
     HEAD_TITLES,
@@ -73,7 +73,7 @@ def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) ->
     """Suggest `diagnose` for an unhealthy run, `evaluate` if there is ground truth, or else `predict`."""
     if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
         return shell_command("semraft", "diagnose", run)
-    if best is not None and best.metric != PHOTOMETRIC and not best.split.endswith(TRAIN_SUFFIX):
+    if best is not None and best.metric != PHOTOMETRIC:
         model = config.model
         is_tuned = model.weights and not (model.has_plugin_weights or model.has_frozen_flow)
         initial = [Path(model.weights)] if is_tuned else []

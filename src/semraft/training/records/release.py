@@ -9,6 +9,7 @@ from semraft.runs.study_layout import RUNS, START, STUDY, Membership, outermost_
 from semraft.storage.records import read_json
 
 _SELECTS_PAIRS_ALIKE_SINCE = (0, 11)
+_SEPARATES_VALIDATION_SINCE = (0, 20)
 
 
 def release_of_run(run: Path) -> str:
@@ -20,7 +21,7 @@ def release_of_run(run: Path) -> str:
 def release_of_study(folder: Path) -> str:
     """Return the release that began the first run of a study or of its starts."""
     folder = outermost_study(folder)
-    runs = _begun_runs(folder)
+    runs = begun_runs(folder)
     if not runs:
         return semraft.__version__
     # Before 0.9.0, only the runs recorded their release.
@@ -40,10 +41,16 @@ def selected_other_pairs(release: str) -> bool:
     return _release_number(release) < _SELECTS_PAIRS_ALIKE_SINCE
 
 
+def validated_on_training_pairs(release: str) -> bool:
+    """Return whether a release let training pairs count as validation. Its runs and studies keep them."""
+    return _release_number(release) < _SEPARATES_VALIDATION_SINCE
+
+
 def _release_number(release: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", release)[:2]))
 
 
-def _begun_runs(study: Path) -> list[Path]:
-    of_start = _begun_runs(study / START) if (study / START).is_dir() else []
+def begun_runs(study: Path) -> list[Path]:
+    """Return the runs of a study and of its starts that have written their records."""
+    of_start = begun_runs(study / START) if (study / START).is_dir() else []
     return [*of_start, *(file.parent for file in study.glob(f"{RUNS}/*/{ENVIRONMENT}"))]
