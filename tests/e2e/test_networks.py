@@ -207,7 +207,7 @@ def protocol(config):
     ],
 )
 def test_a_recipe_follows_the_network_once_and_keeps_what_the_user_chose(options, expected):
-    config = run_config(RECIPES["viper-v1"].config, options.split(), "train")
+    config = run_config(RECIPES["viper-v1"].config, options.split(), "train", began_at_random=True)
     assert protocol(config) == expected
     if "sea-raft" in options:
         assert protocol(run_config(config, ["--model.weights", "sea-raft-spring"], "train")) == expected

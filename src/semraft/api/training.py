@@ -95,7 +95,8 @@ def train(
     with use_plugins(plugins):
         if isinstance(recipe_or_config, RunConfig) and "model" not in options:
             base = config = select_own_weights(config, config)  # Its settings are meant for its network.
-        config = resolve_config(base, config, stated_fields, is_stored=source is not None)
+        began_at_random = resume and (run / CONFIG).exists() and not load_config(run / CONFIG).model.weights
+        config = resolve_config(base, config, stated_fields, source is not None, began_at_random)
         resumption: Resumption = "restart"
         if resume and (run / CONFIG).exists():
             weights = config.model.weights

@@ -109,11 +109,12 @@ def run_config(
     command: str,
     fixed: Sequence[str] = (),
     is_stored: bool = False,
+    began_at_random: bool = False,
 ) -> RunConfig:
     """Parse command-line options and return `default` with their values applied.
 
     The fields in `fixed` keep their values even if the options select a network with other defaults.
-    `is_stored` states that `default` was read from a file, such as the config.json of a run.
+    `resolve_config` describes `is_stored` and `began_at_random`.
     """
     options = _split_at_commas(options)
     named = ""
@@ -135,4 +136,4 @@ def run_config(
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     flags = {word.partition("=")[0] for word in options if word.startswith("--")}
     stated_fields = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
-    return resolve_config(default, config, stated_fields, is_stored)
+    return resolve_config(default, config, stated_fields, is_stored, began_at_random)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from json import dumps
 from pathlib import Path
 from typing import Annotated
@@ -16,7 +17,7 @@ from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.study_file import STUDY
-from semraft.studies.begun_variants import with_begun_variants
+from semraft.studies.begun_variants import has_begun_at_random, with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override
 from semraft.system.notices import warn
@@ -77,10 +78,15 @@ def run(arguments: Sequence[str]) -> int:
         len({(c.num_updates, c.validation_updates) for c in definition.variants.values()}) > 1
     )
     fixed = ("num_updates", "validation_updates") if compares_iterations else ()
+    configure = partial(
+        run_config,
+        options=overrides,
+        command=f"study run {definition.name}",
+        fixed=fixed,
+        began_at_random=has_begun_at_random(folder),
+    )
     with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
-        study = override(
-            definition, lambda config: run_config(config, overrides, f"study run {definition.name}", fixed)
-        )
+        study = override(definition, configure)
         if options.skip_loss_warmup:
             study = override(study, without_loss_warmup)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
@@ -170,5 +176,5 @@ def shipped(json: Json = False, all: All = False) -> None:
     if json:
         print_table(rows, json)
     else:
-        advice = "The original study needs --data.root, and at full size --weights, such as raft-things."
+        advice = "The original study needs --data.root. At full size, it starts from the weights raft-things."
         print_groups(described, [study.name for study in ORIGINAL_STUDIES], all, advice)

@@ -16,6 +16,7 @@ from semraft.cli.spellings import separate_values
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, list_resumable_options
+from semraft.plugins.initial_weights import with_recipe_weights
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
 from semraft.runs.study_layout import study_of
@@ -79,6 +80,8 @@ def train(arguments: Sequence[str]) -> None:
         else:
             raise ValueError(f"unknown recipe {first!r}: `semraft recipes --all` lists all recipes")
         if HELP_FLAGS & set(rest):
+            if first in RECIPES and RECIPES[first].weights:
+                base = with_recipe_weights(base, ())
             print(train_help(named, base, "--help-all" in rest))
             return
         config = run_config(base, rest, f"train {first}", is_stored=first == "--from")

@@ -34,9 +34,13 @@ class Recipe:
     experiment: bool = False
     """Whether `semraft recipes` lists it under "Experiments". Other recipes are grouped by their data."""
     fine_tunes: bool = False
-    """Whether the recipe expects trained weights. A run from random weights then prints a warning."""
+    """Whether the recipe expects trained weights. A random start must then be asked for."""
+    weights: str = ""
+    """The weights that a fine-tuning recipe starts from, unless its configuration or the user names any."""
 
 
+STUDY_WEIGHTS = "raft-things"
+"""The weights that the original study started from."""
 ORIGINAL_V1 = "semantic-v1:1,normalize=valid"
 """The semantic smoothness loss with the original study's ratio to the flow loss."""
 OBJECT_WEIGHT = "class-weight:0.2"
@@ -123,10 +127,11 @@ def _study_recipes() -> dict[str, Recipe]:
     ):
         base = changed(STUDY, data={"train": train, "validation": (*name.split("+"), "kitti")})
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
-        baseline_text = f"fine-tune on {description}; needs --weights"
+        baseline_text = f"fine-tune raft-things on {description}"
         overfit_text = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
         recipes[f"{name}-baseline"] = Recipe(baseline_text, base, experiment="+" in name)
         recipes[f"{name}-overfit-100"] = Recipe(overfit_text, overfit, experiment=True)
+    recipes = _marked(recipes, weights=STUDY_WEIGHTS)
     second_stage = changed(
         STUDY,
         data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
@@ -152,7 +157,11 @@ def _head_recipes() -> dict[str, Recipe]:
     about = "viper-baseline with 6 instead of 12 iterations in training"
     recipes["viper-6-iterations"] = Recipe(about, changed(viper, num_updates=6))
     described = head_recipes.on_viper(viper) | head_recipes.ON_LABELS
-    return recipes | {name: Recipe(*entry) for name, entry in described.items()}
+    recipes |= {name: Recipe(*entry) for name, entry in described.items()}
+    return {
+        name: replace(recipe, weights=recipe.config.model.weights or STUDY_WEIGHTS)
+        for name, recipe in recipes.items()
+    }
 
 
 def _files_recipes() -> dict[str, Recipe]:
@@ -170,12 +179,13 @@ def _files_recipes() -> dict[str, Recipe]:
         checkpoint_every=250,
     )
     terms = along_the_flow(0.4, 0.2, "where=things,mask=forward-backward,ramp=200")
-    description = "fine-tune RAFT on your own files; needs --data.root and --weights"
+    description = "fine-tune the included weights on your own files; needs --data.root"
     return {
-        "files-base": Recipe(description, base),
+        "files-base": Recipe(description, base, weights="small"),
         "files-semantic": Recipe(
             "files-base with signed-distance and census losses on objects",
             with_terms(base, *terms),
+            weights="small",
         ),
         **_unsupervised_recipes(base),
         "files-adapt": Recipe(
@@ -255,7 +265,7 @@ def assign_recipe_names(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
 
 
 def _marked(recipes: dict[str, Recipe], **flags: Any) -> dict[str, Recipe]:
-    """Return the recipes with the flags `experiment` or `fine_tunes` set."""
+    """Return the recipes with other values of `experiment`, `fine_tunes` or `weights`."""
     return {name: replace(recipe, **flags) for name, recipe in recipes.items()}
 
 
@@ -280,11 +290,17 @@ RECIPES = assign_recipe_names(
             fine_tunes=True,
         ),
         "sintel": Recipe(
-            "RAFT's third stage: a mixture with Sintel; needs --weights of things",
+            "RAFT's third stage: fine-tune raft-things on a mixture with Sintel",
             SINTEL,
             fine_tunes=True,
+            weights="raft-things",
         ),
-        "kitti": Recipe("RAFT's last stage: KITTI 2015; needs --weights of sintel", KITTI, fine_tunes=True),
+        "kitti": Recipe(
+            "RAFT's last stage: fine-tune raft-large on KITTI 2015",
+            KITTI,
+            fine_tunes=True,
+            weights="raft-large",
+        ),
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
         **_marked(_study_recipes() | _head_recipes() | _files_recipes(), fine_tunes=True),
         **{

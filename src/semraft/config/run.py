@@ -50,6 +50,9 @@ EXTRA_STEPS = 100
 Conditioning = Literal["none", "truth", "decoder"]
 """The source of the labels that are fed to the context: none, the ground truth, or the network's decoder."""
 
+RANDOM_WEIGHTS = "random"
+"""The value of `model.weights` that asks for a random start. A run records it as an empty text."""
+
 PLUGIN_WEIGHTS = "plugin:"
 """Before the name of an architecture, this stands for the weights that its plugin loads. The name alone could
 also be that of a folder."""
@@ -66,7 +69,9 @@ class ModelConfig:
     it. Without weights, `auto` is large."""
     weights: str = ""
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, a file of semraft,
-    RAFT, SEA-RAFT or torchvision, or the name of a plugin's pretrained network. Default: random weights."""
+    RAFT, SEA-RAFT or torchvision, or the name of a plugin's pretrained network. `random` trains from
+    scratch. Default: the weights that `semraft recipes` names for a fine-tuning recipe, and otherwise random.
+    """
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Whether batch norm statistics are updated. `auto` freezes them if the network is pretrained. A frozen
     encoder always keeps its statistics."""

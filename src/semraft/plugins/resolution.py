@@ -5,16 +5,22 @@ from dataclasses import replace
 from pathlib import Path
 
 from semraft.config import ModelConfig, RunConfig, changed
+from semraft.plugins.initial_weights import is_random_start, with_recipe_weights
 from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
 from semraft.storage.paths import expand_home
 from semraft.storage.shipped import hugging_face, public, shipped_names
+from semraft.system.notices import option
 
 
 def resolve_config(
-    base: RunConfig, config: RunConfig, stated_fields: Collection[str], is_stored: bool
+    base: RunConfig,
+    config: RunConfig,
+    stated_fields: Collection[str],
+    is_stored: bool,
+    began_at_random: bool = False,
 ) -> RunConfig:
-    """Resolve the architecture, a plugin's weights, batch norm and the loss, in this order.
+    """Resolve the architecture, a plugin's or the recipe's weights, batch norm and the loss, in this order.
 
     Args:
         base: The configuration before the options.
@@ -22,14 +28,25 @@ def resolve_config(
         stated_fields: The dotted names of the fields that the user stated. They are kept, even if they equal
             the values of `base`.
         is_stored: Whether `base` was read from a file, such as the config.json of a run.
+        began_at_random: Whether the request continues a run or a study that began from random weights.
     """
     base, config = map(_with_expanded_paths, (base, config))
+    is_random = is_random_start(config)
+    if is_random:
+        config = changed(config, model={"weights": ""})
     has_arch = "model.arch" in stated_fields and config.model.arch != "auto"
     has_other_weights = config.model.weights not in ("", base.model.weights)
     if has_other_weights and not has_arch:
         # The recipe's architecture applies to random weights. Given weights determine the architecture.
         config = changed(config, model={"arch": "auto"})
     config = select_own_weights(base, config, stated_fields, is_stored)
+    if is_random and config.model.has_plugin_weights:
+        raise ValueError(
+            f"the plugin loads trained weights into {config.model.arch!r}: omit {option('model.weights')}, "
+            "or let the plugin build a random network"
+        )
+    if not (is_random or is_stored or began_at_random):
+        config = with_recipe_weights(config, stated_fields)
     if has_other_weights and _must_be_read(config.model):
         from semraft.models.weights import resolve_arch  # Printing a configuration may not need torch.
 

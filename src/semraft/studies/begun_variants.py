@@ -4,10 +4,13 @@ import fnmatch
 from dataclasses import replace
 from pathlib import Path
 
+from semraft.config.run import read_settings
 from semraft.results.analysis.study_file import read_study
+from semraft.runs.directory import CONFIG
 from semraft.studies.folder import load_stored_study
 from semraft.studies.study import OptionalReferences, Study, with_seeds
 from semraft.system.notices import warn
+from semraft.training.records.release import begun_runs
 
 
 def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
@@ -38,3 +41,9 @@ def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
         optional=tuple(name for name in study.optional if name in begun),
         next_command=study.next_command,
     )
+
+
+def has_begun_at_random(folder: Path) -> bool:
+    """Return whether a run of a study, or of its start, began from random weights."""
+    configs = (read_settings(run / CONFIG) for run in begun_runs(folder) if (run / CONFIG).exists())
+    return any(not settings.get("model.weights") for settings in configs)

@@ -34,7 +34,7 @@ def test_help_all_lists_every_option_once(capsys: pytest.CaptureFixture[str]) ->
 
 @pytest.mark.parametrize("name", ["files-semantic", "viper-baseline", "fault-v1-weight"])
 def test_values_are_those_that_are_typed(name: str) -> None:
-    config = (RECIPES | ALTERED_RECIPES)[name].config
+    config = run_config((RECIPES | ALTERED_RECIPES)[name].config, [], "train")
     words: list[str] = []
     for option in options_of(config):
         assert option.about

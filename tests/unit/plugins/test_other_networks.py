@@ -8,13 +8,12 @@ from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.losses.terms import TERMS
 from semraft.plugins.registry import use_plugins
-from semraft.system.notices import SemraftWarning
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
 
 
 def configure(config, options):
-    return run_config(config, options.split(), "train")
+    return run_config(config, options.split(), "train", began_at_random=True)
 
 
 def test_a_plugin_that_returns_raft_keeps_every_term():
@@ -22,8 +21,7 @@ def test_a_plugin_that_returns_raft_keeps_every_term():
     assert "matching" in [term.name for term in recipe.loss.terms]
     with use_plugins([networks]):
         assert configure(recipe, "--model.arch my-raft").loss == recipe.loss
-        with pytest.warns(SemraftWarning, match="'matching'"):
-            assert configure(recipe, "--model.arch pretrained-plain").loss.terms == ()
+        assert configure(recipe, "--model.arch pretrained-plain").loss.terms == ()
 
 
 @pytest.mark.extended

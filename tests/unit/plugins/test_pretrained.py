@@ -173,9 +173,9 @@ def test_sea_raft_trains_only_the_statistics_of_its_other_encoder(encoder):
     ("options", "expected"),
     [
         ("--model.arch pretrained --model.freeze features", []),
-        ("--model.arch random", ["fine-tuning recipe"]),
-        ("--model.arch pretrained-encoder --model.freeze features", ["fine-tuning recipe"]),
-        ("--model.arch random --model.freeze features", ["fine-tuning recipe", "keeps random weights"]),
+        ("--model.arch random", []),
+        ("--model.arch pretrained-encoder --model.freeze features", []),
+        ("--model.arch random --model.freeze features", ["keeps random weights"]),
         ("--model.arch new-encoder --model.freeze features", ["keeps random weights", "feature_encoder.0.1"]),
     ],
 )

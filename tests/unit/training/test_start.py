@@ -18,12 +18,10 @@ from semraft.config.recipes import RECIPES
 from semraft.data import shared_memory
 from semraft.distributed import Processes
 from semraft.models.kernel_choice import prefers_plain
-from semraft.models.raft import raft_tiny
 from semraft.models.weights import build_model
 from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
-from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.records.data_changes import require_same_data
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
@@ -51,26 +49,6 @@ def test_a_run_records_the_architecture_of_its_weights(tmp_path: Path) -> None:
     assert ModelConfig().arch == "large"
     semraft.train(CONFIG, tmp_path, model={"weights": "small"}, optim={"steps": 1}, validate_start=False)
     assert load_config(tmp_path / "config.json").model.arch == "small"
-
-
-@pytest.mark.extended
-def test_a_fine_tuning_recipe_reports_random_weights(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert main.run(["train", "world-divergence-base", *TINY, "--output", str(tmp_path / "a")]) == 0
-    assert "random weights" in capsys.readouterr().err
-    model = raft_tiny()
-    for name in ("world-base", "world-long"):
-        assert not weight_warnings(RECIPES[name].config, model, {})
-    for name in (
-        "viper-v1",
-        "viper-overfit-100",
-        "files-semantic",
-        "things",
-        "world-divergence-v1",
-    ):
-        tiny = changed(RECIPES[name].config, model={"arch": "tiny"})
-        assert "model.weights" in weight_warnings(tiny, model, {})[0]
 
 
 @pytest.mark.extended

@@ -67,7 +67,7 @@ STUDIES = {
         _study(
             name="files",
             about="base against signed-distance and census losses on your own files, and optionally "
-            "against more weight on people and vehicles; needs --data.root and --model.weights",
+            "against more weight on people and vehicles; needs --data.root",
             question="Do losses that use labels improve flow on this dataset?",
             variants={"base": _recipe("files-base"), "semantic": _recipe("files-semantic"), **_FILES_OBJECTS},
             optional=tuple(_FILES_OBJECTS),

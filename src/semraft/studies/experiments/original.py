@@ -209,7 +209,9 @@ ORIGINAL_STUDIES = (
     VIPER_DEMO,
     VIPER_OVERFIT,
     VIPER,
-    _on_other_data("virtual-kitti", "Virtual KITTI", _VIRTUAL_KITTI),
+    _on_other_data(
+        "virtual-kitti", "Virtual KITTI", changed(_VIRTUAL_KITTI, recipe="virtual-kitti-baseline")
+    ),
     _on_other_data("viper-then-virtual-kitti", "Virtual KITTI after VIPER", _VIRTUAL_KITTI, _FIRST_STAGE),
     _on_other_data("viper+virtual-kitti", "a mixture of VIPER and Virtual KITTI", _MIXTURE),
     VIPER_ITERATIONS,

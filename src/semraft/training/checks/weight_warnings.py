@@ -1,7 +1,6 @@
 """Warnings about the weights that a new run starts from, and about the parts that it freezes."""
 
 from semraft.config import RunConfig
-from semraft.config.architectures import architecture_of
 from semraft.config.recipes import RECIPES
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import Validation
@@ -19,7 +18,7 @@ def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validatio
     if config.model.weights:
         start = _overlap_warnings(config.model.weights, validation)
     else:
-        start = _random_start_warnings(config, model)
+        start = _random_start_warnings(model)
     idle = [*_idle_term_warnings(config), *_idle_rate_warnings(config)]
     return [*start, *_frozen_weights_warnings(config, model), *idle]
 
@@ -34,21 +33,12 @@ def _overlap_warnings(weights: str, validation: Validation) -> list[str]:
     return [f"{split}: {weights} was {overlap}" for split, overlap in overlaps.items() if overlap]
 
 
-def _random_start_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
-    """Warn if a run without `model.weights` is probably meant to fine-tune."""
+def _random_start_warnings(model: FlowNetwork) -> list[str]:
+    """Warn if a run without `model.weights` has a plugin's pretrained network."""
     if model.plugin and inspect_network(model.arch).is_pretrained:
         return [
             f"network {model.arch!r} is pretrained, but these settings train it like a random one: give "
             f"{option('model.weights', model.arch)}"
-        ]
-    if config.recipe in RECIPES and RECIPES[config.recipe].fine_tunes:
-        return [
-            f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
-            f"{option('model.weights')} with a file or a name such as raft-things"
-        ]
-    if architecture_of(config.model.arch).layouts:  # It has public weights.
-        return [
-            f"starts from random weights; to fine-tune, give {option('model.weights')} with a file or a name"
         ]
     return []
 
