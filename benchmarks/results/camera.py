@@ -89,12 +89,8 @@ STEPS = {
     "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
     "fixed parts": {"semraft.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before},
     "road behind reflections": {"semraft.drive.camera.state.find_veiled_road": lambda *_: None},
-    "depth propagation": {
-        "semraft.drive.pairs.known_drive.use_known_depth": lambda _, scene, *__: (scene, None)
-    },
-    "confirmation of moving regions": {
-        "semraft.drive.pairs.known_drive.confirm_moving": lambda _, scene, *__: scene
-    },
+    "depth propagation": {"semraft.drive.history.use_known_depth": lambda _, scene, *__: (scene, None)},
+    "confirmation of moving regions": {"semraft.drive.step.confirm_moving": lambda _, scene, *__: scene},
 }
 """What replaces a function to turn each step off."""
 

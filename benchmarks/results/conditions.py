@@ -87,7 +87,7 @@ def read_clips(data: Path) -> Iterator[MatchedClip]:
 def predict_uncorrected(model: torch.nn.Module, clip: MatchedClip) -> Flow:
     """Run the default method as if the frames had standard levels, a straight lens and a global shutter."""
     with (
-        patch("semraft.inference.pair.measure_picture", return_value=Levels()),
+        patch("semraft.drive.observation.measure_picture", return_value=Levels()),
         patch("semraft.drive.scene.ego_motion.shutter.MIN_SHIFT_PX", np.inf),
     ):
         return semraft.predict(model, *clip.frames, field_of_view=80)

@@ -30,10 +30,11 @@ from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import draw_cockpit
 from semraft.drive.camera.follower import ENOUGH_PAIRS
-from semraft.drive.pairs.steps import Steps
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
 from semraft.sample import FlowSample, Image, Mask
+from semraft.video.sequence.feed.feed import Feed
+from semraft.video.sequence.jobs.steps import Steps
 from semraft.video.sequence.options import StreamOptions
 
 HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
@@ -51,14 +52,16 @@ def solve(
 ) -> Iterator[Scene]:
     """Yield the scenes of the wanted pairs. Of the others, only the two before one are refined."""
     network = semraft.load()
-    steps, pairs = Steps(network, options, options.resolve(network, "")), to_pairs(frames, rate)
-    if steps.uses_sequence:
-        steps.warm_up(pairs, frames[0])
+    steps = Steps(Feed(network, options, options.resolve(network, "")))
+    steps.feed.pinhole_for(frames[0])
+    pairs = to_pairs(frames, rate)
+    if steps.feed.is_drive:
+        steps.warm_up(pairs)
     for number, pair in enumerate(pairs[: max(wanted) + 1]):
         task = steps.prepare(pair)
         if number in wanted:
             yield steps.solve(task).scene
-        elif any(number + ahead in wanted for ahead in (1, 2)) and steps.uses_sequence:
+        elif any(number + ahead in wanted for ahead in (1, 2)) and steps.feed.is_drive:
             steps.solve(task)
         else:
             task.release()

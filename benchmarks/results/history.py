@@ -32,7 +32,7 @@ from benchmarks.results.tables import (
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
-from semraft.drive.pairs.tasks import TaskMemory
+from semraft.drive.scene.traffic.stage import add_traffic
 from semraft.inference.objects import open_objects
 from semraft.sample import Flow, Image, Mask
 
@@ -87,7 +87,8 @@ def score_clip(model: torch.nn.Module, clip: Clip, mode: str) -> list[float | No
     stream = semraft.Stream(
         model, "detect" if mode == "detect" else None, fast=mode == "fast", frames_per_s=FRAMES_PER_S
     )
-    with patch.object(TaskMemory, "recall_objects", lambda _: ()) if mode == "forgetful" else nullcontext():
+    forgetting = patch("semraft.drive.step.add_traffic", lambda proposals, _: add_traffic(proposals, ()))
+    with forgetting if mode == "forgetful" else nullcontext():
         *_, last = map(stream.push, clip.frames)
     image1, image2 = clip.frames[-2:]
     objects = open_objects("detect", None).instances(0, image1) if mode == "detect" else None

@@ -24,11 +24,8 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 
-WAITING = (
-    "semraft.drive.scene.pipeline.add_traffic",
-    "semraft.drive.pairs.known_drive.use_known_depth",
-)
-PREPARE = "semraft.drive.pairs.steps.Steps.prepare"
+WAITING = "semraft.drive.step.follow_traffic", "semraft.drive.step.correct"
+PREPARE = "semraft.drive.step.observe"
 WARM_UP_FRAMES = 4
 
 seconds: Counter[str] = Counter()

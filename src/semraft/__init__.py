@@ -16,7 +16,10 @@ if TYPE_CHECKING:
     from semraft.data.lidar import lidar_flow as lidar_flow
     from semraft.data.torch_data import Augment as Augment
     from semraft.data.torch_data import collate as collate
+    from semraft.drive.objects.motions import ObjectMotion as ObjectMotion
     from semraft.geometry.camera import Camera as Camera
+    from semraft.geometry.camera import Certainty as Certainty
+    from semraft.geometry.types import CameraMotion as CameraMotion
     from semraft.geometry.types import Scene as Scene
     from semraft.geometry.types import SceneOptions as SceneOptions
     from semraft.inference import estimate as estimate
@@ -39,6 +42,7 @@ if TYPE_CHECKING:
     from semraft.ops.user_arrays import flow_to_image as flow_to_image
     from semraft.ops.user_arrays import resize_flow as resize_flow
     from semraft.ops.user_arrays import warp as warp
+    from semraft.sample import Estimate as Estimate
     from semraft.sample import FlowDataset as FlowDataset
     from semraft.sample import FlowSample as FlowSample
     from semraft.sample import Pair as Pair
@@ -48,6 +52,7 @@ if TYPE_CHECKING:
     from semraft.video.sequence.calibration.calibrate import calibrate as calibrate
     from semraft.video.sequence.predict_files import predict_files as predict_files
     from semraft.video.sequence.stream import Stream as Stream
+    from semraft.video.sequence.stream import StreamResult as StreamResult
 
 
 __version__ = "0.20.0"
@@ -55,10 +60,14 @@ __version__ = "0.20.0"
 _HOMES = {
     "Augment": "semraft.data.torch_data",
     "Camera": "semraft.geometry.camera",
+    "CameraMotion": "semraft.geometry.types",
+    "Certainty": "semraft.geometry.camera",
+    "Estimate": "semraft.sample",
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
     "Instances": "semraft.inference.objects",
     "IterativeNetwork": "semraft.models.iterative",
+    "ObjectMotion": "semraft.drive.objects.motions",
     "ObjectOptions": "semraft.config.label_models",
     "Pair": "semraft.sample",
     "Prediction": "semraft.sample",
@@ -67,6 +76,7 @@ _HOMES = {
     "SceneOptions": "semraft.geometry.types",
     "SemraftWarning": "semraft.system.notices",
     "Stream": "semraft.video.sequence.stream",
+    "StreamResult": "semraft.video.sequence.stream",
     "Term": "semraft.losses.auxiliary_term",
     "adapt": "semraft.video.adaptation.adapt",
     "calibrate": "semraft.video.sequence.calibration.calibrate",

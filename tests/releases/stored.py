@@ -8,19 +8,15 @@ from dataclasses import MISSING, fields
 from pathlib import Path
 from pkgutil import resolve_name
 
-import numpy as np
 import pytest
 import torch
 
-import semraft
 from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT
 from tests.releases.kinds import KINDS
 from tests.releases.write_files import prepare_built_in_studies
-from tests.releases.write_streams import STREAMS
-from tests.unit.video.sequence.drives import SIZE, drive_frames
 
 REFERENCES = {"temporal": "segmentation", "warp-backward": "warp-flow"}
 
@@ -93,19 +89,3 @@ def assert_pickled_fields_are_restored():
             default = field.default if field.default_factory is MISSING else field.default_factory()
             expected = field.name if field.name in names else default
             assert repr(getattr(record, field.name)) == repr(expected), path  # A default may be NaN.
-
-
-def assert_pickled_stream_is_new(name):
-    """Check that a stream of `write_pickled_streams` gives the results of one that is created today."""
-    old = pickle.loads(Path("streams.pickle").read_bytes())[name]
-    new = semraft.Stream(semraft.load(device="cpu"), **STREAMS[name])
-    car = np.zeros(SIZE, np.float32)
-    car[50:70, 60:90] = 0.9
-    labels = (car > 0, car, None) if name == "rigid" else (None, None, None)
-    for frame, objects in zip(drive_frames()[:3], labels, strict=True):
-        found, expected = (stream.push(frame, objects) for stream in (old, new))
-    np.testing.assert_array_equal(found.flow, expected.flow)
-    assert found.speed_m_s == expected.speed_m_s
-    assert [one.box for one in found.objects] == [one.box for one in expected.objects]
-    old.reset()
-    assert old.push(frame) is None

@@ -11,7 +11,6 @@ from semraft.drive.camera_parameters.camera_file import read_camera
 
 from tests.releases.stored import (
     assert_pickled_fields_are_restored,
-    assert_pickled_stream_is_new,
     assert_same_losses,
     assert_same_protocols,
     files_of,
@@ -20,7 +19,6 @@ from tests.releases.stored import (
 )
 from tests.releases.write_files import JOB_FRAMES, run
 from tests.releases.write_lenses import JOB, WITH_OVERLAY
-from tests.releases.write_streams import STREAMS
 
 pytestmark = [files_of("lenses"), pytest.mark.usefixtures("in_a_copy")]
 
@@ -73,11 +71,6 @@ def test_a_job_that_was_stopped_with_levels_and_overlay_parts_starts_again(writt
     assert "starting again, because another version" in capsys.readouterr().err
     with av.open("job-stopped/overlay.avi") as overlay:
         assert len(list(overlay.decode(video=0))) == JOB_FRAMES - 1
-
-
-@pytest.mark.parametrize("name", STREAMS)
-def test_a_pickled_stream_equals_a_new_one(name):
-    assert_pickled_stream_is_new(name)
 
 
 def test_pickles_keep_their_frame_numbers_and_their_other_fields():

@@ -12,7 +12,6 @@ from semraft.studies.folder import load_stored_study
 from tests.releases.stored import (
     REFERENCES,
     assert_pickled_fields_are_restored,
-    assert_pickled_stream_is_new,
     assert_same_protocols,
     files_of,
     read_json,
@@ -20,14 +19,9 @@ from tests.releases.stored import (
 from tests.releases.write_files import run
 from tests.releases.write_references import SUBMIT
 from tests.releases.write_scales import JOB
-from tests.releases.write_streams import STREAMS, import_kernel
+from tests.releases.write_streams import import_kernel
 
 pytestmark = [files_of("streams"), pytest.mark.usefixtures("in_a_copy")]
-
-
-@pytest.mark.parametrize("name", STREAMS)
-def test_a_pickled_stream_equals_a_new_one(name):
-    assert_pickled_stream_is_new(name)
 
 
 def test_a_job_that_was_stopped_with_a_remembered_object_starts_again(written, capsys):

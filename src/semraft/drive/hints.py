@@ -8,7 +8,7 @@ from jaxtyping import Float
 
 from semraft.drive.body import Body
 from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.memory import Memory
+from semraft.drive.objects.instances import Instances
 from semraft.geometry.matrix import Matrix
 from semraft.geometry.sizes import resize_mask, scaling
 from semraft.geometry.types import CameraMotion, Region
@@ -51,8 +51,6 @@ class Hints:
     """The pixels of labels that are not passed as objects. They leave holes in the boxes that they cover."""
     classes: tuple[str, ...] = ()
     """The name of each labeled object's class, starting with object 1. It is empty if they have none."""
-    memory: Memory | None = None
-    """The link to the preceding and the next pair of a sequence."""
     regions: frozenset[int] = frozenset()
     """The labeled objects that are connected regions of a class, and so may hold several instances."""
     possible_cars: frozenset[int] = frozenset()
@@ -86,3 +84,19 @@ class Hints:
                 body and body._replace(intrinsics=pixel_map @ body.intrinsics) for body in self.bodies
             ),
         )
+
+
+def split_objects(objects: Instances | None, hints: Hints = Hints()) -> tuple[np.ndarray | None, Hints]:
+    """Return the instance map of some objects, and the hints with what else is known of them."""
+    if objects is None:
+        return None, hints
+    return objects.ids, replace(
+        hints,
+        classes=tuple(map(str, () if objects.classes is None else objects.classes)),
+        regions=_flagged_numbers(objects.is_region),
+        possible_cars=_flagged_numbers(objects.may_be_car),
+    )
+
+
+def _flagged_numbers(flags: np.ndarray | None) -> frozenset[int]:
+    return frozenset(() if flags is None else (np.flatnonzero(flags) + 1).tolist())

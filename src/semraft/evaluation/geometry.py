@@ -14,8 +14,8 @@ from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
 from semraft.inference.objects.sources import instances_of_sample
-from semraft.inference.pair import estimate_pair
-from semraft.inference.pair_inputs import PairInputs, Request, split_objects
+from semraft.inference.pair import finish_pair
+from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.settings import Finish, Settings, resolve_finish, settings_without_network
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, FlowDataset, FlowSample
@@ -129,9 +129,8 @@ def score_other_method(
         flow = (prediction.flows if isinstance(prediction, Estimate) else prediction)[-1]
         known = np.isfinite(flow).all(axis=2, keepdims=True)
         complete = np.where(known, flow, np.float32(0))
-        ids, hints = split_objects(objects and objects.objects_of(sample))
-        pair = PairInputs(sample.image1, sample.image2, ids, hints, flow=complete)
-        prediction = estimate_pair(None, pair, settings_without_network(chosen, car_shape), Request())
+        pair = PairInputs(sample.image1, sample.image2, objects and objects.objects_of(sample), flow=complete)
+        prediction = finish_pair(pair, settings_without_network(chosen, car_shape), Request())
         # A pixel without flow in its file still counts as an error.
         return replace(prediction, flows=[np.where(known, prediction.flows[-1], flow)])
 

@@ -19,7 +19,7 @@ from semraft.evaluation.geometry import SampleObjects
 from semraft.evaluation.per_sample import pair_rows, write_per_sample
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
 from semraft.inference.pair import estimate_pair
-from semraft.inference.pair_inputs import PairInputs, Request, split_objects
+from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import (
     Finish,
@@ -110,8 +110,8 @@ def _predict_processed(
     outputs: Collection[HeadOutput],
     objects: SampleObjects | None,
 ) -> Estimate:
-    ids, hints = split_objects(objects and objects.objects_of(sample))
-    pair = PairInputs(sample.image1, sample.image2, ids, hints, (sample.labels1, sample.labels2))
+    instances = objects and objects.objects_of(sample)
+    pair = PairInputs(sample.image1, sample.image2, instances, (sample.labels1, sample.labels2))
     request = Request("last" if settings.fast else "all", top_padding=_top_padding(sample), outputs=outputs)
     return estimate_pair(model, pair, settings, request)
 

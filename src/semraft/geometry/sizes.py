@@ -17,6 +17,13 @@ def reduced_size(size: tuple[int, ...], max_pixels: float, min_side_px: int = MI
     return round(size[0] * scale), round(size[1] * scale)
 
 
+def limit_side(size: tuple[int, ...], max_side: int | None) -> tuple[int, ...]:
+    """Return the height and width to which a limit on the longer side reduces an image."""
+    if max_side is None:
+        return size[:2]
+    return reduced_size(size, min(size[:2]) * max_side**2 // max(size[:2]))
+
+
 def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Float[np.ndarray, "3 3"]:
     """Return the map of pixel centers when an image is resized from one height and width to another."""
     x, y = new[1] / old[1], new[0] / old[0]

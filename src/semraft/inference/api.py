@@ -40,7 +40,7 @@ from semraft.inference.objects import (
     to_instances_per_pair,
 )
 from semraft.inference.pair import estimate_pair
-from semraft.inference.pair_inputs import Keep, PairInputs, Request, split_objects
+from semraft.inference.pair_inputs import Keep, PairInputs, Request
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
 from semraft.inference.settings import (
     Finish,
@@ -241,7 +241,7 @@ def estimate(
     if names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
-    pair = PairInputs(first, second, *split_objects(instances))
+    pair = PairInputs(first, second, instances)
     request = Request(keep, backward, top_padding, outputs)
     with naming_max_side(network):
         pair_estimate = estimate_pair(network, pair, settings, request, to_pinhole(lens, first))

@@ -1,14 +1,14 @@
 """The short and the full pass of a network over one pair."""
 
 from dataclasses import replace
-from typing import Any
 
 import numpy as np
 
 from semraft.drive.scene.correspondence.dense import dense_inverse_search
 from semraft.drive.scene.picture.bars import find_picture
+from semraft.drive.views import resize_estimate
 from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
 from semraft.inference.network import (
     EARLY_UPDATES,
     network_turn,
@@ -81,21 +81,3 @@ def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, requ
         estimate = to_estimate(prediction)
     margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
     return resize_estimate(estimate, picture, margins if picture != size else None)
-
-
-def resize_estimate(
-    estimate: Estimate, size: tuple[int, ...], margins: list[tuple[int, int]] | None = None
-) -> Estimate:
-    """Resize all outputs to a height and width, and then pad them with zeros."""
-
-    def convert(values: np.ndarray) -> np.ndarray:
-        resized = resize_flow(values, size) if values.ndim == 3 else resize_mask(values, size)
-        return resized if margins is None else np.pad(resized, [*margins, (0, 0)][: values.ndim])
-
-    names = "backward_flow", "occluded1", "labels1", "labels2"
-    maps: dict[str, Any] = {
-        name: convert(output_map) for name in names if (output_map := getattr(estimate, name)) is not None
-    }
-    if (uncertainty := estimate.uncertainty) is not None:
-        maps["uncertainty"] = convert(interpolate(uncertainty, size) * (size[1] / uncertainty.shape[1]))
-    return replace(estimate, flows=[convert(flow) for flow in estimate.flows], **maps)

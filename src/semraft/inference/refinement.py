@@ -7,7 +7,6 @@ import torch
 from numpy.typing import ArrayLike
 
 from semraft.config.data import IdTable
-from semraft.drive.hints import Hints
 from semraft.drive.optics.stated_lens import StatedLens
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import Scene, SceneOptions
@@ -32,8 +31,8 @@ from semraft.inference.objects import (
     to_instances,
     to_instances_per_pair,
 )
-from semraft.inference.pair import estimate_pair
-from semraft.inference.pair_inputs import PairInputs, Request, split_objects
+from semraft.inference.pair import finish_pair
+from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.settings import (
     settings_without_network,
 )
@@ -96,7 +95,7 @@ def refine_flow(
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
     request = Request(options=SceneOptions(car_shape=car_shape))
     refined = [
-        _refine_pair(PairInputs(*images, *split_objects(instances)), input_flow, lens, request).flow
+        _refine_pair(PairInputs(*images, instances), input_flow, lens, request).flow
         for images, input_flow, instances in zip(pairs, flows, per_pair, strict=True)
     ]
     if isinstance(flow, torch.Tensor):
@@ -156,10 +155,10 @@ def estimate_scene(
     warn_of_unused_table(objects, label_table)
     input_flow = None if flow is None else to_flow_arrays("flow", flow, 1)[0]
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
-    ids, hints = split_objects(instances, Hints(fixed=to_fixed_mask(fixed, first.shape)))
+    pair = PairInputs(first, second, instances, fixed=to_fixed_mask(fixed, first.shape))
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
     request = Request(options=options, measures_lens=False)
-    return _refine_pair(PairInputs(first, second, ids, hints), input_flow, lens, request)
+    return _refine_pair(pair, input_flow, lens, request)
 
 
 def _refine_pair(pair: PairInputs, flow: np.ndarray | None, lens: StatedLens, request: Request) -> Scene:
@@ -170,6 +169,6 @@ def _refine_pair(pair: PairInputs, flow: np.ndarray | None, lens: StatedLens, re
         pair = pair._replace(flow=np.array(flow.clip(-1e9, 1e9), np.float32, order="C"))
     settings = settings_without_network("rigid", request.options.car_shape)
     pinhole = to_pinhole(lens, pair.image1, may_be_cropped=True)
-    scene = required(estimate_pair(None, pair, settings, request, pinhole).scene)
+    scene = required(finish_pair(pair, settings, request, pinhole).scene)
     warn_if_rejected(scene)
     return scene

@@ -8,7 +8,7 @@ from jaxtyping import Float32
 
 from semraft import runtime
 from semraft.config import Precision
-from semraft.geometry.sizes import reduced_size
+from semraft.geometry.sizes import limit_side
 from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
@@ -129,9 +129,7 @@ def settings_without_network(finish: Finish, car_shape: bool) -> Settings:
 
 def working_size(size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
     """Return the height and width at which images of this size are processed."""
-    if settings.max_side is None:
-        return size[:2]
-    return reduced_size(size, min(size[:2]) * settings.max_side**2 // max(size[:2]))
+    return limit_side(size, settings.max_side)
 
 
 def resolve_start(model: FlowNetwork, start: Start) -> Start:

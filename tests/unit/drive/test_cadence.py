@@ -16,7 +16,7 @@ from semraft.drive.camera.follower import CameraFollower
 from semraft.drive.camera.state import Step
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels
-from semraft.drive.pairs.speed_notice import SpeedNotice
+from semraft.video.sequence.feed.speed_notice import SpeedNotice
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.known_speeds import DISTANCES_M, follow
 

@@ -18,9 +18,9 @@ from semraft.drive.camera.state import Step
 from semraft.drive.camera.travel import Travel
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels
-from semraft.drive.pairs.speed_notice import LEARNING_PAIRS, SpeedNotice
 from semraft.drive.scene.correspondence.corners import CornerTracks, GrayPair
 from semraft.geometry.types import CameraMotion
+from semraft.video.sequence.feed.speed_notice import LEARNING_PAIRS, SpeedNotice
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.dashcam import dark_road
 

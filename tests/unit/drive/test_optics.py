@@ -13,8 +13,8 @@ from semraft import SemraftWarning
 from semraft.drive.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
 from semraft.drive.optics.camera_file import format_camera, read_camera
 from semraft.drive.optics.frames import FrameShape, assume_camera
+from semraft.drive.optics.live_lens import LiveLens
 from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.pairs.live_lens import LiveLens
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.drive.scene.picture.bars import mark_black_corners
 from semraft.geometry.camera import scale_focal_length

@@ -11,7 +11,7 @@ from semraft.drive.body import Body
 from semraft.drive.camera.travel import Travel
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.kinds import KINDS
-from semraft.drive.objects.marks import mark_moving, useful_labels
+from semraft.drive.objects.marks import mark_tracked, useful_labels
 from semraft.drive.objects.motion_verdict import decide_motion
 from semraft.drive.objects.motions import describe_objects
 from semraft.drive.objects.reading import estimate_from_track
@@ -136,7 +136,7 @@ def test_a_car_that_cannot_be_matched_keeps_its_state_and_proposes_its_motion():
     assert last.moves is True
     assert last.expected_body.shift == pytest.approx([0, 0, -1.6 / 10.4], abs=0.035)
     assert (
-        mark_moving(scene_of(objects), objects, [last], (HEIGHT, WIDTH), None).moving.sum()
+        mark_tracked(scene_of(objects), objects, [last], (HEIGHT, WIDTH), None).moving.sum()
         == objects.ids.sum()
     )
     np.testing.assert_array_equal(useful_labels(objects, [last]), objects.ids)
@@ -146,7 +146,7 @@ def test_a_small_parked_car_is_static_scene_whatever_the_pair_says():
     frames = [frame(33 - at, 3) for at in range(6)]
     last, objects = follow(frames, 10)[0][-1], frames[-2][1]
     assert useful_labels(objects, [last]) is None
-    assert not mark_moving(scene_of(objects, True), objects, [last], (HEIGHT, WIDTH), None).moving.any()
+    assert not mark_tracked(scene_of(objects, True), objects, [last], (HEIGHT, WIDTH), None).moving.any()
 
 
 def test_an_object_that_was_never_measured_is_undecided_and_not_standing():

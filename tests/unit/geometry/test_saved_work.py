@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.drive import views
 from semraft.drive.imaging.levels import Levels
-from semraft.drive.pairs import known_drive
 from semraft.drive.scene.correspondence import matching
 from semraft.geometry import types
 from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
@@ -31,12 +31,7 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
 
     flow = last_flow()
     assert len(calls) == 4
-    for module in (
-        "inference.pair",
-        "inference.optics.pinhole",
-        "video.sequence.pairs.conditions",
-        "video.sequence.stream",
-    ):
+    for module in ("drive.observation", "drive.optics.pinhole"):
         monkeypatch.setattr(f"semraft.{module}.enable_cache", lambda *_: None)
     np.testing.assert_array_equal(last_flow(), flow)
     assert len(calls) == 4 + 6
@@ -105,7 +100,7 @@ def test_a_user_may_draw_on_the_frame_of_a_detector_and_change_the_camera_of_a_r
 
 @pytest.mark.extended
 def test_the_mask_stays_fixed_if_the_only_label_is_too_small_to_be_used(monkeypatch):
-    monkeypatch.setattr(known_drive, "useful_labels", lambda *_: None)
+    monkeypatch.setattr(views, "useful_labels", lambda *_: None)
     mask = np.indices(SIZE).sum(axis=0) > 220
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0, mask=mask)
     for pair in islice(drive_pairs(), 4):

@@ -54,7 +54,7 @@ def test_predict_detects_the_objects_of_each_first_image(monkeypatch):
             return semraft.Instances((image[..., 0] > 200).astype(np.int32))
 
     def record(network, pair, *others):
-        used.append(pair.objects)
+        used.append(pair.objects.ids)
         return estimate_pair(network, pair, *others)
 
     used = []

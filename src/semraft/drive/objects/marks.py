@@ -10,6 +10,7 @@
   the object keep the static flow.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -28,7 +29,7 @@ MIN_SHAPED_FRAC = 0.005
 """A stationary object that covers this fraction of the frame gets a smooth shape."""
 
 
-def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectIds | None:
+def useful_labels(objects: Instances | None, readings: Sequence[Reading]) -> ObjectIds | None:
     """Return the labels without small stationary objects, which the static scene already explains."""
     if objects is None:
         return None
@@ -43,8 +44,8 @@ def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectI
     return np.asarray(numbers[objects.ids])
 
 
-def mark_moving(
-    scene: Scene, objects: Instances | None, readings: list[Reading], size: Size, fixed: Region | None
+def mark_tracked(
+    scene: Scene, objects: Instances | None, readings: Sequence[Reading], size: Size, fixed: Region | None
 ) -> Scene:
     """Make the moving pixels of the labeled objects agree with their tracks, at the working `size`."""
     if objects is None or not readings or scene.is_rejected:

@@ -13,10 +13,9 @@ from semraft.drive.scene.correspondence.matching import (
     from_half_grid,
     local_mean,
 )
-from semraft.drive.scene.draft import Draft, targets_to_flow
+from semraft.drive.scene.draft import Draft, Proposed, targets_to_flow
 from semraft.drive.scene.ego_motion.consistency import is_not_static
 from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.sizes import resize_mask
 from semraft.sample import required
 
@@ -26,14 +25,16 @@ MIN_LOST_FRAC = 0.2
 """A flow that lags on a smaller fraction of the ground has its road, and shows the blank parts of cars."""
 
 
-def replace_lost_road(proposals: Proposals, inputs: SceneInputs) -> tuple[Proposals, SceneInputs]:
+def replace_lost_road(proposed: Proposed) -> Proposed:
     """Give the input flow the road and the sky that it has lost, before the selector rates it.
 
     The selector rates the input flow as a whole. A strong network often loses only the blank regions that an
     encoder has copied, and would be distrusted on its walls and poles too. A trial's flow is weak everywhere.
     """
+    picture, proposals, dense_flow = proposed
+    inputs = picture.full
     if inputs.flow is None or inputs.hints.is_trial or not proposals.is_road_known:
-        return proposals, inputs
+        return proposed
     pair = proposals.pair
     candidates = proposals.candidates
     is_background = ~proposals.on_object
@@ -44,15 +45,16 @@ def replace_lost_road(proposals: Proposals, inputs: SceneInputs) -> tuple[Propos
     is_lost = _find_bare(proposals, candidates.input, is_background, is_matched)
     is_ground = required(proposals.geometry.road) > 0
     if np.count_nonzero(is_lost & is_ground) <= MIN_LOST_FRAC * np.count_nonzero(is_ground):
-        return proposals, inputs
+        return proposed
     lost_pixels = from_half_grid(np.uint8(255) * is_lost, pair, inputs.size) > 127
     road_flow = targets_to_flow(candidates.road, pair, inputs.size)
     flow = cv2.copyTo(road_flow, lost_pixels.view(np.uint8), inputs.flow.copy())
     candidates = candidates._replace(input=np.where(is_lost, candidates.road, candidates.input))
-    return proposals._replace(candidates=candidates), inputs._replace(flow=np.asarray(flow))
+    picture = picture._replace(full=inputs._replace(flow=np.asarray(flow)))
+    return Proposed(picture, proposals._replace(candidates=candidates), dense_flow)
 
 
-def restore_bare_road(draft: Draft, reflections: Region | None) -> Draft:
+def restore_bare_road(draft: Draft) -> Draft:
     """Give the road's flow to bare road and to reflections, which both match without moving."""
     proposals = draft.proposals
     if not proposals.is_road_known:
@@ -62,7 +64,7 @@ def restore_bare_road(draft: Draft, reflections: Region | None) -> Draft:
     is_ground = (required(proposals.geometry.road) > 0) & ~proposals.on_object
     is_bare = _find_bare(proposals, draft.targets, is_ground)
     is_road = from_half_grid(np.uint8(255) * is_bare, pair, size) > 50
-    if reflections is not None:
+    if (reflections := draft.picture.full.hints.veiled) is not None:
         is_road |= resize_mask(reflections, size)
     if draft.objects is not None:
         is_road &= (draft.objects == 0) | resize_mask(proposals.box_background, size)

@@ -10,10 +10,25 @@ from semraft.drive.scene.choice.selection import Selection
 from semraft.drive.scene.corrections.moving import static_parallax
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.correspondence.matching import ImagePair, Positions, Region, from_half_grid
+from semraft.drive.scene.cropping import Picture
 from semraft.geometry.sizes import resize_flow, resize_mask, scaling
 from semraft.geometry.types import Scene
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Flow
+
+
+class Proposed(NamedTuple):
+    """A picture with its candidate flows."""
+
+    picture: Picture
+    proposals: Proposals
+    dense_flow: Flow
+    """The input flow at the working size, or DIS if there is none."""
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether the pair shows no rigid scene."""
+        return self.proposals.geometry.motion is None
 
 
 class Draft(NamedTuple):
@@ -22,6 +37,7 @@ class Draft(NamedTuple):
     To save a copy, a correction may overwrite the flow of the draft that it takes.
     """
 
+    picture: Picture
     proposals: Proposals
     selection: Selection
     objects: ObjectIds | None
@@ -49,9 +65,12 @@ def targets_to_flow(targets: Positions, pair: ImagePair, size: tuple[int, ...]) 
     return np.asarray(cv2.merge([from_half_grid(component, pair, size) for component in flow]))
 
 
-def build_scene(draft: Draft) -> Scene:
-    """Compute the depth from the final flow's targets, and return the scene at the flow's size."""
-    proposals, selection, objects, flow, targets, moving = draft
+def build_scene(draft: Draft, stays_reduced: bool = False) -> Scene:
+    """Compute the depth from the final flow's targets, and return the scene at the size of the images.
+
+    With `stays_reduced`, a scene that has less detail than the images keeps its smaller size.
+    """
+    picture, proposals, selection, objects, flow, targets, moving = draft
     pair = proposals.pair
     geometry = proposals.geometry
     size = flow.shape[:2]
@@ -78,4 +97,4 @@ def build_scene(draft: Draft) -> Scene:
         np.copyto(scene.moving, is_moving[objects], where=objects > 0)
         if proposals.box_background.any():
             scene.moving[resize_mask(proposals.box_background, objects.shape)] = False
-    return scene
+    return picture.uncrop(scene, stays_reduced)

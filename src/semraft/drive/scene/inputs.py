@@ -7,12 +7,12 @@ import numpy as np
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import standardize
 from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.geometry.sizes import resize, resize_flow, resize_mask
+from semraft.geometry.sizes import resize, resize_flow, resize_mask, shrink
 from semraft.sample import Flow, Image, required
 
 
 class SceneInputs(NamedTuple):
-    """Two images without black bars, and all that is known of them in their pixels."""
+    """Two images, and all that is known of them in their pixels."""
 
     image1: Image
     image2: Image
@@ -26,12 +26,21 @@ class SceneInputs(NamedTuple):
         """Height and width of the images."""
         return self.image1.shape[0], self.image1.shape[1]
 
+    def reduced(self, size: tuple[int, ...]) -> "SceneInputs":
+        """Reduce everything to a height and width."""
+        return self._resized(shrink(self.image1, size), shrink(self.image2, size))
+
     def standardized(self, size: tuple[int, ...]) -> "SceneInputs":
         """Resize everything to a height and width, and standardize the levels of the images."""
         levels = required(self.hints.levels)
+        first, second = (standardize(resize(image, size), levels) for image in (self.image1, self.image2))
+        return self._resized(first, second)
+
+    def _resized(self, image1: Image, image2: Image) -> "SceneInputs":
+        size = image1.shape[:2]
         return SceneInputs(
-            standardize(resize(self.image1, size), levels),
-            standardize(resize(self.image2, size), levels),
+            image1,
+            image2,
             None if self.flow is None else resize_flow(self.flow, size),
             None if self.objects is None else resize_mask(self.objects, size),
             self.hints.resized(self.size, size),

@@ -3,18 +3,18 @@
 import cv2
 import numpy as np
 
-from semraft.drive.hints import Hints
+from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.cars.stage import is_car_shape_enabled, shape_cars
-from semraft.drive.scene.choice.proposals import Proposals
+from semraft.drive.scene.choice.proposals import Proposals, propose
 from semraft.drive.scene.choice.selection import Selection, select
-from semraft.drive.scene.choice.walls import find_walls
 from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
 from semraft.drive.scene.corrections.labels import apply_labels
 from semraft.drive.scene.corrections.moving import find_moving
 from semraft.drive.scene.correspondence.dense import refine_variationally
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.correspondence.matching import from_half_grid
-from semraft.drive.scene.draft import Draft, flow_to_targets, targets_to_flow
+from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
+from semraft.drive.scene.draft import Draft, Proposed, flow_to_targets, targets_to_flow
 from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import SceneOptions
@@ -24,15 +24,21 @@ OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
 
 
-def choose_flow(
-    proposals: Proposals, dense_flow: Flow, full: SceneInputs, working: SceneInputs, options: SceneOptions
-) -> Draft:
-    """Select among the proposals, repeat that with labels, and add subpixel detail.
+def propose_flows(inputs: SceneInputs, options: SceneOptions) -> Proposed:
+    """Crop a pair, fit its geometry, and compute the candidate flows."""
+    picture = crop_picture(inputs, options)
+    image1, image2, flow, objects, hints = picture.working
+    with sharing_work(picture):
+        labeled = None if objects is None else objects > 0
+        return Proposed(picture, *propose(image1, image2, flow, labeled, hints, options))
 
-    Without an input flow, the selection takes `dense_flow`, which is DIS at the working size.
-    """
+
+def select_flow(proposed: Proposed) -> Draft:
+    """Select among the proposals, repeat that with labels, and add subpixel detail."""
+    picture, proposals, dense_flow = proposed
+    *_, full, working, options = picture
     if full.flow is None and full.objects is None and proposals.is_road_known:
-        return _choose_on_half_grid(proposals, dense_flow)
+        return _select_on_half_grid(proposed)
     input_flow = resize_flow(dense_flow, full.size) if full.flow is None else full.flow
     selection = select(proposals, input_flow, None)
     objects = full.objects
@@ -43,19 +49,24 @@ def choose_flow(
     flow = selection.flow
     if options.subpixel:
         flow = _add_subpixel_detail(full, working, selection, proposals)
-    return _start_draft(proposals, selection, objects, flow)
+    return _start_draft(picture, proposals, selection, objects, flow)
 
 
-def _choose_on_half_grid(proposals: Proposals, dense_flow: Flow) -> Draft:
+def _select_on_half_grid(proposed: Proposed) -> Draft:
     """No proposal has more detail than the half grid, and a median does most of what the refinement would."""
+    picture, proposals, dense_flow = proposed
     height, width = proposals.pair.size
     selection = select(proposals, resize_flow(dense_flow, (height // 2, width // 2)), None)
-    return _start_draft(proposals, selection, None, np.asarray(cv2.medianBlur(selection.flow, 5)))
+    return _start_draft(picture, proposals, selection, None, np.asarray(cv2.medianBlur(selection.flow, 5)))
 
 
-def _start_draft(proposals: Proposals, selection: Selection, objects: ObjectIds | None, flow: Flow) -> Draft:
+def _start_draft(
+    picture: Picture, proposals: Proposals, selection: Selection, objects: ObjectIds | None, flow: Flow
+) -> Draft:
     targets = flow_to_targets(flow, proposals.pair)
-    return Draft(proposals, selection, objects, flow, targets, moving=np.zeros(targets.shape[1:], bool))
+    return Draft(
+        picture, proposals, selection, objects, flow, targets, moving=np.zeros(targets.shape[1:], bool)
+    )
 
 
 def _add_subpixel_detail(
@@ -90,20 +101,21 @@ def restore_hidden_parts(draft: Draft) -> Draft:
     )
 
 
-def mark_moving(draft: Draft, hints: Hints) -> Draft:
-    """Mark the points that move independently, and tell a sequence where its objects and walls are."""
-    if hints.memory:
-        hints.memory.on_object = draft.proposals.on_object
-        hints.memory.on_wall = find_walls(draft.proposals)
+def mark_moving(draft: Draft) -> Draft:
+    """Mark the points that move independently.
+
+    This precedes the cars' shapes, because an oncoming car also fits as a nearer car that is parked.
+    """
     if draft.proposals.geometry.motion is None:
         return draft
     return draft._replace(moving=find_moving(draft.proposals, draft.targets, draft.selection.moving))
 
 
-def shape_near_cars(draft: Draft, hints: Hints, options: SceneOptions) -> Draft:
-    """Give the near labeled cars the flow of their shapes."""
-    if draft.objects is None or not is_car_shape_enabled(options):
-        return draft
-    proposals = shape_cars(draft.flow, draft.proposals, draft.selection, draft.objects, hints)
+def shape_near_cars(draft: Draft, known: dict[int, KnownCar]) -> tuple[Draft, dict[int, KnownCar]]:
+    """Give the near labeled cars the flow of their shapes. Also return them as the next pair expects them."""
+    if draft.objects is None or not is_car_shape_enabled(draft.picture.options):
+        return draft, {}
+    hints = draft.picture.full.hints
+    proposals, cars = shape_cars(draft.flow, draft.proposals, draft.selection, draft.objects, hints, known)
     moving = draft.moving & ~proposals.box_background
-    return draft.with_flow(draft.flow)._replace(proposals=proposals, moving=moving)
+    return draft.with_flow(draft.flow)._replace(proposals=proposals, moving=moving), cars

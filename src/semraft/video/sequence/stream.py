@@ -13,14 +13,14 @@ from semraft.config.data import IdTable
 from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.drive.camera.travel import metric_depth
+from semraft.drive.inputs import DrivePair
 from semraft.drive.objects.motions import ObjectMotion
+from semraft.drive.observation import change_lens, follow_levels
 from semraft.drive.optics.bending import describe_distortion
-from semraft.drive.pairs.clock import Clock, to_stamp
-from semraft.drive.pairs.live_lens import LiveLens
-from semraft.drive.pairs.steps import Steps, find_moving_regions
-from semraft.drive.pairs.tasks import Task
+from semraft.drive.optics.live_lens import LiveLens
+from semraft.drive.state import State
+from semraft.drive.step import StepResult, step
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import enable_cache
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
@@ -28,10 +28,12 @@ from semraft.inference.network import naming_max_side
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
-from semraft.sample import Estimate, Image
+from semraft.sample import Image
 from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import inform, warn
+from semraft.video.sequence.feed.clock import Clock, to_stamp
+from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.options import (
     Intrinsics,
     StreamOptions,
@@ -196,25 +198,23 @@ class Stream:
             warn_of_unused(options.object_options, objects, is_tracked=not independent)
         elif replace(options.object_options, label_table=None) != ObjectOptions():
             warn('object_options has no effect unless objects is "detect" or "decoder"')
-        self._open_steps = partial(
-            Steps, network, options, settings, object_source, outputs=options.head_outputs
-        )
-        self._steps = self._open_steps()
+        self._open_feed = partial(Feed, network, options, settings, object_source, options.head_outputs)
+        self._feed = self._open_feed()
+        self._state = State()
         self._class_names = network.class_names
         self._frames = 0
         self._clock = Clock(frames_per_s)
         self._latest: _Frame | None = None
         self._was_rejected = False
-        self._had_road = False
         self._lens: LiveLens | None = None
 
     def __getstate__(self) -> dict[str, Any]:
-        """Leave out the steps of a new stream, which hold locks and have not learned anything."""
-        return vars(self) if self._frames else vars(self) | {"_steps": None}
+        """Leave out the feed of a new stream, which holds locks and has not learned anything."""
+        return vars(self) if self._frames else vars(self) | {"_feed": None}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update({"_lens": None} | state)
-        self._steps = state["_steps"] or self._open_steps()
+        vars(self).update(state)
+        self._feed = state["_feed"] or self._open_feed()
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -244,87 +244,85 @@ class Stream:
             ValueError: An argument has a wrong type or size. The frame is then ignored.
         """
         time_s = to_stamp(time_s)
-        image, *extra_images = map(
-            np.array, to_images("frame", _to_rgb(frame), self._steps.settings.max_side)
-        )
+        image, *extra_images = map(np.array, to_images("frame", _to_rgb(frame), self._feed.settings.max_side))
         if extra_images:
             raise ValueError(f"frame: expected one image, got a batch of {len(extra_images) + 1}")
         if objects is None and self._detect is not None:
             objects = self._detect(image.copy())  # A detector may draw on its image.
-        if objects is not None and self._steps.settings.finish != "rigid":
-            raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
+        if objects is not None and self._feed.settings.finish != "rigid":
+            raise ValueError(f"objects requires finish 'rigid', but got {self._feed.settings.finish!r}")
         instances = None if objects is None else deepcopy(to_instances(objects, image.shape, self._table))
         if self._latest is not None and self._latest.image.shape != image.shape:
             self._forget_frames()
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
-        self._steps.pinhole_for(image)
+        self._feed.pinhole_for(image)
         previous_frame = self._latest
         self._latest = _Frame(image, instances, time_s)
         frame_number = self._frames - 1
         self._frames = self._frames + 1
         if previous_frame is None:
             return None
-        with naming_max_side(self._steps.network):
+        with naming_max_side(self._feed.network):
             return self._predict(frame_number, previous_frame, self._latest)
 
     def _predict(self, frame_number: int, first: _Frame, second: _Frame) -> StreamResult:
         duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
         name, name2 = str(frame_number), str(frame_number + 1)
-        pair = FramePair(name, first.image, second.image, name2, frame_number, first.time_s, duration_s)
-        try:
-            self._update_lens(pair)
-            with self._steps.precomputing(pair, expects_road=self._had_road):
-                task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
-            estimate = self._steps.solve(task)
-            motions = self._steps.conclude(task, estimate, find_moving_regions(task, estimate))
-        except BaseException:
-            self._steps.abandon_pair()
-            raise
-        self._had_road = task.step.hints.road is not None
-        if task.step.is_cut and self._lens is not None:
+        frames = FramePair(name, first.image, second.image, name2, frame_number, first.time_s, duration_s)
+        feed = self._feed
+        self._update_lens(feed.to_drive_pair(frames))
+        pair = feed.to_drive_pair(frames)._replace(is_stamped=is_stamped)
+        fed = feed.open_pair(self._state.observer, pair, first.objects)
+        # A pair that fails leaves the state as it was, so the next pair follows a gap.
+        (seen, estimate, motions), state = step(self._state, pair, feed.flow_source(fed), fed.find_labels)
+        estimate = feed.add_classes(fed, seen, estimate)
+        feed.note_flow(estimate)
+        self._state = state
+        if seen.motion.is_cut and self._lens is not None:
             self._lens.restart()
         # The warnings come last, because a caller may have turned them into errors.
-        if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
+        feed.note_observation(seen)
+        if not (is_stamped or seen.motion.is_repeated) and pair.has_geometry:
             self._clock.explain(first.time_s, second.time_s, duration_s)
-        return self._build_result(frame_number, task, estimate, motions)
+        return self._build_result(frame_number, StepResult(seen, estimate, motions))
 
-    def _update_lens(self, pair: FramePair) -> None:
+    def _update_lens(self, pair: DrivePair) -> None:
         """Measure the distortion of an unknown lens, and rectify the frames once it is clear."""
-        enable_cache(pair.image1, pair.image2)
-        steps = self._steps
-        pinhole = steps.pinhole_for(pair.image1)
-        if (
-            self._lens is None
-            and steps.uses_sequence
-            and steps.conditions.may_measure_distortion(pinhole.camera)
-        ):
-            self._lens = LiveLens(pinhole.camera, pinhole.hints.fixed)
-        if self._lens is not None and (
-            camera := self._lens.observe(pair.image1, pair.image2, steps.find_levels(pair))
-        ):
-            steps.change_lens(camera)
+        if self._lens is None and not pair.is_alone and self._feed.may_measure_distortion:
+            self._lens = LiveLens(pair.pinhole.camera, pair.pinhole.hints.fixed)
+        if self._lens is None:
+            return
+        levels = follow_levels(self._state.observer, pair)
+        if camera := self._lens.observe(pair.frames.image1, pair.frames.image2, levels):
+            self._change_lens(camera)
             lens_description = "without distortion" if camera.is_pinhole else describe_distortion(camera)
-            inform(f"camera since frame {pair.name}, {lens_description}")
+            inform(f"camera since frame {pair.frames.name}, {lens_description}")
 
-    def _build_result(
-        self, number: int, task: Task, estimate: Estimate, motions: list[ObjectMotion]
-    ) -> StreamResult:
-        step = task.step
-        travel = measured_travel(task.step)
+    def _change_lens(self, camera: Camera) -> None:
+        feed = self._feed
+        old_pinhole = feed.pinhole
+        feed.use_camera(camera)
+        observer = change_lens(self._state.observer, old_pinhole, feed.pinhole, feed.settings.max_side)
+        self._state = replace(self._state, observer=observer)
+
+    def _build_result(self, number: int, step_result: StepResult) -> StreamResult:
+        seen, estimate, motions = step_result
+        motion = seen.frame_motion
+        travel = measured_travel(motion)
         scene = estimate.scene
         was_rejected = self._was_rejected
         self._was_rejected = scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
             warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")
-        if scene is not None and step.is_repeated and not scene.is_rejected:
+        if scene is not None and motion.is_repeated and not scene.is_rejected:
             scene = replace(scene, status="unknown", reason=REPEATED)
         return StreamResult(
             frame=number,
             flow=estimate.flows[-1].copy().view(FlowArray),
             scene=scene,
             objects=deepcopy(motions),
-            is_cut=step.is_cut,
-            is_repeated=step.is_repeated,
+            is_cut=motion.is_cut,
+            is_repeated=motion.is_repeated,
             speed_m_s=travel.speed_m_s,
             speed_std_m_s=travel.speed_std_m_s,
             distance_m=travel.distance_m,
@@ -344,10 +342,10 @@ class Stream:
 
     def _forget_frames(self) -> None:
         self._latest = None
-        self._steps.forget_camera()
+        self._state = replace(self._state, observer=replace(self._state.observer, camera=None))
         lens, self._lens = self._lens, None
         if lens is not None and lens.candidate:
-            self._steps.change_lens(lens.assumed)
+            self._change_lens(lens.assumed)
 
 
 def _to_rgb(frame: AnyImage) -> AnyImage:

@@ -13,8 +13,8 @@ from semraft.drive.camera.state import Step
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels
 from semraft.drive.imaging.noise import BRIGHTNESSES
-from semraft.drive.pairs.speed_notice import LEARNING_PAIRS, SpeedNotice
 from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
+from semraft.video.sequence.feed.speed_notice import LEARNING_PAIRS, SpeedNotice
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
 

@@ -12,7 +12,6 @@ from PIL import Image
 import semraft
 from semraft import SceneOptions
 from semraft.cli.main import run
-from semraft.drive.pairs.tasks import Handover
 from semraft.drive.scene.cars import car_state as at
 from semraft.drive.scene.cars import fit, stage
 from semraft.drive.scene.cars.shape import build_faces, build_solids
@@ -20,6 +19,7 @@ from semraft.drive.scene.cars.view import find_view
 from semraft.drive.scene.foreground.boxes import rate_boxes
 from semraft.drive.scene.foreground.carried_labels import carry_labels
 from semraft.drive.scene.kernels.car_view_numba import measure_gaps, place_car
+from semraft.drive.state import Memory
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.types import CameraMotion
 from semraft.inference.identity.digests import from_array
@@ -244,7 +244,7 @@ def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
         return outliers(results[-1].flow, frames[-2])
 
     with_track = score_last_pair()
-    monkeypatch.setattr("semraft.drive.pairs.tasks.TaskMemory.recall_cars", lambda self: {})
+    monkeypatch.setattr("semraft.drive.step.recall_cars", lambda *_: {})
     assert with_track < 0.85 * score_last_pair()
 
 
@@ -307,8 +307,8 @@ def test_every_entry_point_can_turn_the_shape_off(fits, tmp_path):
 
 def test_the_progress_of_a_job_holds_its_cars():
     cars = {7: at.KnownCar(np.linspace(0, 1, at.SIZE), 12.5)}
-    stored = msgspec.msgpack.encode(Handover(cars=cars), enc_hook=from_array)
-    loaded = msgspec.msgpack.decode(stored, type=Handover, dec_hook=_to_array).cars
+    stored = msgspec.msgpack.encode(Memory(cars=cars), enc_hook=from_array)
+    loaded = msgspec.msgpack.decode(stored, type=Memory, dec_hook=_to_array).cars
     assert np.array_equal(loaded[7].state, cars[7].state)
     assert loaded[7].support == 12.5
 

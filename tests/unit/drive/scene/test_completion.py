@@ -8,7 +8,9 @@ import semraft
 from semraft.data.frames import FramePair
 from semraft.drive.body import Body
 from semraft.drive.hints import Hints
-from semraft.drive.scene.pipeline import refine_scene
+from semraft.drive.objects.facts import Outlook
+from semraft.drive.scene.inputs import SceneInputs
+from semraft.drive.step import refine_scene
 from semraft.geometry.types import SceneOptions
 from tests.unit.drive.scene.street import CROSSING, LENS, ROAD, street
 
@@ -29,13 +31,9 @@ def test_the_rest_of_a_vehicle_gets_the_flow_of_its_incomplete_mask():
     part[:, :248] = 0
     # Without its corners, the mask is not taken for a box.
     part = cv2.morphologyEx(part, cv2.MORPH_OPEN, cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (41, 41)))
-    found = refine_scene(
-        *map(enlarged, scene[:2]),
-        None,
-        np.int32(part),
-        SceneOptions(unlabeled_objects=False),
-        Hints(road=ROAD, bodies=(CAR,), incomplete=frozenset({1})).resized(scene.objects.shape, car.shape),
-    )
+    hints = Hints(road=ROAD, bodies=(CAR,), incomplete=frozenset({1})).resized(scene.objects.shape, car.shape)
+    inputs = SceneInputs(*map(enlarged, scene[:2]), None, np.int32(part), hints)
+    found = refine_scene(inputs, SceneOptions(unlabeled_objects=False))
     errors = np.linalg.norm(found.flow - 2 * enlarged(scene.flow), axis=2)
     rest = cv2.erode(car, np.ones((13, 13))) > part
     around = cv2.dilate(car, np.ones((61, 61))) > cv2.dilate(car, np.ones((13, 13)))
@@ -46,8 +44,9 @@ def test_the_rest_of_a_vehicle_gets_the_flow_of_its_incomplete_mask():
 
 def test_only_a_carried_mask_counts_as_incomplete():
     scene = street(car_m=CROSSING)
-    steps = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)._steps
-    given = steps.prepare(FramePair("0", scene.image1, scene.image2, "1"), semraft.Instances(scene.objects))
-    carried = steps.prepare(FramePair("1", scene.image2, scene.image1, "2"))
-    assert given.rectified.step.hints.incomplete == set()
-    assert carried.rectified.step.hints.incomplete == {1, 2}
+    labels = semraft.Stream(semraft.load(), fast=True)._feed.labels
+    objects = semraft.Instances(scene.objects)
+    given = labels.find(FramePair("0", scene.image1, scene.image2, "1"), objects, None, Outlook(0.1))
+    carried = labels.find(FramePair("1", scene.image2, scene.image1, "2"), None, None, Outlook(0.1))
+    assert given.incomplete == set()
+    assert carried.incomplete == {1, 2}

@@ -8,7 +8,8 @@ import torch
 import semraft
 from semraft import SceneOptions, SemraftWarning
 from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.pipeline import refine_scene
+from semraft.drive.scene.inputs import SceneInputs
+from semraft.drive.step import refine_scene
 from semraft.geometry.types import CameraMotion
 from semraft.inference import estimate, network_passes, settings
 from semraft.inference.settings import resolve_settings
@@ -41,9 +42,9 @@ def test_a_veiled_road_gets_the_flow_of_the_road():
     camera = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
     road = RoadMotion(camera, np.array([0, 0.8 / CAMERA_HEIGHT_M, 0]))
     plain, unveiled = (
-        scene.errors(refine_scene(scene.image1, image2, None, hints=Hints(road=road, veiled=mask)).flow)[
-            veiled
-        ]
+        scene.errors(
+            refine_scene(SceneInputs(scene.image1, image2, None, None, Hints(road=road, veiled=mask))).flow
+        )[veiled]
         for mask in (None, veiled)
     )
     assert plain.mean() > 3
@@ -233,7 +234,7 @@ def test_a_known_road_keeps_the_accuracy_and_a_crossing_car():
     scene = street(car_m=CROSSING)
     camera = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
     hints = Hints(road=RoadMotion(camera, np.array([0, 0.8 / CAMERA_HEIGHT_M, 0])))
-    found = refine_scene(scene.image1, scene.image2, None, hints=hints)
+    found = refine_scene(SceneInputs(scene.image1, scene.image2, None, None, hints))
     errors = scene.errors(found.flow)
     assert np.median(errors[~scene.road]) < 0.3
     assert np.median(errors[scene.objects == 1]) < 1

@@ -1,6 +1,6 @@
 """A sequence remembers its moving objects, and the images must confirm them."""
 
-from dataclasses import dataclass
+from types import SimpleNamespace
 
 import cv2
 import numpy as np
@@ -11,10 +11,13 @@ from semraft.drive.hints import Hints
 from semraft.drive.scene.choice.overrides import favor_agreement
 from semraft.drive.scene.choice.proposals import propose
 from semraft.drive.scene.corrections.labels import _find_accepted
+from semraft.drive.scene.draft import build_scene
 from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.memory import KnownObject
-from semraft.drive.scene.pipeline import refine_scene
-from semraft.drive.scene.traffic.seeds import to_seed
+from semraft.drive.scene.inputs import SceneInputs
+from semraft.drive.scene.stages import propose_flows
+from semraft.drive.scene.traffic.seeds import KnownObject, to_seed
+from semraft.drive.scene.traffic.stage import add_traffic
+from semraft.drive.step import choose
 from semraft.geometry.types import SceneOptions
 from tests.unit.drive.scene.street import CROSSING, LENS, PIXELS, ROAD, street, texture
 
@@ -23,32 +26,22 @@ pytestmark = pytest.mark.extended
 NO_SEARCH = SceneOptions(unlabeled_objects=False, dis=False, car_shape=False)
 
 
-@dataclass
-class PlainMemory:
-    objects: tuple = ()
-    on_object: np.ndarray | None = None
-    on_wall: np.ndarray | None = None
-
-    def recall_objects(self):
-        return self.objects
-
-    def remember_objects(self, objects):
-        self.objects = objects
-
-    def recall_cars(self):
-        return {}
-
-    def remember_cars(self, cars):
-        assert not cars
-
-
 def remember(region, flow):
     some = region[::4, ::4]
-    return PlainMemory((KnownObject(PIXELS[:, ::4, ::4][:, some], flow[::4, ::4][some].T),))
+    return (KnownObject(PIXELS[:, ::4, ::4][:, some], flow[::4, ::4][some].T),)
 
 
-def refine(images, given, memory, labels=None):
-    return refine_scene(*images[:2], given, labels, NO_SEARCH, Hints(road=ROAD, memory=memory))
+def refine(images, given, traffic=(), labels=None, hints=Hints(road=ROAD), options=NO_SEARCH):
+    """Solve a pair that follows some traffic, or a pair that is alone if that is None."""
+    proposed = propose_flows(SceneInputs(*images[:2], given, labels, hints), options)
+    if traffic is not None:
+        proposals, traffic = add_traffic(proposed.proposals, traffic)
+        proposed = proposed._replace(proposals=proposals)
+    draft = choose(proposed)
+    scene = build_scene(draft)
+    return SimpleNamespace(
+        flow=scene.flow, moving=scene.moving, on_object=draft.proposals.on_object, traffic=traffic
+    )
 
 
 @pytest.mark.parametrize("is_partly_labeled", [False, True])
@@ -56,7 +49,7 @@ def test_a_remembered_car_gets_the_flow_that_the_pair_misses(is_partly_labeled):
     scene = street(car_m=CROSSING)
     car = scene.objects == 1
     labels = np.int32(np.hypot(PIXELS[0] - 155, PIXELS[1] - 92) < 15) if is_partly_labeled else None
-    alone = refine(scene, street().flow, PlainMemory(), labels)
+    alone = refine(scene, street().flow, (), labels)
     found = refine(scene, street().flow, remember(car, scene.flow + 1), labels)
     assert (scene.errors(alone.flow)[car] > 3).mean() > 0.5
     assert (scene.errors(found.flow)[car] > 3).mean() < 0.1
@@ -64,12 +57,12 @@ def test_a_remembered_car_gets_the_flow_that_the_pair_misses(is_partly_labeled):
 
 @pytest.mark.parametrize("car_m", [CROSSING, (0.0, 0.0, -0.8), (0.0, 0.0, 1.4)])
 def test_the_memory_predicts_a_moving_car_and_leaves_out_a_parked_one(car_m):
-    scene, memory = street(car_m=car_m), PlainMemory()
-    refine(scene, scene.flow, memory)
+    scene = street(car_m=car_m)
+    found = refine(scene, scene.flow)
     ids = scene.objects[::2, ::2]
-    assert memory.on_object[ids == 1].mean() > 0.75
-    assert not memory.on_object[ids == 2].any()
-    points, flow = memory.objects[0]
+    assert found.on_object[ids == 1].mean() > 0.75
+    assert not found.on_object[ids == 2].any()
+    points, flow = found.traffic[0]
     step_m = np.subtract(car_m, (0, 0, 0.8))
     places_m = np.linalg.solve(LENS, np.vstack([points, np.ones(points.shape[1])])) * (10 + step_m[2])
     ends = LENS @ (places_m + step_m[:, None])
@@ -84,7 +77,7 @@ def test_a_false_object_is_forgotten(is_dark):
     images = [np.where(dark, np.uint8(9), image) for image in scene[:2]]
     memory = remember(region, np.full_like(scene.flow, (15, 0)))
     found = refine(images, scene.flow, memory)
-    assert memory.objects == ()
+    assert found.traffic == ()
     assert not found.moving[region].any()
 
 
@@ -100,7 +93,7 @@ def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
     for image in images:
         image[door] = 70
     given = np.where(bare[..., None], np.float32(0), scene.flow)
-    found = refine_scene(*images, given, hints=Hints(road=ROAD, memory=PlainMemory()))
+    found = refine(images, given, options=SceneOptions())
     away = scene.road & (cv2.dilate(car.astype(np.uint8), np.ones((17, 17))) == 0)
     away[:90] = False
     assert (scene.errors(found.flow)[away] > 2).mean() < 0.03
@@ -126,8 +119,8 @@ def test_a_fence_that_also_matches_one_slat_further_is_forgotten():
         images.append(np.where(fence[..., None], np.uint8(slats)[..., None], image))
     aliased = np.float32(LENS[0, 0] * np.dstack([right, down]) * (0.2 / (depth_m - 0.2))[..., None])
     memory = remember(fence, aliased)
-    refine(images, np.where(fence[..., None], aliased, scene.flow), memory)
-    assert not memory.on_object[fence[::2, ::2]].any()
+    found = refine(images, np.where(fence[..., None], aliased, scene.flow), memory)
+    assert not found.on_object[fence[::2, ::2]].any()
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
@@ -169,8 +162,8 @@ def test_the_part_of_a_car_that_drives_behind_a_sign_keeps_its_motion(is_labeled
     car = (scene.objects == 1) & (PIXELS.sum(axis=0) > 200)  # A rectangular label would count as a box.
     hidden = car & (scene.ends[0] > 190)
     given = np.where((hidden | sign)[..., None], np.float32(0), scene.flow)
-    hints = Hints(is_stationary=True, memory=None if is_labeled else remember(car, scene.flow))
-    found = refine_scene(*images, given, np.int32(car) if is_labeled else None, NO_SEARCH, hints)
+    traffic = None if is_labeled else remember(car, scene.flow)
+    found = refine(images, given, traffic, np.int32(car) if is_labeled else None, Hints(is_stationary=True))
     assert (scene.errors(found.flow)[hidden] > 3).mean() < 0.2
     assert (abs(found.flow[sign]) > 3).mean() < 0.05
 

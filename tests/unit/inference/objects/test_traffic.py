@@ -189,7 +189,7 @@ def test_a_stream_detects_by_time_unless_an_interval_is_stated(every, frames, mo
     )
     stream = semraft.Stream(semraft.load(), "detect", fast=True, frames_per_s=10, object_options=options)
     results = [stream.push(street().image1) for _ in range(8)]
-    assert stream._steps._labels.source.frames == frames
+    assert stream._feed.labels.source.frames == frames
     assert {one.class_name for one in results[-1].objects} == {"car, automobile"}
 
 

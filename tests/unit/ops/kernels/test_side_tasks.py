@@ -8,7 +8,7 @@ import pytest
 import torch
 
 import semraft
-from semraft.drive.scene import pipeline
+from semraft.drive.scene import cropping
 from semraft.drive.scene.correspondence import dense
 from semraft.ops.kernels import side_tasks
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, map_side_by_side
@@ -68,7 +68,7 @@ def test_an_error_awaits_the_running_task_and_drops_the_waiting_one(monkeypatch)
 
 @pytest.mark.extended
 def test_a_stream_respects_one_thread_and_gives_the_same_result_with_three(monkeypatch):
-    monkeypatch.setattr(pipeline, "MIN_THREADED_PIXELS", 0)
+    monkeypatch.setattr(cropping, "MIN_THREADED_PIXELS", 0)
     shrunk = []
     shrink = dense.shrink
     monkeypatch.setattr(dense, "shrink", lambda *given: shrunk.append(1) or shrink(*given))

@@ -22,10 +22,10 @@ from semraft.data.files.pictures import read_ids, write_ids
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
 from semraft.drive.optics.camera_file import write_camera
-from semraft.drive.pairs.steps import Steps
 from semraft.storage.spreadsheet import format_csv
 from semraft.video.adaptation import adapt as module
 from semraft.video.adaptation import frames, targets
+from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from tests.unit.data.frames.clips import frame as panned_frame
@@ -335,7 +335,7 @@ def test_the_reduced_copies_are_refined_with_the_camera_of_the_drive(tmp_path, m
         raise KeyboardInterrupt
 
     monkeypatch.setattr(frames, "MAX_SIDE_PX", 24)
-    monkeypatch.setattr(Steps, "use_camera", use_camera)
+    monkeypatch.setattr(Feed, "use_camera", use_camera)
     drive = write_numbered(tmp_path / "drive", range(8))
     if lens == "--camera":
         matrix = np.array([[120, 0, 71.5], [0, 132, 47.5], [0, 0, 1]])

@@ -6,7 +6,8 @@ import pytest
 
 import semraft
 from semraft.data.files.pictures import read_ids, read_image
-from semraft.drive.pairs import classes, steps
+from semraft.drive import observation
+from semraft.video.sequence.feed import classes
 from semraft.video.sequence.writers.panels import LINE_PX, draw_classes
 from tests.unit.inference.decoders import color_network, random_network
 from tests.unit.video.sequence.drives import SIZE, drive_frames, write_folder
@@ -55,7 +56,9 @@ def test_the_average_halves_the_flicker_of_noisy_frames(max_pixels, rng, monkeyp
 
 def test_the_average_starts_again_at_a_cut_and_after_a_reset(monkeypatch):
     frames = drive_frames()
-    monkeypatch.setattr(steps, "is_scene_change", lambda _, second, fixed: np.array_equal(second, frames[2]))
+    monkeypatch.setattr(
+        observation, "is_scene_change", lambda _, second, fixed: np.array_equal(second, frames[2])
+    )
     model = color_network()
     alone = [semraft.segment(model, frame) for frame in frames]
     stream = semraft.Stream(model, finish="none")

@@ -8,7 +8,8 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePair
-from semraft.drive.pairs import known_drive, labels, steps
+from semraft.drive import history, observation, step
+from semraft.video.sequence.jobs import steps
 from semraft.video.sequence.writers.tables import TABLES
 from tests.unit.drive.known_speeds import film
 from tests.unit.drive.scene.street import CROSSING, street
@@ -51,18 +52,18 @@ def test_a_stream_beats_independent_pairs_on_pixels_that_leave_the_image(monkeyp
     assert mean_error(results, leaving) < 0.6 * mean_error(alone, leaving)
     for result, pair in list(zip(results, turn(), strict=True))[2:]:
         np.testing.assert_allclose(result.scene.camera.rotation, pair.rotation, atol=2e-3)
-    monkeypatch.setattr(known_drive, "use_known_depth", lambda known, scene, *images: (scene, None))
+    monkeypatch.setattr(history, "use_known_depth", lambda known, scene, *images: (scene, None))
     assert mean_error(results, leaving) < 0.95 * mean_error(push_all(turn()), leaving)
 
 
-@pytest.mark.parametrize("stage", ["confirm_moving", "mark_moving"])
-def test_the_stages_that_correct_the_moving_pixels_decide_the_result(stage, monkeypatch):
+@pytest.mark.parametrize("name", ["confirm_moving", "mark_tracked"])
+def test_the_stages_that_correct_the_moving_pixels_decide_the_result(name, monkeypatch):
     def mark_all(*arguments):
         scene = original(*arguments)
         return replace(scene, moving=np.ones_like(scene.moving))
 
-    original = getattr(known_drive, stage)
-    monkeypatch.setattr(known_drive, stage, mark_all)
+    original = getattr(step, name)
+    monkeypatch.setattr(step, name, mark_all)
     sample, last = drive_pairs()[1].sample, push_all(drive_pairs()[:2], has_labels=True)[-1]
     assert last.scene.moving[sample.instances1 > 0].all()
 
@@ -71,7 +72,8 @@ def test_the_stages_that_correct_the_moving_pixels_decide_the_result(stage, monk
 def test_the_memory_outlasts_a_repeated_frame_but_no_gap_or_cut(event):
     first, second = street(car_m=CROSSING)[:2]
     third = np.random.default_rng(0).integers(0, 255, first.shape, np.uint8) if event == "cut" else second
-    sequence = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)._steps
+    feed = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)._feed
+    sequence = steps.Steps(feed)
     counts = []
     for pair in (
         FramePair("0", first, second, "1"),
@@ -79,13 +81,11 @@ def test_the_memory_outlasts_a_repeated_frame_but_no_gap_or_cut(event):
     ):
         task = sequence.prepare(pair)
         sequence.conclude(task, sequence.solve(task), None)
-        counts.append(len(sequence.state.objects))
+        counts.append(len(sequence.state.estimator.traffic))
     assert counts[0] > 0
     assert counts[1] == (counts[0] if event == "repeat" else 0)
-    resumed = steps.Steps(sequence.network, sequence.options, sequence.settings, state=sequence.state)
-    assert (
-        len(resumed.prepare(FramePair("6", third, first, "7")).memory.incoming.objects.result()) == counts[1]
-    )
+    resumed = steps.Steps(feed, sequence.state)
+    assert len(resumed.prepare(FramePair("6", third, first, "7")).incoming.traffic.result()) == counts[1]
 
 
 def test_a_discovered_object_does_not_get_the_id_of_a_label():
@@ -98,13 +98,13 @@ def test_a_discovered_object_does_not_get_the_id_of_a_label():
 
 
 def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):
-    carried, follow = [], labels.follow_objects
+    carried, follow = [], observation.follow_objects
 
     def record(earlier, objects, images, view):
         carried.append(bool(view.carried))
         return follow(earlier, objects, images, view)
 
-    monkeypatch.setattr(labels, "follow_objects", record)
+    monkeypatch.setattr(observation, "follow_objects", record)
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
     for at, pair in enumerate(drive_pairs()[:4]):
         stream.push(pair.sample.image1, None if at == 1 else pair.sample.instances1)

@@ -19,15 +19,14 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, read_image, write_ids
 from semraft.data.frames import Cut, pictures_of
-from semraft.drive.pairs import steps
-from semraft.inference import finishing
 from semraft.inference.identity.networks import identify_network
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
 from semraft.video.sequence import predict_files
-from semraft.video.sequence.jobs import identity, job_folder
+from semraft.video.sequence.feed import feed
+from semraft.video.sequence.jobs import identity, job_folder, steps
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher
@@ -425,7 +424,7 @@ def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, end
 
 
 def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, monkeypatch):
-    monkeypatch.setattr(steps, "LARGE_PIXELS", 1000)
+    monkeypatch.setattr(feed, "LARGE_PIXELS", 1000)
     with pytest.warns(SemraftWarning, match="max_side"):
         predict_plain(Shift(), pan, tmp_path / "out", formats=["npy"])
     large = write_folder(tmp_path / "large", [cv2.resize(frame(n), None, fx=2, fy=2) for n in range(2)])
@@ -457,13 +456,13 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
 
 @pytest.mark.extended
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
-    roads, estimate = [], finishing.predict_and_finish
+    roads, propose = [], steps.propose
 
-    def record(network, inputs, *others):
-        roads.append(inputs.hints.road)
-        return estimate(network, inputs, *others)
+    def record(views, predict_flow):
+        roads.append(views.working.hints.road)
+        return propose(views, predict_flow)
 
-    monkeypatch.setattr("semraft.inference.pair.predict_and_finish", record)
+    monkeypatch.setattr(steps, "propose", record)
     folder = write_folder(tmp_path / "frames", film("turning")[1])
     semraft.predict_files(semraft.load(), folder, tmp_path / "out", fast=True, workers=1)
     assert [road is not None for road in roads] == 6 * [True]

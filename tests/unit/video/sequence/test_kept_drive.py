@@ -9,7 +9,7 @@ import semraft
 from semraft.data.frames import Cut
 from semraft.drive.camera.follower import CameraFollower
 from semraft.drive.optics.bending import with_bending
-from semraft.drive.pairs.live_lens import LiveLens
+from semraft.drive.optics.live_lens import LiveLens
 from semraft.storage.table_rows import read_table
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor

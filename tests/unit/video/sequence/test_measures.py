@@ -15,11 +15,11 @@ from semraft.cli.predict_command import predict
 from semraft.data.frames import FramePair
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.optics.frames import FrameShape
-from semraft.drive.pairs import steps
 from semraft.sample import Estimate
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.calibration.stated import state_camera
+from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.summary import list_outcomes
 from semraft.video.sequence.options import StreamOptions, to_matrix
@@ -151,14 +151,14 @@ def test_the_tables_the_path_and_the_depth_match_a_turning_drive(tmp_path, caplo
 
 @pytest.fixture
 def durations(monkeypatch):
-    """The duration of each pair that a stream prepares. Its frames are too small for a drive."""
-    found, prepare = [], steps.Steps.prepare
+    """The duration of each pair that a stream opens. Its frames are too small for a drive."""
+    found, open_pair = [], Feed.open_pair
 
-    def record(self, pair, *others, **options):
-        found.append(pair.duration_s)
-        return prepare(self, pair, *others, **options)
+    def record(self, observer, pair, *others):
+        found.append(pair.frames.duration_s)
+        return open_pair(self, observer, pair, *others)
 
-    monkeypatch.setattr(steps.Steps, "prepare", record)
+    monkeypatch.setattr(Feed, "open_pair", record)
     return found
 
 

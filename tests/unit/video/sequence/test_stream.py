@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.drive.pairs.labels import LabelFollower
-from semraft.drive.pairs.steps import Steps
+from semraft.drive import step
 from semraft.system.notices import SemraftWarning
+from semraft.video.sequence.feed.labels import LabelFollower
 from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
 
@@ -115,9 +115,11 @@ def impatient_stream(monkeypatch):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("owner", "step"), [(LabelFollower, "find"), (Steps, "solve"), (Steps, "conclude")])
-def test_a_stream_continues_after_an_interrupted_step(impatient_stream, owner, step):
-    with patch.object(owner, step, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+@pytest.mark.parametrize(
+    ("owner", "name"), [(LabelFollower, "find"), (step, "choose"), (step, "describe_motions")]
+)
+def test_a_stream_continues_after_an_interrupted_step(impatient_stream, owner, name):
+    with patch.object(owner, name, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
         impatient_stream.push(drive_frames()[2])
     result = impatient_stream.push(drive_frames()[3])
     assert (result.frame, result.scene.status) == (2, "driving")

@@ -36,24 +36,28 @@ def is_car_shape_enabled(options: SceneOptions) -> bool:
 
 
 def shape_cars(
-    flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds, hints: Hints
-) -> Proposals:
+    flow: Flow,
+    proposals: Proposals,
+    selection: Selection,
+    objects: ObjectIds,
+    hints: Hints,
+    known: dict[int, KnownCar],
+) -> tuple[Proposals, dict[int, KnownCar]]:
     """Give the near cars the flow of their shapes, and raise their confidence. Both change in place.
 
     Returns:
-        The proposals, with the outlines of the cars whose labels are boxes.
+        The proposals, with the outlines of the cars whose labels are boxes, and the next value of `known`.
     """
     pair = proposals.pair
     camera = proposals.geometry.motion
     view = None if camera is None else find_view(camera, proposals.geometry.road)
     if view is None:
-        return proposals
+        return proposals, {}
     ids = np.where(proposals.box_background, resize_mask(objects, pair.size)[HALF], proposals.objects)
     old = np.ascontiguousarray(resize_flow(flow, pair.size)[HALF].transpose(2, 0, 1))
     near = _find_near_cars(proposals, ids, old, hints)
     labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
     labels.sort(key=lambda label: label.box[0].stop)
-    known = hints.memory.recall_cars() if hints.memory and labels else {}
 
     cars: list[CarFlow] = []
     for label in labels:
@@ -62,11 +66,9 @@ def shape_cars(
         car = estimate_car(pair, view, label, old, poses, is_named)
         if car is not None and car.uncertainty < MAX_UNCERTAINTY:
             cars.append(car)
-    if hints.memory:
-        # A car that enters the image has not been seen whole, and its track would keep a wrong first fit.
-        seen = [car for car in cars if car.label.number in known or not any(car.label.at_border[:2])]
-        later = {car.label.number: KnownCar(advance(view, car.state), car.support) for car in seen}
-        hints.memory.remember_cars(later)
+    # A car that enters the image has not been seen whole, and its track would keep a wrong first fit.
+    seen = [car for car in cars if car.label.number in known or not any(car.label.at_border[:2])]
+    later = {car.label.number: KnownCar(advance(view, car.state), car.support) for car in seen}
 
     proposals = proposals._replace(
         objects=proposals.objects.copy(), box_background=proposals.box_background.copy()
@@ -78,7 +80,7 @@ def shape_cars(
     for car in cars:  # A nearer car covers a farther one.
         confidence = selection.confidence[car.box]
         np.maximum(confidence, 1 - car.uncertainty, out=confidence, where=paint_car(canvas, car))
-    return proposals
+    return proposals, later
 
 
 def is_named_car(number: int, hints: Hints) -> bool:

@@ -20,7 +20,6 @@ from semraft.drive.scene.ego_motion.camera import to_pixels
 from semraft.drive.scene.ego_motion.consistency import MOVING_PX, is_not_static
 from semraft.drive.scene.foreground.object_motion import Points
 from semraft.drive.scene.foreground.unlabeled import Discovery
-from semraft.drive.scene.memory import KnownObject
 from semraft.drive.scene.traffic.outline import APART_PX, MIN_GAIN, ONCOMING_RATIOS, Background
 from semraft.ops.bounds import in_frame
 
@@ -28,6 +27,15 @@ MIN_SEED_CELLS = 6
 MAX_NEW_SEEDS = 6
 RAISED_RATIO = 1.15
 """A point with this multiple of the road's parallax is not on the ground."""
+
+
+class KnownObject(NamedTuple):
+    """A moving object as the preceding pair predicts it, in the pixels at which the pairs are matched."""
+
+    points: np.ndarray
+    """The x and y (2, N) of a grid that covers it in image 1."""
+    flow: np.ndarray
+    """The flow (2, N) of these points, without the camera's rotation."""
 
 
 class Seed(NamedTuple):

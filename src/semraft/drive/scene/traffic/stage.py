@@ -16,9 +16,15 @@ from semraft.drive.scene.correspondence.matching import (
 from semraft.drive.scene.foreground.object_motion import Motion, align, fit_affine, thin_out, to_motion
 from semraft.drive.scene.foreground.objects import LEAVING_BONUS, mean_cost
 from semraft.drive.scene.foreground.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
-from semraft.drive.scene.memory import Memory
 from semraft.drive.scene.traffic.outline import Background, Outline, find_outline, mark_cells, to_points
-from semraft.drive.scene.traffic.seeds import MIN_SEED_CELLS, Seed, extrapolate, find_seeds, to_seed
+from semraft.drive.scene.traffic.seeds import (
+    MIN_SEED_CELLS,
+    KnownObject,
+    Seed,
+    extrapolate,
+    find_seeds,
+    to_seed,
+)
 
 MIN_TEXTURE = 1.0
 """The standard deviation of the gray levels that a witness needs."""
@@ -37,8 +43,10 @@ OUTLINE_BONUS = 0.2
 _FITTED_POINTS = 600
 
 
-def add_traffic(proposals: Proposals, memory: Memory) -> Proposals:
-    """Add the moving objects to the proposals. Only their confirmation waits for the preceding pair."""
+def add_traffic(
+    proposals: Proposals, remembered: tuple[KnownObject, ...]
+) -> tuple[Proposals, tuple[KnownObject, ...]]:
+    """Add the moving objects to the proposals. Also return them as the next pair expects them."""
     cells = find_cells(proposals.pair, proposals.geometry)
     _, _, static, road, _, _ = proposals.rated
     is_textured = ((proposals.pair.texture > MIN_TEXTURE) & find_movable(proposals))[cells.corners]
@@ -48,7 +56,7 @@ def add_traffic(proposals: Proposals, memory: Memory) -> Proposals:
     background = Background(cells, static, road, is_textured, structure, road.match.cost.clip(max=MAX_COST))
     new_seeds = find_seeds(proposals, background)
 
-    remembered_seeds = [to_seed(proposals, known) for known in memory.recall_objects()]
+    remembered_seeds = [to_seed(proposals, known) for known in remembered]
     explained = np.full((*is_textured.shape, 2), np.nan, np.float32)
     objects = []
     for seed in remembered_seeds + new_seeds:
@@ -69,9 +77,11 @@ def add_traffic(proposals: Proposals, memory: Memory) -> Proposals:
                 Discovery(to_points(box), hull, targets, cost, is_confirmed=True, remembered=before)
             )
     largest = sorted(objects, key=lambda discovery: -np.count_nonzero(discovery.hull))[:MAX_PROPOSALS]
-    memory.remember_objects(tuple(extrapolate(proposals, discovery) for discovery in largest))
+    expected = tuple(extrapolate(proposals, discovery) for discovery in largest)
+    if not objects:
+        return proposals, expected
     plain = proposals._replace(has_object_motion=np.zeros_like(proposals.hulls))
-    return add_discoveries(plain, (*proposals.discoveries, *objects)) if objects else proposals
+    return add_discoveries(plain, (*proposals.discoveries, *objects)), expected
 
 
 def _is_explained(seed: Seed, explained: np.ndarray) -> bool:

@@ -12,8 +12,7 @@ from semraft.config.formats import formats_that_need
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
 from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
-from semraft.drive.pairs.steps import Steps, find_moving_regions
-from semraft.drive.pairs.tasks import Task
+from semraft.drive.description import find_moving_regions
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.identity.networks import NetworkIdentity
@@ -27,6 +26,7 @@ from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.stated import describe_assumed
+from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.finished import find_finished
@@ -35,6 +35,7 @@ from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
+from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
 from semraft.video.sequence.scheduling.workers import choose_workers, map_in_order
@@ -210,7 +211,7 @@ class Job:
         )
         self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
-            evaluation_mode(network_steps[-1].network),
+            evaluation_mode(network_steps[-1].feed.network),
             closing(map_in_order(solve, prepared_tasks, workers, self.network)) as results,
         ):
             for solved in results:
@@ -221,15 +222,18 @@ class Job:
     def _open_steps(self, progress: Progress) -> list[Steps]:
         """Return the steps of the network, followed by the steps of a second network if there is one."""
         options = self.options
-        steps = Steps(self.network, options, self.settings, self.source, progress.steps, options.head_outputs)
-        if self.against is None:
-            return [steps]
-        network2 = self.against.network
-        settings = self.against.settings[1]
-        return [
-            steps,
-            Steps(network2, options, settings, self.source, progress.against_steps, self.against.outputs),
-        ]
+        state = progress.steps or StepsState()
+        outputs = options.head_outputs
+        feed = Feed(
+            self.network, options, self.settings, self.source, outputs, options.needs_backward, state.feed
+        )
+        if (against := self.against) is None:
+            return [Steps(feed, state)]
+        state2 = progress.against_steps or StepsState()
+        feed2 = Feed(
+            against.network, options, against.settings[1], self.source, against.outputs, state=state2.feed
+        )
+        return [Steps(feed, state), Steps(feed2, state2)]
 
     def _solve(
         self, index: int, tasks: list[Task], network_steps: list[Steps], publisher: Publisher
@@ -238,7 +242,7 @@ class Job:
         options = self.options
         task = tasks[0]
         is_checked = index == 0 or "sheet" in options.formats
-        estimate = network_steps[0].solve(task, keeps_all=is_checked, backward=options.needs_backward)
+        estimate = network_steps[0].solve(task, keeps_all=is_checked)
         # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
         is_checked &= estimate.moving1 is None
         undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
@@ -249,7 +253,7 @@ class Job:
             estimate,
             files,
             None,
-            find_moving_regions(task, estimate) if shows_objects else None,
+            find_moving_regions(task.seen, estimate) if shows_objects else None,
             undone,
         )
 
@@ -264,13 +268,16 @@ class Job:
             return files.setdefault(file, staged_path)
 
         if options.out is not None:
-            ids = None if task.objects is None else task.objects.ids
-            travel = measured_travel(task.step)
-            output = PairOutput(task.pair, estimate, ids, travel, task.step.hints.fixed, comparison)
+            objects = task.seen.labels.objects
+            ids = None if objects is None else objects.ids
+            travel = measured_travel(task.seen.frame_motion)
+            output = PairOutput(
+                task.pair, estimate, ids, travel, task.seen.frame_motion.hints.fixed, comparison
+            )
             write_files(output, options.formats, stage)
         if publisher.parts is None:
             return solved
-        moving = None if task.step.is_cut else estimate.moving1
+        moving = None if task.seen.frame_motion.is_cut else estimate.moving1
         drawing = self._layout().draw(publisher.parts.overlay, task.pair.image1, estimate, moving, comparison)
         return solved._replace(picture=drawing)
 
@@ -298,8 +305,8 @@ class Job:
                 sequence_start = sequence.start
                 camera = self._find_camera(pair)
                 for steps in network_steps:
-                    steps.use_camera(camera)
-                    if steps.uses_sequence:
+                    steps.feed.use_camera(camera)
+                    if steps.feed.is_drive:
                         self._warm_up(steps, pair, sequence)
             yield [
                 steps.prepare(pair, is_single_pair=self._is_single_pair(sequence)) for steps in network_steps
@@ -313,7 +320,7 @@ class Job:
         footage = Footage.of(self.clip, sequence, beyond_cut=True)
         start = footage.chosen.start + self.clip.index_of(first_pair) - sequence.start
         later_pairs = () if self._is_single_pair(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
-        steps.warm_up(later_pairs, first_pair.image1, footage.read_earlier(start, ENOUGH_PAIRS))
+        steps.warm_up(later_pairs, footage.read_earlier(start, ENOUGH_PAIRS))
 
     def _find_camera(self, first_pair: FramePair) -> Camera:
         """Return the camera of a new sequence, and report what is assumed about the first."""

@@ -10,8 +10,6 @@ import numpy as np
 from semraft.config.formats import FORMATS
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.drive.optics.camera_file import write_camera
-from semraft.drive.pairs.steps import Steps
-from semraft.drive.pairs.tasks import Task
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import Instances, ObjectSource
 from semraft.results.report.drive_log import ROW
@@ -27,6 +25,7 @@ from semraft.video.sequence.jobs.identity import Description
 from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import Progress, Workspace, write_description
+from semraft.video.sequence.jobs.steps import Steps, Task
 from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
 from semraft.video.sequence.writers.captions import Captions, caption_pair
 from semraft.video.sequence.writers.class_comparison import ClassCounts
@@ -107,7 +106,7 @@ class Publisher:
         motions = steps.conclude(task, estimate, regions)
         if against_steps is not None and against is not None:
             against_steps.conclude(*against, None)
-        outcomes = ["cut"] if task.step.is_cut else []
+        outcomes = ["cut"] if task.seen.frame_motion.is_cut else []
         if estimate.scene is None and not np.isfinite(estimate.flows[-1]).all():
             outcomes.append("not finite")
         rows: dict[str, bytes] = {}
@@ -116,11 +115,16 @@ class Publisher:
         captions: Captions = ()
         if estimate.scene is not None:  # A network whose flow is not finite has no scene.
             facts = PairFacts(
-                task.pair, *self.clip.position(task.pair), task.step, estimate.scene, motions, task.camera
+                task.pair,
+                *self.clip.position(task.pair),
+                task.seen.frame_motion,
+                estimate.scene,
+                motions,
+                task.seen.pinhole.camera,
             )
             path, rows, guesses = self._format_rows(facts)
             if self._page is not None:
-                logbook = self._log(facts, task.camera, rows["report"])
+                logbook = self._log(facts, task.seen.pinhole.camera, rows["report"])
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
             captions = caption_pair(facts, self._is_drive)
         table_bytes = {} if self._folder is None else self._write(self._folder, files, rows)
@@ -129,7 +133,7 @@ class Publisher:
         if not progress.done:
             self.workspace.begin(self._description)
         if self.parts is not None and picture is not None:
-            if task.step.is_repeated and self.parts.state.latest is not None:
+            if task.seen.frame_motion.is_repeated and self.parts.state.latest is not None:
                 # A repeated frame has neither flow nor speed, so its own image would flicker.
                 picture, captions = self.parts.state.latest
             self.parts.append(picture, captions, task.pair.time_s)
@@ -199,10 +203,10 @@ class Publisher:
         """Write the camera of a sequence that has calibrated itself, with the sequence's first pair."""
         sequence = self.clip.sequence_of(task.pair)
         if sequence.start != self.progress.sequence and is_calibrated(
-            task.camera, sequence, self.options, self._is_drive
+            task.seen.pinhole.camera, sequence, self.options, self._is_drive
         ):
             name = self.clip.name if len(self.clip.sequences) == 1 else task.pair.name
-            write_camera(folder.claim_for(f"{name}_camera.yaml", None), task.camera)
+            write_camera(folder.claim_for(f"{name}_camera.yaml", None), task.seen.pinhole.camera)
 
     def _log(self, facts: PairFacts, camera: Camera, row: bytes) -> Logbook:
         """Append a pair's row to the log of the page, and return the logbook after the pair."""

@@ -11,13 +11,13 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from semraft.drive.pairs.tasks import StepsState
 from semraft.inference.identity.digests import from_array
 from semraft.storage.atomic import write_bytes, write_text
 from semraft.system.files import remove_file
 from semraft.system.locks import NO_LOCKS, is_held, lock_file
 from semraft.system.notices import inform
 from semraft.video.sequence.jobs.identity import Description, JobKey
+from semraft.video.sequence.jobs.steps import StepsState
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.logbook import Logbook
 from semraft.video.sequence.writers.overlay import OverlayState

@@ -40,7 +40,6 @@ class ClassTask(NamedTuple):
     """What `ClassFollower.solve` needs for one pair."""
 
     pair: FramePair
-    is_cut: bool
     first: Future[FrameClasses | None] | None
     """The `second` of the preceding task, if that pair ends with this pair's first frame."""
     second: Future[FrameClasses | None]
@@ -50,7 +49,7 @@ class ClassTask(NamedTuple):
 
 
 class ClassFollower:
-    """Segments each frame of a sequence once. Its methods are called by the steps with the same names.
+    """Segments each frame of a sequence once.
 
     Args:
         averages: Average the probabilities along the flow.
@@ -74,9 +73,9 @@ class ClassFollower:
         self._latest: Future[FrameClasses | None] = Future()
         self._latest.set_result(latest)
 
-    def prepare(self, pair: FramePair, is_consecutive: bool, is_cut: bool) -> ClassTask:
+    def prepare(self, pair: FramePair, is_consecutive: bool) -> ClassTask:
         """Link a pair to the preceding pair."""
-        task = ClassTask(pair, is_cut, self._latest if is_consecutive else None, Future())
+        task = ClassTask(pair, self._latest if is_consecutive else None, Future())
         if self._gives_objects:
             first = self._segment(pair.image1, self._probabilities if is_consecutive else None)
             self._probabilities = self._segment(pair.image2)
@@ -84,14 +83,14 @@ class ClassFollower:
         self._latest = task.second
         return task
 
-    def solve(self, task: ClassTask, estimate: Estimate) -> Estimate:
+    def solve(self, task: ClassTask, estimate: Estimate, is_cut: bool) -> Estimate:
         """Add the classes to a pair's estimate. This waits for the preceding task."""
         pair = task.pair
         scores = self._segment(pair.image2, task.probabilities2)
         first = None if task.first is None else task.first.result()
         if first is None:
             first = self._decide(self._segment(pair.image1, task.probabilities1), pair.image1)
-        if first.sums is not None and not task.is_cut:
+        if first.sums is not None and not is_cut:
             scores = _reduce(scores) + carry_scores(first.sums, pair.image1, pair.image2, estimate.flows[-1])
         second = self._decide(scores, pair.image2)
         task.second.set_result(second)

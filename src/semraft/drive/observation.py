@@ -1,0 +1,195 @@
+"""What a pair's images and labels show before any dense flow is known."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from itertools import chain, takewhile
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.drive.camera.follower import CameraFollower
+from semraft.drive.camera.lenses import convert_state, restore_step
+from semraft.drive.camera.state import MAX_ROAD_STD_FRAC, DriveState, Step
+from semraft.drive.imaging.levels import Levels
+from semraft.drive.inputs import DrivePair, FrameLabels
+from semraft.drive.objects.facts import CameraFacts, Outlook
+from semraft.drive.objects.instances import Instances
+from semraft.drive.objects.reading import Reading
+from semraft.drive.objects.tracks import ObjectTracks, follow_objects
+from semraft.drive.optics.pinhole import Pinhole, measure_pinhole
+from semraft.drive.scene.cropping import precompute
+from semraft.drive.scene.picture.quality import measure_apart, measure_picture
+from semraft.drive.state import Observer
+from semraft.geometry.derived import enable_cache
+from semraft.geometry.sizes import limit_side, shrink
+from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
+from semraft.sample import required
+
+FIRST_PAIRS = 3
+COMPARED_EVERY = 7
+"""After the first pairs, one in this many measures the noise. It is no divisor of an encoder's periods."""
+
+
+class Observation(NamedTuple):
+    """A pair with its ego-motion and its labeled objects, in the pixels of the pinhole."""
+
+    pair: DrivePair
+    levels: Levels
+    pinhole: Pinhole
+    rectified: FramePair
+    """The frames without their noise and their distortion."""
+    motion: Step
+    frame_motion: Step
+    """The same ego-motion in the pixels of the frames."""
+    follows: bool
+    """Whether the pair continues the preceding pair, without a gap or a cut."""
+    labels: FrameLabels = FrameLabels()
+    objects: Instances | None = None
+    """The rectified objects of `labels`."""
+    readings: tuple[Reading, ...] = ()
+    """The tracks' estimates for `objects`. A pair that is alone or a cut has none."""
+
+    @property
+    def is_in_drive(self) -> bool:
+        """Whether the pair takes up what the preceding pair has left, and leaves its own findings."""
+        return not (self.pair.is_alone or self.motion.is_cut or self.motion.is_repeated)
+
+    @property
+    def is_preprocessed(self) -> bool:
+        """Whether the rectified images differ from the frames."""
+        return self.pinhole.rectifier is not None or self.levels.noisiness > 0
+
+    @property
+    def facts(self) -> CameraFacts:
+        """The calibration and the ego-motion that the tracks of objects need."""
+        motion = self.motion
+        camera = self.pinhole.camera
+        road = motion.hints.road
+        frame_s = self.rectified.duration_s
+        return CameraFacts(
+            travel=replace(motion.travel, duration_s=motion.travel.duration_s or frame_s),
+            intrinsics=required(self.pinhole.hints.intrinsics),
+            down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
+            height_m=camera.height_m,
+            is_height_stated=camera.height_certainty.source != "assumed",
+            fixed=motion.hints.fixed,
+            is_repeated=motion.is_repeated,
+            frame_s=frame_s,
+        )
+
+    @property
+    def outlook(self) -> Outlook:
+        """The ego-motion that guides a detector, in the pixels of the frames."""
+        motion = self.frame_motion
+        intrinsics = self.pinhole.camera.intrinsics
+        return self.facts._replace(
+            travel=motion.travel, intrinsics=intrinsics, fixed=motion.hints.fixed
+        ).outlook
+
+
+def follow_levels(observer: Observer, pair: DrivePair) -> Levels:
+    """Measure the contrast, the noise and the compression, which change slowly within a drive."""
+    images = pair.frames.image1, pair.frames.image2
+    enable_cache(*images)
+    known = observer.levels
+    if not pair.has_geometry:
+        return Levels()
+    if known is None or pair.is_alone or not observer.leads_to(pair.frames.name):
+        return measure_picture(*images)
+    is_compared = known.pairs < FIRST_PAIRS or known.pairs % COMPARED_EVERY == 0
+    levels = measure_apart(*images)
+    if is_compared or (levels.compression and known.copying is None):
+        levels = measure_picture(*images)
+    return known.followed_by(levels)
+
+
+def find_pinhole(pair: DrivePair, levels: Levels) -> Pinhole:
+    """Return the given pinhole, unless the pair may show its own lens and clearly does."""
+    given = pair.pinhole
+    if not pair.measures_lens:
+        return given
+    return measure_pinhole(given.camera, pair.frames.image1, pair.frames.image2, given.fixed, levels) or given
+
+
+def follow_camera(
+    observer: Observer, pair: DrivePair, pinhole: Pinhole, levels: Levels
+) -> tuple[Observation, DriveState | None]:
+    """Rectify the frames, and estimate the camera's motion, the road and the fixed parts."""
+    rectified = pinhole.rectify_pair(pair.frames, levels)
+    images = rectified.image1, rectified.image2
+    camera = observer.camera
+    if pair.is_alone:
+        motion = Step(pinhole.hints, is_scene_change(*images, pinhole.hints.fixed))
+    else:
+        follower = replace(CameraFollower.of(pinhole, camera, pair.max_side), levels=levels)
+        is_consecutive = observer.is_warm or rectified.name == observer.next_name
+        with _precomputing(pair, rectified, levels, camera):
+            motion = follower.observe(*images, is_consecutive, rectified.duration_s)
+        if pair.is_stamped or not motion.is_repeated:
+            camera = follower.state
+        motion = motion._replace(travel=replace(motion.travel, scale_std=pinhole.camera.scale_std))
+    follows = observer.leads_to(rectified.name) and not motion.is_cut
+    return Observation(
+        pair, levels, pinhole, rectified, motion, restore_step(pinhole, motion), follows
+    ), camera
+
+
+@contextmanager
+def _precomputing(
+    pair: DrivePair, rectified: FramePair, levels: Levels, camera: DriveState | None
+) -> Iterator[None]:
+    """Let a spare core begin the work on the flow that does not depend on the ego-motion."""
+    if pair.is_pipelined or not count_spare_threads():
+        yield
+        return
+    size = limit_side(rectified.image1.shape, pair.max_side)
+    first, second = (shrink(image, size) for image in (rectified.image1, rectified.image2))
+    expects_road = camera is not None and camera.speed_within(MAX_ROAD_STD_FRAC) is not None
+    with joining_side_tasks():
+        precomputation = SideTask(precompute, first, second, levels, expects_road)
+        yield
+        precomputation.result()
+
+
+def follow_labels(
+    tracks: ObjectTracks, seen: Observation, labels: FrameLabels
+) -> tuple[Observation, ObjectTracks]:
+    """Add the labeled objects to an observation, and update their tracks."""
+    tracks = tracks if seen.follows else {}
+    objects = None if labels.objects is None else seen.pinhole.rectify_objects(labels.objects)
+    seen = seen._replace(labels=labels, objects=objects)
+    if objects is None or seen.pair.is_alone or seen.motion.is_cut:
+        return seen, tracks
+    images = seen.rectified.image1, seen.rectified.image2
+    readings, tracks = follow_objects(tracks, objects, images, seen.facts._replace(carried=labels.carried))
+    return seen._replace(readings=tuple(readings)), tracks
+
+
+def warm_up(
+    observer: Observer,
+    pinhole: Pinhole,
+    max_side: int | None,
+    pairs: Iterable[FramePair],
+    earlier: Iterable[FramePair] = (),
+) -> Observer:
+    """Start a drive with what its first pairs show, and if they are few, the `earlier` pairs before them."""
+    size = pinhole.camera.size
+    pairs = takewhile(lambda pair: pair.image1.shape[:2] == size, pairs)
+    if (first := next(pairs, None)) is None:
+        return replace(observer, camera=None)
+    follower = CameraFollower.of(pinhole, max_side=max_side)
+    follower.levels = measure_picture(first.image1, first.image2)
+    earlier = (pair for pair in earlier if pair.image1.shape[:2] == size)
+    follower.warm_up(map(pinhole.rectify_pair, chain([first], pairs)), map(pinhole.rectify_pair, earlier))
+    return replace(observer, camera=follower.state, is_warm=True)
+
+
+def change_lens(observer: Observer, old: Pinhole, new: Pinhole, max_side: int | None) -> Observer:
+    """Continue with another lens distortion. The ego-motion is converted, and the rest starts again."""
+    camera = observer.camera
+    if camera is not None:
+        camera = convert_state(camera, old, new, CameraFollower(max_side=max_side).working_size(new.size))
+    return replace(observer, camera=camera, was_cut=True)

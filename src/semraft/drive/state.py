@@ -1,0 +1,65 @@
+"""What the pairs of a drive leave for the next pair. No part of it is changed in place."""
+
+from dataclasses import dataclass, field
+
+import numpy as np
+
+from semraft.drive.camera.depth import KnownDepth
+from semraft.drive.camera.state import DriveState
+from semraft.drive.imaging.levels import Levels
+from semraft.drive.objects.tracker import FIRST_DISCOVERED_ID, Tracker
+from semraft.drive.objects.tracks import ObjectTracks
+from semraft.drive.scene.cars.car_state import KnownCar
+from semraft.drive.scene.traffic.seeds import KnownObject
+from semraft.geometry.types import Scene
+
+Traffic = tuple[KnownObject, ...]
+
+
+@dataclass(frozen=True)
+class Observer:
+    """What the images and the labels have shown. It depends on no dense flow."""
+
+    next_name: str | None = None
+    """The name of the pair that would continue the drive."""
+    was_cut: bool = False
+    levels: Levels | None = None
+    camera: DriveState | None = None
+    tracks: ObjectTracks = field(default_factory=dict)
+    """The tracks of the labeled objects."""
+    is_warm: bool = False
+    """Whether `camera` comes from a look ahead, and holds for the next pair whatever its name."""
+
+    def leads_to(self, name: str) -> bool:
+        """Return whether the pair with this name comes next, without a gap or a cut before it."""
+        return name == self.next_name and not self.was_cut
+
+
+@dataclass(frozen=True)
+class Memory:
+    """The static scene and the near cars of the latest pair."""
+
+    scene: Scene | None = None
+    """The scene before `confirm_moving`, in the pixels of the pinhole."""
+    depth: KnownDepth | None = None
+    cars: dict[int, KnownCar] = field(default_factory=dict)
+    """The near cars by their track ids."""
+
+
+@dataclass(frozen=True)
+class Discovered:
+    """The ids and the tracks of the moving objects that no label covers."""
+
+    tracker: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
+    tracks: ObjectTracks = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class State:
+    """The state of the estimator. The default is the empty state, and one stage advances each field."""
+
+    observer: Observer = Observer()
+    traffic: Traffic = ()
+    """The regions and the motions of the moving objects."""
+    memory: Memory = Memory()
+    discovered: Discovered = Discovered()

@@ -1,0 +1,171 @@
+"""One step of the estimator: from a state and a pair of frames to a result and the next state.
+
+Most of a drive's image is a static scene, whose flow follows from the camera's motion and one depth per
+pixel. The road is a plane, so its flow is known even where the asphalt is blank. A step estimates this
+geometry, turns it into candidate flows, and chooses for each pixel among them and the flow of a network.
+
+A single pair is a step from the empty `State()`. A stream calls `step` for each pair. A job calls the same
+stages for several pairs at once, which works because each stage needs only its own field of the state.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.drive.camera.agreement import adopt_travel
+from semraft.drive.depth_map import keep_measured_depth
+from semraft.drive.description import describe_motions, find_moving_regions
+from semraft.drive.history import Corrected, apply_known_depth, recall_cars, remember
+from semraft.drive.inputs import DrivePair, FrameLabels, InputFlow
+from semraft.drive.objects.facts import Outlook
+from semraft.drive.objects.marks import confirm_moving, mark_tracked
+from semraft.drive.objects.motions import ObjectMotion
+from semraft.drive.observation import Observation, find_pinhole, follow_camera, follow_labels, follow_levels
+from semraft.drive.scene.bare_road import replace_lost_road, restore_bare_road
+from semraft.drive.scene.cropping import sharing_work
+from semraft.drive.scene.draft import Draft, Proposed, build_scene
+from semraft.drive.scene.inputs import SceneInputs
+from semraft.drive.scene.stages import (
+    mark_moving,
+    propose_flows,
+    restore_hidden_parts,
+    select_flow,
+    shape_near_cars,
+)
+from semraft.drive.scene.traffic.stage import add_traffic
+from semraft.drive.state import Memory, Observer, State, Traffic
+from semraft.drive.views import Views, build_views
+from semraft.geometry.types import Scene, SceneOptions
+from semraft.sample import Estimate, Flow
+
+FlowSource = Callable[[Views], Iterable[InputFlow]]
+"""Yields the input flows of a pair, from the cheapest to the best. They usually come from a network."""
+LabelSource = Callable[[Outlook], FrameLabels]
+"""Returns the labeled objects of a pair. The camera's motion tells a detector when and where to look."""
+
+
+class StepResult(NamedTuple):
+    """The result for one pair."""
+
+    seen: Observation
+    """The camera's motion and speed, and whether the pair is a cut or a repeated frame."""
+    estimate: Estimate
+    """The flow, and the scene with its depth, its confidence and its moving pixels."""
+    objects: list[ObjectMotion]
+
+
+def step(
+    state: State, pair: DrivePair, predict_flow: FlowSource, find_labels: LabelSource
+) -> tuple[StepResult, State]:
+    """Estimate one pair, and return its result with the state for the next pair."""
+    seen, observer = observe(state.observer, pair, find_labels)
+    views = build_views(seen)
+    input_flow, proposed = propose(views, predict_flow)
+    if proposed is None:
+        estimate, traffic, memory = views.restore(input_flow), Traffic(), Memory()
+    else:
+        proposed, traffic = follow_traffic(state.traffic, seen, proposed)
+        draft = choose(proposed)
+        corrected, memory = correct(state.memory, views, draft)
+        estimate = finish(views, input_flow, corrected)
+    objects, discovered = describe_motions(state, seen, estimate, find_moving_regions(seen, estimate))
+    return StepResult(seen, estimate, objects), State(observer, traffic, memory, discovered)
+
+
+def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tuple[Observation, Observer]:
+    """Learn from the images what needs no dense flow."""
+    # The contrast, the noise and the compression tell which texture can be trusted.
+    levels = follow_levels(observer, pair)
+    # All geometry assumes a pinhole camera, so the frames of a distorted lens are rectified.
+    pinhole = find_pinhole(pair, levels)
+    # Tracked corners give the camera's rotation and heading, and patches of the road give its speed.
+    # What stays sharp while the street moves, such as a hood, is fixed to the camera.
+    seen, camera = follow_camera(observer, pair, pinhole, levels)
+    # A filter tracks the distance and the velocity of each labeled object.
+    seen, tracks = follow_labels(observer.tracks, seen, find_labels(seen.outlook))
+    return seen, Observer(pair.frames.name2, seen.motion.is_cut, levels, camera, tracks)
+
+
+def propose(views: Views, predict_flow: FlowSource) -> tuple[InputFlow, Proposed | None]:
+    """Compute the candidate flows from the first input flow that shows a rigid scene, or from the last.
+
+    The candidates are the input flow, OpenCV's DIS, the static scene from a search along the epipolar lines,
+    the road's plane, and the motions of objects. There are none if the input flow is to stay unrefined.
+    """
+    pair = views.seen.pair
+    for input_flow in predict_flow(views):
+        proposed = None
+        if pair.has_geometry and input_flow.is_finite:
+            proposed = propose_flows(views.with_flow(input_flow), pair.options)
+            if not proposed.is_rejected:
+                break
+    return input_flow, proposed
+
+
+def follow_traffic(traffic: Traffic, seen: Observation, proposed: Proposed) -> tuple[Proposed, Traffic]:
+    """Propose the motions of the remembered and the new moving objects that the images confirm."""
+    traffic = traffic if seen.follows else ()
+    if not seen.is_in_drive or proposed.is_rejected:
+        return proposed, traffic if seen.motion.is_repeated else ()
+    with sharing_work(proposed.picture):
+        proposals, traffic = add_traffic(proposed.proposals, traffic)
+    return proposed._replace(proposals=proposals), traffic
+
+
+def choose(proposed: Proposed) -> Draft:
+    """Choose a candidate for each pixel, and correct that choice where the images cannot decide."""
+    with sharing_work(proposed.picture):
+        # Compressed asphalt matches without moving, so many input flows have lost the road.
+        proposed = replace_lost_road(proposed)
+        # A small network weighs the candidates by their matching costs. Labels only act near their objects.
+        draft = select_flow(proposed)
+        # Blank road and reflections get the road's flow, and what becomes hidden moves with its object.
+        draft = restore_bare_road(draft)
+        draft = restore_hidden_parts(draft)
+        # A pixel moves independently if no static point could have its flow.
+        return mark_moving(draft)
+
+
+def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memory]:
+    """Complete the flow with the shapes of near cars, and with the depth that earlier pairs have measured."""
+    seen = views.seen
+    memory = memory if seen.follows else Memory()
+    with sharing_work(draft.picture):
+        draft, cars = shape_near_cars(draft, recall_cars(memory, seen))
+        scene = build_scene(draft, stays_reduced=draft.picture.full.flow is None)
+    # Whether a labeled object moves is decided by its track, which has seen more than one pair.
+    scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
+    if not seen.is_in_drive:
+        return Corrected(scene, scene.flow), memory if seen.motion.is_repeated else Memory()
+    # A pixel that leaves the image or becomes hidden has no match, but it had one some frames before.
+    corrected, depth = apply_known_depth(memory, views, draft.proposals, scene)
+    return corrected, remember(seen, corrected.scene, depth, cars)
+
+
+def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimate:
+    """Keep only the marks and the depths that are confirmed, and return to the pixels of the frames."""
+    scene, own_flow, previous, sources = corrected
+    if sources is not None:
+        # A false match seldom recurs, so a moving region must have moved in the preceding pair too.
+        scene = confirm_moving(previous, scene, views.rectified.objects)
+        # The drive knows the camera's motion better than one pair does, and gives the depth its scale.
+        travel = views.seen.motion.travel.resized(views.rectified.size, scene.moving.shape)
+        scene = adopt_travel(scene, travel, sources.fixed)
+        scene = keep_measured_depth(scene, sources)
+    backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None
+    return views.restore(input_flow, scene, backward)
+
+
+def _refine_backward(views: Views, input_flow: InputFlow, forward: Flow) -> Flow:
+    inputs = views.reversed(input_flow, forward)
+    if inputs.flow is not None and not np.isfinite(inputs.flow).all():
+        return inputs.flow
+    return refine_scene(inputs, views.seen.pair.options).flow
+
+
+def refine_scene(inputs: SceneInputs, options: SceneOptions = SceneOptions()) -> Scene:
+    """Run the stages that need no state, as the flow from image 2 to image 1 does."""
+    draft = choose(propose_flows(inputs, options))
+    with sharing_work(draft.picture):
+        return build_scene(shape_near_cars(draft, {})[0])

@@ -1,0 +1,139 @@
+"""A pair in the pixels of its frames, of its pinhole and of the working size, and the way back."""
+
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from semraft.drive.hints import Hints, split_objects
+from semraft.drive.inputs import InputFlow
+from semraft.drive.objects.marks import useful_labels
+from semraft.drive.observation import Observation
+from semraft.drive.optics.restoring import restore_estimate
+from semraft.drive.scene.foreground.carried_labels import carry_labels
+from semraft.drive.scene.inputs import SceneInputs
+from semraft.drive.scene.picture.bars import mark_bars, mark_black_corners
+from semraft.drive.scene.picture.quality import denoise_pair
+from semraft.geometry.sizes import interpolate, limit_side, resize_flow, resize_mask
+from semraft.geometry.types import Scene
+from semraft.sample import Estimate, Flow, Image, Mask, required
+
+
+class Views(NamedTuple):
+    """The images of an observed pair, with all that is known of them in their pixels."""
+
+    seen: Observation
+    frames: tuple[Image, Image]
+    """The frames without their noise."""
+    fixed: Mask | None
+    """The pixels of the frames that the user has marked as fixed, or that lie outside the picture."""
+    rectified: SceneInputs
+    working: SceneInputs
+    """The rectified pair at the size at which it is solved."""
+
+    def with_flow(self, input_flow: InputFlow) -> SceneInputs:
+        """Return the working pair with an input flow."""
+        flow = (
+            self._to_working(input_flow, input_flow.estimate.flows[-1]) if input_flow.estimate.flows else None
+        )
+        return self.working._replace(
+            flow=flow, hints=replace(self.working.hints, is_trial=input_flow.is_trial)
+        )
+
+    def reversed(self, input_flow: InputFlow, forward: Flow) -> SceneInputs:
+        """Return the working pair from image 2 to image 1. The refined `forward` flow may move its labels."""
+        image1, image2, _, objects, hints = self.working
+        # The tracks describe the forward motion.
+        hints = replace(hints, road=hints.road and hints.road.reversed(), bodies=(), dropped=None)
+        if (objects2 := self.seen.labels.objects2) is not None:
+            rectified = self.seen.pinhole.rectify_objects(objects2)
+            _, hints = split_objects(rectified, replace(hints, incomplete=frozenset()))
+            objects = resize_mask(rectified.ids, image2.shape)
+        elif objects is not None:
+            objects = carry_labels(objects, resize_flow(forward, objects.shape))
+            # A carried mask lacks the parts that image 1 does not show.
+            hints = replace(hints, incomplete=frozenset(range(1, objects.max() + 1)))
+        back = input_flow.estimate.backward_flow
+        flow = None if back is None else self._to_working(input_flow, back)
+        return SceneInputs(image2, image1, flow, objects, hints)
+
+    def _to_working(self, input_flow: InputFlow, flow: Flow) -> Flow:
+        if not input_flow.is_of_frames:
+            return flow
+        return resize_flow(self.seen.pinhole.rectify_flow(flow), self.working.size)
+
+    def restore(
+        self, input_flow: InputFlow, scene: Scene | None = None, backward: Flow | None = None
+    ) -> Estimate:
+        """Combine an input flow with its refined scene and backward flow, in the pixels of the frames."""
+        given = input_flow.estimate
+        if scene is None:
+            return given if input_flow.is_of_frames else self._to_frames(given, None)
+        if not input_flow.is_of_frames:
+            return self._to_frames(with_scene(replace(given, backward_flow=backward), scene), None)
+        refined = with_scene(Estimate(flows=[], backward_flow=backward), scene)
+        refined = self._to_frames(refined, given.flows[-1])
+        return with_scene(replace(given, backward_flow=refined.backward_flow), required(refined.scene))
+
+    def _to_frames(self, estimate: Estimate, border_flow: Flow | None) -> Estimate:
+        size = self.rectified.size
+        if estimate.flows[-1].shape[:2] != size:
+            if estimate.scene is not None:
+                scene = estimate.scene.resized(size, self.rectified.hints.fixed, on_demand=True)
+                estimate = with_scene(estimate, scene)
+            estimate = resize_estimate(estimate, size)
+        if (rectifier := self.seen.pinhole.rectifier) is None:
+            return estimate
+        return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow)
+
+
+def build_views(seen: Observation) -> Views:
+    """Collect a pair's road, fixed parts and tracked objects, and reduce it to its working size."""
+    pinhole = seen.pinhole
+    raw_images = seen.pair.frames.image1, seen.pair.frames.image2
+    fixed = mark_black_corners(*raw_images, pinhole.fixed)
+    stated = Hints(fixed=fixed)
+    if pinhole.rectifier is not None:
+        fixed = mark_bars(*raw_images, fixed)
+        stated = pinhole.rectifier.complete_hints(Hints(), fixed)
+
+    _, hints = split_objects(seen.objects, seen.motion.hints)
+    ids = useful_labels(seen.objects, seen.readings)
+    masks = [mask for mask in (hints.fixed, stated.fixed) if mask is not None]
+    hints = replace(
+        hints,
+        intrinsics=hints.intrinsics if seen.pair.has_intrinsics or pinhole.rectifier else None,
+        fixed=masks[0] | masks[-1] if masks else None,
+        unseen=stated.unseen,
+        levels=seen.levels,
+        bodies=tuple(reading.expected_body for reading in seen.readings),
+        incomplete=seen.labels.incomplete if seen.readings else frozenset(),
+        dropped=None if seen.objects is None or ids is None else seen.objects.ids != ids,
+    )
+    rectified = SceneInputs(seen.rectified.image1, seen.rectified.image2, None, ids, hints)
+    working = rectified.reduced(limit_side(rectified.size, seen.pair.max_side))
+    return Views(seen, denoise_pair(*raw_images, seen.levels), fixed, rectified, working)
+
+
+def with_scene(estimate: Estimate, scene: Scene) -> Estimate:
+    """Replace the scene of an estimate, and with it the last flow and the moving pixels."""
+    moving = None if scene.is_rejected else scene.moving
+    return replace(estimate, flows=[*estimate.flows[:-1], scene.flow], moving1=moving, scene=scene)
+
+
+def resize_estimate(
+    estimate: Estimate, size: tuple[int, ...], margins: list[tuple[int, int]] | None = None
+) -> Estimate:
+    """Resize all outputs to a height and width, and then pad them with zeros."""
+
+    def convert(values: np.ndarray) -> np.ndarray:
+        resized = resize_flow(values, size) if values.ndim == 3 else resize_mask(values, size)
+        return resized if margins is None else np.pad(resized, [*margins, (0, 0)][: values.ndim])
+
+    names = "backward_flow", "occluded1", "labels1", "labels2"
+    maps: dict[str, Any] = {
+        name: convert(output_map) for name in names if (output_map := getattr(estimate, name)) is not None
+    }
+    if (uncertainty := estimate.uncertainty) is not None:
+        maps["uncertainty"] = convert(interpolate(uncertainty, size) * (size[1] / uncertainty.shape[1]))
+    return replace(estimate, flows=[convert(flow) for flow in estimate.flows], **maps)

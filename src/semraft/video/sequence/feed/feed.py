@@ -1,0 +1,184 @@
+"""The inputs that each pair of a stream or of a job gives to the estimator."""
+
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.drive.inputs import DrivePair
+from semraft.drive.objects.instances import Instances
+from semraft.drive.objects.tracker import Tracker
+from semraft.drive.observation import Observation
+from semraft.drive.optics.bending import describe_distortion, is_distortion_unknown
+from semraft.drive.optics.frames import FrameShape, scale_camera
+from semraft.drive.optics.pinhole import Pinhole
+from semraft.drive.state import Observer
+from semraft.drive.step import FlowSource, LabelSource
+from semraft.geometry.camera import Camera
+from semraft.geometry.types import SceneOptions
+from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.input_flows import predict_input_flows
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
+from semraft.inference.objects import ObjectSource
+from semraft.inference.objects.traffic import KeyFrames
+from semraft.inference.pair_inputs import Keep, Request
+from semraft.inference.segmentation import has_decoder
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.sample import Estimate, Image, required
+from semraft.system.notices import inform, option, warn
+from semraft.video.sequence.calibration.stated import state_camera
+from semraft.video.sequence.feed.classes import ClassFollower, ClassTask, FrameClasses
+from semraft.video.sequence.feed.labels import LabelFollower
+from semraft.video.sequence.feed.speed_notice import SpeedNotice
+from semraft.video.sequence.options import StreamOptions
+
+LARGE_PIXELS = 4_000_000
+"""Frames with more pixels get a notice that names the option for the working size."""
+
+
+@dataclass(frozen=True)
+class FeedState:
+    """What a feed needs to continue after a pair."""
+
+    camera: Camera | None = None
+    labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
+    key_frames: KeyFrames = field(default_factory=KeyFrames)
+    classes: FrameClasses | None = None
+    start: np.ndarray | None = None
+    """The warm start of the next pair."""
+
+
+class FedPair(NamedTuple):
+    """The inputs of one pair."""
+
+    pair: DrivePair
+    find_labels: LabelSource
+    settings: Settings
+    classes: ClassTask | None
+
+
+class Feed:
+    """Gives the pairs of one input their camera, their labels and their network's flow.
+
+    For each pair, call `open_pair`, `note_observation`, `add_classes` and `note_flow` in this order.
+
+    Args:
+        settings: The result of `options.resolve`.
+        source: The source of each frame's objects.
+        outputs: The outputs of the network's heads that are needed.
+        backward: Also predict the flow from image 2 to image 1.
+    """
+
+    def __init__(
+        self,
+        network: FlowNetwork,
+        options: StreamOptions,
+        settings: Settings,
+        source: ObjectSource | None = None,
+        outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
+        backward: bool = False,
+        state: FeedState = FeedState(),
+    ) -> None:
+        self.network = network
+        self.options = options
+        self.settings = settings
+        self.is_drive = settings.finish == "rigid" and not options.independent
+        self.labels = LabelFollower(source, options.independent, backward, state.labeled, state.key_frames)
+        self.start = state.start
+        self._request = Request(backward=backward, outputs=outputs).without_labels()
+        self._speed_notice = SpeedNotice()
+        self._has_reported_lens = False
+        self._pinhole: Pinhole | None = None
+        self._classes = None
+        if "labels" in outputs and has_decoder(network):
+            averages_classes = options.average_classes and not options.independent
+            # The second network of a comparison gets the objects of the first one's decoder.
+            gives_objects = isinstance(source, DecoderSource) and source.network is network
+            self._classes = ClassFollower(network, settings, averages_classes, gives_objects, state.classes)
+        if state.camera is not None:
+            self.use_camera(state.camera)
+
+    @property
+    def pinhole(self) -> Pinhole:
+        """The pinhole of the latest frame."""
+        return required(self._pinhole)
+
+    def use_camera(self, camera: Camera) -> None:
+        """Take the following frames to come from this camera, which has their size."""
+        assert camera.size is not None
+        self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
+        height, width = camera.size
+        if height * width > LARGE_PIXELS and self.options.max_side is None:
+            warn(
+                f"frames of {width}x{height} pixels (width x height) take much time and memory: "
+                f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
+            )
+
+    def pinhole_for(self, image: Image) -> Pinhole:
+        """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
+        if self._pinhole is None or self._pinhole.camera.size != image.shape[:2]:
+            shape = FrameShape.of(image)
+            scaled_camera = None if self._pinhole is None else scale_camera(self._pinhole.camera, shape)
+            self.use_camera(scaled_camera or state_camera(self.options, shape))
+        return self.pinhole
+
+    @property
+    def may_measure_distortion(self) -> bool:
+        """Whether the camera's distortion is needed, and has been neither stated nor measured."""
+        is_needed = self.settings.finish == "rigid" and self.options.camera is None
+        return is_needed and is_distortion_unknown(self.pinhole.camera)
+
+    def to_drive_pair(self, frames: FramePair, is_single_pair: bool = False) -> DrivePair:
+        """Combine two frames with their camera and the options. A single pair has no neighbors."""
+        pinhole = self.pinhole_for(frames.image1)
+        is_alone = is_single_pair or not self.is_drive
+        return DrivePair(
+            frames,
+            pinhole,
+            SceneOptions(car_shape=self.settings.car_shape),
+            self.settings.max_side,
+            is_alone=is_alone,
+            measures_lens=is_alone and self.may_measure_distortion,
+            has_geometry=self.settings.finish == "rigid",
+        )
+
+    def open_pair(self, observer: Observer, pair: DrivePair, detections: Instances | None = None) -> FedPair:
+        """Begin the pair that follows a state. The caller's `detections` take the place of the source's."""
+        frames = pair.frames
+        is_consecutive = frames.name == observer.next_name
+        if not is_consecutive:
+            self.labels.tracker.reset()
+        classes = None if self._classes is None else self._classes.prepare(frames, is_consecutive)
+        settings = self.settings
+        if self.start is not None and observer.leads_to(frames.name):
+            settings = replace(settings, start=self.start)
+        return FedPair(pair, partial(self.labels.find, frames, detections, classes), settings, classes)
+
+    def flow_source(self, fed: FedPair, keep: Keep = "last") -> FlowSource:
+        """Return the source of a pair's input flows, which any thread may read."""
+        return partial(predict_input_flows, self.network, fed.settings, self._request._replace(keep=keep))
+
+    def note_observation(self, seen: Observation) -> None:
+        """Carry the labels to the next frame, and tell the user what a pair shows about the camera."""
+        self.labels.carry(seen)
+        name = seen.pair.frames.name
+        if seen.pinhole is not seen.pair.pinhole and not self._has_reported_lens:
+            self._has_reported_lens = True
+            inform(f"camera of pair {name}, {describe_distortion(seen.pinhole.camera)}")
+        if not seen.pair.is_alone:
+            self._speed_notice.observe(name, seen.motion, seen.levels)
+
+    def add_classes(self, fed: FedPair, seen: Observation, estimate: Estimate) -> Estimate:
+        """Add the decoder's classes to a pair's estimate. Any thread may, after the preceding pair's call."""
+        if self._classes is None or fed.classes is None:
+            return estimate
+        return self._classes.solve(fed.classes, estimate, seen.motion.is_cut)
+
+    def note_flow(self, estimate: Estimate) -> None:
+        """Keep a pair's flow if the next pair starts from it."""
+        if self.options.start == "previous":
+            self.start = carried_forward(estimate.flows[-1])

@@ -1,0 +1,89 @@
+"""The labeled objects of each pair, which come from the caller, from files or from a model."""
+
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.drive.inputs import FrameLabels
+from semraft.drive.objects.facts import Outlook
+from semraft.drive.observation import Observation
+from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.objects import Instances, ObjectSource, Tracker
+from semraft.inference.objects.readers.file_source import FileSource
+from semraft.inference.objects.sources import ModelSource
+from semraft.inference.objects.traffic import KeyFrames, follow_source, follow_traffic
+from semraft.video.sequence.feed.classes import ClassTask
+
+
+class LabelFollower:
+    """Finds the labeled objects of a sequence, and follows them from frame to frame.
+
+    Args:
+        source: The source of each frame's objects.
+        independent: Ask the source in every frame, instead of carrying its objects between key frames.
+        reads_second: Also read the objects of each pair's second frame, if the user's files have them.
+        tracker: The state of the tracker to continue from.
+        key_frames: The state of the detector's schedule.
+    """
+
+    def __init__(
+        self,
+        source: ObjectSource | None,
+        independent: bool,
+        reads_second: bool,
+        tracker: dict[str, np.ndarray],
+        key_frames: KeyFrames,
+    ) -> None:
+        self.source = source
+        self.independent = independent
+        self.reads_second = reads_second
+        self.tracker = Tracker.from_state(tracker)
+        self.key_frames = key_frames
+
+    def find(
+        self, pair: FramePair, detections: Instances | None, classes: ClassTask | None, outlook: Outlook
+    ) -> FrameLabels:
+        """Return the labels of a pair. The caller's `detections` take precedence over the source's."""
+        if (objects := self._find_first(pair, detections, classes, outlook)) is None:
+            return FrameLabels()
+        carried = frozenset(objects.numbers) - self.tracker.outlined
+        # A user's mask is exact until it is carried.
+        is_detected = isinstance(self.source, ModelSource | DecoderSource)
+        numbered = enumerate(objects.numbers, 1)
+        incomplete = frozenset(at for at, number in numbered if is_detected or number in carried)
+        objects2 = None
+        if self.reads_second and isinstance(self.source, FileSource) and pair.file2 is not None:
+            objects2 = self.source.read_second(pair.file2, pair.image2.shape)
+        return FrameLabels(objects, carried, incomplete, objects2)
+
+    def _find_first(
+        self, pair: FramePair, detections: Instances | None, classes: ClassTask | None, outlook: Outlook
+    ) -> Instances | None:
+        if detections is not None or (self.source is None and self.tracker.tracks):
+            return self.tracker.update(pair.image1, detections)
+        if self.source is None:
+            return None
+        if isinstance(self.source, DecoderSource):
+            # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
+            probabilities = None if classes is None else classes.probabilities1
+            instances = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
+            return self.tracker.update(pair.image1, instances)
+        if self.independent:
+            return self.tracker.update(pair.image1, self.source.instances(pair.source, pair.image1))
+        if isinstance(self.source, ModelSource) and self.source.follows_traffic:
+            objects, self.key_frames = follow_traffic(
+                self.source, self.tracker, self.key_frames, pair.image1, outlook
+            )
+            return objects
+        return follow_source(self.source, self.tracker, pair.source, pair.image1)
+
+    def carry(self, seen: Observation) -> None:
+        """Let the motions of the tracks carry the labels to the next frame, unless a cut ends them."""
+        if seen.motion.is_cut:
+            self.tracker.reset()
+        elif seen.objects is not None and seen.is_in_drive:
+            bodies = {
+                number: reading.matched or reading.expected_body
+                for number, reading in zip(seen.objects.numbers, seen.readings, strict=True)
+                if reading.expected_body is not None
+            }
+            self.tracker.expect(bodies, seen.pinhole.camera)

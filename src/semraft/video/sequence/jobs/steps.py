@@ -1,0 +1,127 @@
+"""The stages of `drive.step` for several pairs at once.
+
+`prepare` and `conclude` are cheap, and see the pairs in order. `solve` does most of the work in any thread,
+and waits for the preceding pair only where a stage needs its part of the state.
+"""
+
+from collections.abc import Iterable
+from concurrent.futures import Future
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from semraft.data.frames import FramePair
+from semraft.drive.description import describe_motions
+from semraft.drive.objects.instances import Instances
+from semraft.drive.objects.motions import ObjectMotion
+from semraft.drive.observation import Observation, warm_up
+from semraft.drive.state import Memory, Observer, State, Traffic
+from semraft.drive.step import choose, correct, finish, follow_traffic, observe, propose
+from semraft.drive.views import build_views
+from semraft.sample import Estimate
+from semraft.video.sequence.feed.feed import FedPair, Feed, FeedState
+
+
+@dataclass(frozen=True)
+class StepsState:
+    """What a job saves to continue after a pair."""
+
+    estimator: State = State()
+    feed: FeedState = FeedState()
+
+
+@dataclass(frozen=True)
+class Link:
+    """The parts of the state that `solve` passes to the next pair."""
+
+    traffic: Future[Traffic] = field(default_factory=Future)
+    memory: Future[Memory] = field(default_factory=Future)
+
+    def close(self, state: State = State()) -> "Link":
+        """Set the parts that are still missing."""
+        if not self.traffic.done():
+            self.traffic.set_result(state.traffic)
+        if not self.memory.done():
+            self.memory.set_result(state.memory)
+        return self
+
+
+class Task(NamedTuple):
+    """An observed pair, with the states that its observation has left."""
+
+    fed: FedPair
+    seen: Observation
+    observer: Observer
+    feed_state: FeedState
+    incoming: Link
+    outgoing: Link
+
+    @property
+    def pair(self) -> FramePair:
+        """The frames."""
+        return self.seen.pair.frames
+
+    def release(self) -> None:
+        """Let the next task continue, also if this task has failed. It would otherwise wait forever."""
+        self.outgoing.close()
+        if self.fed.classes is not None and not self.fed.classes.second.done():
+            self.fed.classes.second.set_result(None)
+
+
+class Steps:
+    """Predicts the pairs of one input.
+
+    Attributes:
+        state: The state after the last pair that was concluded. The feed must continue from it too.
+    """
+
+    def __init__(self, feed: Feed, state: StepsState = StepsState()) -> None:
+        self.feed = feed
+        self.state = state
+        self._observer = state.estimator.observer
+        self._last_link = Link().close(state.estimator)
+
+    def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
+        """Start a sequence of the feed's camera with a look at its first pairs, and at those before them."""
+        self._observer = warm_up(
+            self._observer, self.feed.pinhole, self.feed.settings.max_side, pairs, earlier
+        )
+
+    def prepare(self, frames: FramePair, is_single_pair: bool = False) -> Task:
+        """Observe the next pair. A single pair has no other in its sequence."""
+        feed = self.feed
+        pair = feed.to_drive_pair(frames, is_single_pair)._replace(is_pipelined=True)
+        fed = feed.open_pair(self._observer, pair)
+        seen, self._observer = observe(self._observer, pair, fed.find_labels)
+        feed.note_observation(seen)
+        feed_state = FeedState(pair.pinhole.camera, feed.labels.tracker.state(), feed.labels.key_frames)
+        incoming, self._last_link = self._last_link, Link()
+        return Task(fed, seen, self._observer, feed_state, incoming, self._last_link)
+
+    def solve(self, task: Task, keeps_all: bool = False) -> Estimate:
+        """Predict a pair. This waits for the preceding task, which must have been started before."""
+        fed, seen, _, _, incoming, outgoing = task
+        try:
+            views = build_views(seen)
+            input_flow, proposed = propose(views, self.feed.flow_source(fed, "all" if keeps_all else "last"))
+            if proposed is None:
+                return self.feed.add_classes(fed, seen, views.restore(input_flow))
+            proposed, traffic = follow_traffic(incoming.traffic.result(), seen, proposed)
+            outgoing.traffic.set_result(traffic)
+            draft = choose(proposed)
+            corrected, memory = correct(incoming.memory.result(), views, draft)
+            outgoing.memory.set_result(memory)
+            return self.feed.add_classes(fed, seen, finish(views, input_flow, corrected))
+        finally:
+            task.release()
+
+    def conclude(self, task: Task, estimate: Estimate, regions: Instances | None) -> list[ObjectMotion]:
+        """Advance `state`. Given the result of `find_moving_regions`, return the motions of all objects."""
+        motions, discovered = describe_motions(self.state.estimator, task.seen, estimate, regions)
+        self.feed.note_flow(estimate)
+        traffic, memory = task.outgoing.traffic.result(), task.outgoing.memory.result()
+        classes = None if task.fed.classes is None else task.fed.classes.second.result()
+        self.state = StepsState(
+            State(task.observer, traffic, memory, discovered),
+            replace(task.feed_state, classes=classes, start=self.feed.start),
+        )
+        return motions
