@@ -105,7 +105,7 @@ def score(
         if root is not None and dataset_name in MADE:
             warn(f"{option('root')} has no effect on {dataset_name}, which reads no files")
         if held_out and split == "test":
-            warn(f"{option('split')} has no effect with {option('held_out')}, which selects the pairs")
+            raise ValueError(f"{option('held_out')} selects training pairs: omit {option('split', split)}")
         required = required_roles_of(sources if held_out else ())
         how = world, shapes, label_table
         with recording_opened_files(files.exist and not is_built_in(dataset_name)) as opened:

@@ -102,7 +102,7 @@ def describe_network(network: FlowNetwork) -> str:
 
 
 def _default_network() -> FlowNetwork:
-    """Return the only network of the active plugins if it is pretrained, or else the included weights."""
+    """Return the only network of the active plugins, or the included weights if they define none."""
     if len(CUSTOM_ARCHITECTURES) > 1:
         raise ValueError(
             f"the plugins define several networks: choose one of {', '.join(CUSTOM_ARCHITECTURES)} with "
@@ -116,10 +116,12 @@ def _default_network() -> FlowNetwork:
 def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:
     """Build a plugin's network with the weights that the plugin gives it."""
     if not inspect_network(arch).is_pretrained:
-        effect = "the included weights run instead" if is_default else "its flow is meaningless"
-        warn(f"the plugin's network {arch!r} has random weights, so {effect}: name a file of its weights")
+        fault = f"the plugin's network {arch!r} has random weights"
         if is_default:
-            return load_model("")
+            raise ValueError(
+                f"{fault}: name a file of its weights, or {shipped.DEFAULT} for the included ones"
+            )
+        warn(f"{fault}, so its flow is meaningless: name a file of its weights")
     with torch.random.fork_rng(devices=[]):
         torch.default_generator.manual_seed(0)
         model = build_custom(arch)

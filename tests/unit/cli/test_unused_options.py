@@ -37,7 +37,6 @@ def frames(tmp_path, monkeypatch):
     [
         (EVALUATE, "--fast --max-side 64 --num-updates 2 --start coarse --precision float32"),
         (EVALUATE, "--arch mine --root frames"),
-        ("evaluate zero --dataset camvid --held-out 0.5", "--split test"),
         (PREDICT, "--label-table train-ids"),
         (f"{PREDICT} --objects boxes.txt", "--detect-every 2"),
         ("calibrate frames --field-of-view 80", "--label-table train-ids"),
@@ -55,6 +54,11 @@ def test_an_option_without_an_effect_is_named(command, options, capsys):
     run(f"{command} {options}".split())
     notices = capsys.readouterr().err
     assert all(f"{word} has no effect" in notices for word in options.split() if word.startswith("--"))
+
+
+def test_held_out_pairs_are_not_scored_in_place_of_the_test_split(capsys):
+    assert run(["evaluate", "zero", "--dataset", "camvid", "--held-out", "0.5", "--split", "test"]) == 2
+    assert "--split test" in capsys.readouterr().err
 
 
 def test_an_option_that_one_of_several_sources_reads_is_not_reported():

@@ -232,13 +232,21 @@ def test_a_parked_car_stays_parked_while_its_outline_jitters():
     assert [one.moves for one in readings[2:]] == [False] * 8
 
 
-def test_a_truck_that_turns_out_to_be_a_car_gets_the_distance_of_a_car():
+@pytest.mark.parametrize(
+    ("classes", "expected_m"),
+    [
+        ("truck truck car car car", [24, 24, 24, 24, 12]),
+        ("car car truck car bus car", [12] * 6),
+        ("car truck car truck car truck", [12] * 6),
+    ],
+)
+def test_the_size_of_an_object_follows_the_majority_of_its_labels(classes, expected_m):
     (image, objects), tracks, distances = frame(12), {}, []
-    for name in ("truck", "truck", "car"):
+    for name in classes.split():
         facts = facts_of(8)._replace(down=None)
         (reading,), tracks = follow_objects(tracks, replace(objects, classes=(name,)), (image, image), facts)
         distances.append(reading.distance_m)
-    assert distances[1:] == pytest.approx([24, 12], rel=0.08)
+    assert distances[1:] == pytest.approx(expected_m[1:], rel=0.08)
 
 
 @pytest.mark.parametrize(

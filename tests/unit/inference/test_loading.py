@@ -57,9 +57,10 @@ def test_a_plugins_network_is_the_default_only_if_it_is_alone_and_trained(plugin
     with pytest.raises(ValueError, match="first, second"):
         semraft.load(plugins=plugin("first=Shift, second=Shift"))
     untrained = plugin("fresh=lambda: torch.nn.Linear(2, 2)")
-    for arch, expected in ((None, "small"), ("fresh", "fresh")):
-        with pytest.warns(SemraftWarning, match="random"):
-            assert semraft.load(arch=arch, plugins=untrained).arch == expected
+    with pytest.raises(ValueError, match=r"random.*small"):
+        semraft.load(plugins=untrained)
+    with pytest.warns(SemraftWarning, match="random"):
+        assert semraft.load(arch="fresh", plugins=untrained).arch == "fresh"
 
 
 def test_a_plugin_may_return_the_included_network(plugin):

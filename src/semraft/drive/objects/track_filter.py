@@ -7,7 +7,7 @@ average out, so these errors are part of the state.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -15,7 +15,7 @@ import numpy as np
 from semraft.drive.body import Vector
 from semraft.drive.camera.travel import MAX_DEPTH_M
 from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.kinds import Kind
+from semraft.drive.objects.kinds import KINDS, UNKNOWN, Kind
 from semraft.drive.objects.shift import Shift
 
 
@@ -40,7 +40,7 @@ class InitialStd:
     STATED_SCALE = 0.05  # Relative, if the user has stated the camera's height
     ASSUMED_SCALE = 0.2  # Relative, otherwise
     INHERITED_SCALE = 0.12  # Relative, at best, if the track of another object has measured it
-    OTHER_CLASS = 1.0  # log m, of the height and the depth alike, when the label changes its class
+    OTHER_CLASS = 1.0  # log m, of the height and the depth alike, when the labels change its class
 
 
 class ProcessStd:
@@ -85,6 +85,10 @@ OUTLINE_S = 0.1
 """The correlation time of an outline's error. A higher frame rate does not reduce the error."""
 UNCOVERED = 0.15
 """An outline that is this much taller than predicted shows that the object was partly occluded before."""
+KEPT_VOTES = 0.95
+"""The weight that the earlier labels of an object keep at each new label."""
+MIN_LEAD = 0.75
+"""Another class replaces the class of a track once it leads by this many labels. One label never suffices."""
 MIN_DEPTH_M = 1.0
 """The state describes the part of an object that is at least this far ahead."""
 
@@ -132,6 +136,8 @@ class Track:
     """The height of the class that the state assumes."""
     lane: Lane | None = None
     """The vehicle's lane at the latest reading, if its classification was confident."""
+    votes: dict[float, float] = field(default_factory=dict)
+    """The recent number of labels for the height of each class."""
 
     def updated(self, measurement: Measurement) -> "Track":
         """Apply a Kalman update. A measurement with a large innovation is downweighted."""
@@ -186,6 +192,20 @@ class Track:
             unseen_s=self.unseen_s + duration_s,
             passed_length_m=float(self.passed_length_m + max(MIN_DEPTH_M - reached_m, 0)),
         )
+
+
+def vote_on_kind(earlier: Track | None, labeled: Kind, is_new_label: bool) -> tuple[Kind, dict[float, float]]:
+    """Return the kind that most recent labels of an object have, and the next value of `Track.votes`."""
+    if earlier is None or earlier.usual_height_m is None:
+        return labeled, {labeled.height_m: 1.0}
+    votes = earlier.votes
+    if is_new_label:
+        votes = {height_m: KEPT_VOTES * count for height_m, count in votes.items()}
+        votes[labeled.height_m] = votes.get(labeled.height_m, 0) + 1
+    lead = votes.get(labeled.height_m, 0) - votes.get(earlier.usual_height_m, 0)
+    if labeled.height_m == earlier.usual_height_m or lead > MIN_LEAD:
+        return labeled, votes
+    return next((kind for kind in KINDS.values() if kind.height_m == earlier.usual_height_m), UNKNOWN), votes
 
 
 def continue_track(

@@ -12,7 +12,14 @@ from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.kinds import Kind, kind_of
 from semraft.drive.objects.reading import Reading, estimate_from_track
 from semraft.drive.objects.shift import measure_shift, search_shift, shift_of_flow
-from semraft.drive.objects.track_filter import State, Track, add_outline, add_texture, continue_track
+from semraft.drive.objects.track_filter import (
+    State,
+    Track,
+    add_outline,
+    add_texture,
+    continue_track,
+    vote_on_kind,
+)
 from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.sample import Flow, Image, Mask
 
@@ -51,11 +58,12 @@ def follow_objects(
         height_px, width_px = mask.shape
         # A region without a label may be any part of an object, so its shape tells nothing.
         is_slender = is_labeled and height_px > 2 * width_px
-        kind = kind_of(objects.classes[index] if objects.classes else "", is_slender)
-        track = continue_track(earlier, number, kind, height_px, facts)
+        labeled_kind = kind_of(objects.classes[index] if objects.classes else "", is_slender)
+        is_new_outline = not (facts.is_repeated or number in facts.carried)
+        kind, votes = vote_on_kind(earlier.get(number), labeled_kind, is_new_outline)
+        track = replace(continue_track(earlier, number, kind, height_px, facts), votes=votes)
 
         # The outline measures the depth.
-        is_new_outline = not (facts.is_repeated or number in facts.carried)
         is_flat = width_px > kind.max_aspect * height_px
         if is_new_outline and not is_flat and is_whole(objects.ids, box, mask, facts.fixed):
             track = add_outline(track, box, facts, is_labeled)

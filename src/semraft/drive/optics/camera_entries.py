@@ -45,6 +45,8 @@ class Entries(NamedTuple):
     """The entries by their names in `SPELLINGS`."""
     unread: list[str]
     """The other keys that look like a distortion, a matrix or a size."""
+    unread_distortion: list[str]
+    """The keys among them that probably hold the only distortion of the file."""
 
 
 def find_entries(document: Mapping[str, Any]) -> Entries:
@@ -61,7 +63,10 @@ def find_entries(document: Mapping[str, Any]) -> Entries:
         size = values.pop("image_size")
         if not _is_equal(size, [values["image_width"], values["image_height"]]):
             others |= {key: value for key, value in items if value is size}
-    return Entries(values, sorted(_list_unread(others, "distortion_coefficients" in values)))
+    has_distortion = "distortion_coefficients" in values
+    unread = dict(sorted(_list_unread(others, has_distortion), key=lambda item: item[0]))
+    distortion = [key for key, value in unread.items() if not has_distortion and _is_distortion(key, value)]
+    return Entries(values, list(unread), distortion)
 
 
 def read_numbers(entries: Mapping[str, Any], name: str, *counts: int) -> np.ndarray:
@@ -148,7 +153,18 @@ def _unwrap_camera(document: Mapping[str, Any]) -> list[tuple[str, Any]]:
     return [*document.items(), *outer]
 
 
-def _list_unread(others: Mapping[str, Any], has_distortion: bool, depth: int = 0) -> Iterator[str]:
+def _is_distortion(key: str, value: Any) -> bool:
+    """Return whether an entry has numbers other than 0, under the name or in the count of a distortion."""
+    numbers = _to_numbers(value)
+    is_named = _LIKE_DISTORTION.search(normalize_name(key.rpartition(".")[2])) is not None
+    if numbers is None:
+        return is_named and _is_section(value)
+    return bool(numbers.any()) and (is_named or len(numbers) in (5, 8, 14))
+
+
+def _list_unread(
+    others: Mapping[str, Any], has_distortion: bool, depth: int = 0
+) -> Iterator[tuple[str, Any]]:
     for key, value in others.items():
         name = normalize_name(key.partition(" (")[0])
         if _UNRELATED.search(name):
@@ -157,6 +173,7 @@ def _list_unread(others: Mapping[str, Any], has_distortion: bool, depth: int = 0
         if may_be_distortion or any(
             like.search(name) for like in (_LIKE_DISTORTION, _LIKE_MATRIX, _LIKE_SIZE)
         ):
-            yield key
+            yield key, value
         elif _is_section(value) and depth < MAX_NESTING:
-            yield from (f"{key}.{inner}" for inner in _list_unread(value, has_distortion, depth + 1))
+            for inner_key, inner_value in _list_unread(value, has_distortion, depth + 1):
+                yield f"{key}.{inner_key}", inner_value

@@ -15,7 +15,7 @@ from semraft.drive.optics.camera_syntax import (
     read_text,
     reject_unsupported_format,
 )
-from semraft.drive.optics.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_principal_point
+from semraft.drive.optics.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_stated_size
 from semraft.geometry.camera import (
     ASSUMED_DISTORTION,
     STATED,
@@ -51,8 +51,11 @@ COEFFICIENTS: dict[str, tuple[int, ...]] = {
     "equidistant": (4,),
 }
 """The numbers of coefficients that each model may have, the usual one first."""
-_HEIGHT_LINE = re.compile(r"(?im)^[ \t]*(cam(era)?[ _-]?height|height[ _-]?m\b).{0,30}")
-"""Matches a line in which a user has tried to add the camera's height."""
+_HEIGHT_LINE = re.compile(
+    r"""(?im)^[ \t]*(?P<quote>"?)(?:cam(?:era)?[ _-]?height|height(?=[ _-]m))(?P<unit>[ _-]?m)?"?[ \t]*[:=]"""
+    r"""[ \t]*["']?(?P<meters>\d+(?:[.,]\d+)?)[ \t]*m?["']?,?[ \t]*(?:#.*)?\r?$"""
+)
+"""Matches a line with the camera's height, wherever a user has added it."""
 MIN_RADIUS_FRAC = 0.6
 """The distortion must be valid up to this fraction of the way from the center to the frame's side."""
 
@@ -64,7 +67,7 @@ def read_camera(path: Path) -> Camera:
     part of the file that may matter but is not used.
 
     Raises:
-        ValueError: The file is missing, malformed or in an unsupported format.
+        ValueError: The file is missing, malformed, ambiguous or in an unsupported format.
     """
     if not path.is_file():
         raise ValueError(f"{path}: no such camera file")
@@ -86,39 +89,52 @@ def is_own_file(path: Path) -> bool:
 
 
 def _parse_camera(text: str, path: Path) -> Camera:
-    entries, unread = find_entries(parse_document(text))
+    text, height = _extract_height(text)
+    entries, unread, unread_distortion = find_entries(parse_document(text))
     if "camera_matrix" not in entries:
         reject_unsupported_format(text)
         unread_note = f", and these keys are not read: {', '.join(unread)}" if unread else ""
         raise ValueError(f"camera_matrix is missing{unread_note}")
-    camera = _with_certainties(_to_camera(entries, path), entries.get("semraft"), path)
-
-    if "camera_height_m" not in entries and (line := _HEIGHT_LINE.search(text)):
-        unread = [key for key in unread if not _HEIGHT_LINE.match(key)]
-        warn(
-            f"{path}: `{line[0].strip()}` is not read: write the height as `camera_height_m: METERS`, not "
-            "indented and before the `---` that ends a message"
+    if unread_distortion:
+        raise ValueError(
+            f"{', '.join(unread_distortion)} may be the distortion: state it as distortion_coefficients in "
+            "OpenCV's order, or as [0, 0, 0, 0, 0] if the lens has none"
         )
+    if height is not None:
+        entries["camera_height_m"] = height
+        unread = [key for key in unread if not _HEIGHT_LINE.match(f"{key.rpartition('.')[2]}: 1")]
+    camera = _with_certainties(_to_camera(entries), entries.get("semraft"), path)
     if unread:
         warn(
             f"{path}: these keys are not read: {', '.join(unread)}. If they describe these frames, state "
-            "their values as camera_matrix, distortion_coefficients, image_width and image_height"
+            "their values as camera_matrix, distortion_coefficients, image_width, image_height and "
+            "camera_height_m"
         )
         if "distortion_coefficients" not in entries:
             camera = replace(camera, distortion_certainty=ASSUMED_DISTORTION)
 
     # The check precedes the cropping, because a region of interest can lie anywhere on the sensor.
-    check_principal_point(camera, str(path), "correct the file's size to the one that its matrix is for")
+    if camera.size is not None and "semraft" not in entries:
+        check_stated_size(camera, str(path))
     cropped = _apply_roi(camera, entries, path)
     binning = _read_binning(entries)
-    if "projection_matrix" in entries and "semraft" not in entries:
-        projection = read_numbers(entries, "projection_matrix").reshape(3, -1)[:, :3]
-        is_set = projection[0, 0] >= 2
-        if is_set and not np.allclose(projection, camera.intrinsics, atol=0.5):
-            rectified = replace(cropped, intrinsics=projection + (cropped.intrinsics - camera.intrinsics))
-            _warn_of_rectified_frames(_apply_binning(rectified, binning), path)
     # Equal binning keeps the aspect ratio, so scaling the camera to the frames accounts for it.
     return cropped if binning[0] == binning[1] else _apply_binning(cropped, binning)
+
+
+def _extract_height(text: str) -> tuple[str, str | None]:
+    """Return a text without its lines for the camera's height, which may break its syntax, and the last one.
+
+    A key without the unit counts only if its value is plausible in meters. JSON keeps its lines.
+    """
+    height = None
+    for line in _HEIGHT_LINE.finditer(text):
+        meters = line["meters"].replace(",", ".")
+        if line["unit"] or HEIGHT_RANGE_M[0] <= float(meters) <= HEIGHT_RANGE_M[1]:
+            height = meters
+            if not line["quote"]:
+                text = text[: line.start()] + " " * len(line[0]) + text[line.end() :]
+    return text, height
 
 
 def _apply_roi(camera: Camera, entries: Mapping[str, Any], path: Path) -> Camera:
@@ -135,11 +151,10 @@ def _apply_roi(camera: Camera, entries: Mapping[str, Any], path: Path) -> Camera
         return camera
     region = f"{width}x{height} pixels at ({left}, {top})"
     if not (0 <= left < left + width <= full_width and 0 <= top < top + height <= full_height):
-        warn(
-            f"{path}: the roi of {region} is not applied, because it does not lie within {full_width}x"
-            f"{full_height}: state the size of the whole sensor, or remove the roi if the matrix includes it"
+        raise ValueError(
+            f"the roi of {region} does not lie within {full_width}x{full_height}: state the size of the "
+            "whole sensor, or remove the roi if the matrix includes it"
         )
-        return camera
     inform(f"{path}: the frames are assumed to show the roi of {region}")
     return camera.warped(np.array([[1.0, 0, -left], [0, 1, -top], [0, 0, 1]]), (height, width))
 
@@ -157,15 +172,6 @@ def _apply_binning(camera: Camera, binning: list[float]) -> Camera:
     return camera.warped(scaling(camera.size, size), size)
 
 
-def _warn_of_rectified_frames(rectified: Camera, path: Path) -> None:
-    values = " ".join(f"{value:.1f}" for value in rectified.intrinsics[[0, 1, 0, 1], [0, 1, 2, 2]])
-    size = "" if rectified.size is None else f" of {rectified.size[1]}x{rectified.size[0]} pixels"
-    warn(
-        f"{path} is applied to raw frames, so its projection matrix is not used. For rectified frames{size}, "
-        f"replace {option('camera')} with {option('intrinsics')} {values}"
-    )
-
-
 def _read_matrix(entries: Mapping[str, Any]) -> np.ndarray:
     values = read_numbers(entries, "camera_matrix", 9, 4)
     if len(values) == 4:  # Kalibr
@@ -177,8 +183,8 @@ def _read_matrix(entries: Mapping[str, Any]) -> np.ndarray:
     return matrix
 
 
-def _to_camera(entries: Mapping[str, Any], path: Path) -> Camera:
-    model, distortion = _read_distortion(entries, path)
+def _to_camera(entries: Mapping[str, Any]) -> Camera:
+    model, distortion = _read_distortion(entries)
     intrinsics = _read_matrix(entries)
     camera = Camera(size=_read_size(entries), intrinsics=intrinsics, model=model, distortion=distortion)
     if camera.radial_curve()[1][-1] < MIN_RADIUS_FRAC * intrinsics[0, 2] / intrinsics[0, 0]:
@@ -205,7 +211,7 @@ def _read_size(entries: Mapping[str, Any]) -> tuple[int, int] | None:
     return round(height), round(width)
 
 
-def _read_model(entries: Mapping[str, Any], path: Path) -> LensModel | None:
+def _read_model(entries: Mapping[str, Any]) -> LensModel | None:
     """Return the distortion model that a file names. Its `camera_model` may also be a product's name."""
     camera_model = normalize_name(entries.get("camera_model", ""))
     if camera_model in UNSUPPORTED_MODELS:
@@ -218,20 +224,20 @@ def _read_model(entries: Mapping[str, Any], path: Path) -> LensModel | None:
     if (model := MODELS.get(normalize_name(name))) is None:
         raise ValueError(f"distortion_model is {name!r}, but must be one of {', '.join(COEFFICIENTS)}")
     if MODELS.get(camera_model, model) != model:
-        warn(f"{path}: the camera model {entries['camera_model']} is ignored, as distortion_model is {name}")
+        raise ValueError(f"camera_model {camera_model} contradicts distortion_model {name}: remove one")
     return model
 
 
-def _read_distortion(entries: Mapping[str, Any], path: Path) -> tuple[LensModel, tuple[float, ...]]:
+def _read_distortion(entries: Mapping[str, Any]) -> tuple[LensModel, tuple[float, ...]]:
     name = "distortion_coefficients"
     values = read_numbers(entries, name) if name in entries else np.zeros(0)
-    model = _read_model(entries, path)
+    model = _read_model(entries)
     if model is None:
         model = "plumb_bob" if len(values) <= 5 else "rational_polynomial"
         if len(values) == 4 and values.any():
-            warn(
-                f"{path} names no model, so its four coefficients are read as k1, k2, p1 and p2: if they "
-                "come from cv2.fisheye, add the line `distortion_model: equidistant`"
+            raise ValueError(
+                "four coefficients fit two models: add `distortion_model: equidistant` if they come from "
+                "cv2.fisheye, or `distortion_model: plumb_bob` if they are k1, k2, p1 and p2"
             )
     counts = COEFFICIENTS[model]
     if not values[max(counts) :].any():  # Some tools pad the coefficients with zeros.

@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -13,6 +14,8 @@ import yaml
 from semraft.storage.spreadsheet import decode_text
 
 MAX_BYTES = 10_000_000
+MAX_VALUES_PER_CHARACTER = 10
+"""YAML's aliases may repeat values up to this number for each character of the text."""
 BINARY_FORMATS = {
     rb"PK\x03\x04": "a ZIP archive or NumPy's .npz",
     rb"\x93NUMPY": "NumPy's .npy",
@@ -85,8 +88,21 @@ def _to_dict(items: Iterable[tuple[str, Any]]) -> dict[str, Any]:
 class _Loader(yaml.BaseLoader):  # type: ignore[misc]
     """Reads all values as text, and thereby ignores OpenCV's tags."""
 
+    def construct_document(self, node: yaml.Node) -> Any:
+        if _count_values(node, {}) > MAX_VALUES_PER_CHARACTER * node.end_mark.index + 1:
+            raise ValueError("its aliases repeat far more values than a camera has")
+        return super().construct_document(node)
+
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         return _to_dict((str(key.value), self.construct_object(value, deep)) for key, value in node.value)
+
+
+def _count_values(node: yaml.Node, counts: dict[int, int]) -> int:
+    """Count the values of a node with its aliases expanded. `counts` holds the nodes that are counted."""
+    if id(node) not in counts and not isinstance(node, yaml.ScalarNode):
+        children = chain(*node.value) if isinstance(node, yaml.MappingNode) else node.value
+        counts[id(node)] = 1 + sum(_count_values(child, counts) for child in children)
+    return counts.get(id(node), 1)
 
 
 def _parse_yaml(text: str) -> Any:

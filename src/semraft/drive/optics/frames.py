@@ -9,7 +9,7 @@ from semraft.drive.scene.picture.bars import find_picture
 from semraft.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Camera
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
 from semraft.geometry.sizes import scaling
-from semraft.sample import Image
+from semraft.sample import Image, required
 from semraft.system.notices import warn
 
 PHONE_DEG = 68.0
@@ -84,22 +84,39 @@ def scale_camera(camera: Camera, shape: FrameShape) -> Camera | None:
     return None
 
 
-def check_principal_point(camera: Camera, name: str, remedy: str) -> None:
-    """Warn if a camera's matrix seems to be for another size. `name` is the option or file that states it."""
-    if camera.size is not None and not _suits_size(camera):
-        x, y = camera.intrinsics[:2, 2]
-        warn(
-            f"{name} has its principal point at ({x:g}, {y:g}), far from the center of frames of "
-            f"{camera.size[1]}x{camera.size[0]} pixels (width x height). Unless they were cropped on one "
-            f"side, speeds and distances will be wrong: {remedy}"
-        )
+def require_centered(camera: Camera, name: str, remedy: str) -> None:
+    """Raise a ValueError if a matrix that states no size may be for frames of another size.
+
+    Args:
+        camera: The matrix with the size of the frames.
+        name: The option that states the matrix.
+    """
+    x, y = _locate_principal_point(camera)
+    if abs(x - 0.5) > MAX_OFF_CENTER_FRAC or not 0 < y < 1 or _seems_scaled(x, y):
+        raise ValueError(f"{name}: {_describe_principal_point(camera)}: {remedy}")
 
 
-def _suits_size(camera: Camera) -> bool:
-    """Return whether the principal point is plausible for the camera's frame size."""
-    assert camera.size is not None
-    x, y = (camera.intrinsics[:2, 2] + 0.5) / camera.size[::-1]
-    if abs(x - 0.5) > MAX_OFF_CENTER_FRAC or not 0 < y < 1:
-        return False
+def check_stated_size(camera: Camera, name: str) -> None:
+    """Check a file's matrix against the file's own size. The frames may have been cropped on any side."""
+    x, y = _locate_principal_point(camera)
+    remedy = "state the size that the matrix is for, and any cropping as roi"
+    if not (0 < x < 1 and 0 < y < 1):
+        raise ValueError(f"{_describe_principal_point(camera)}: {remedy}")
+    if _seems_scaled(x, y):
+        warn(f"{name}: {_describe_principal_point(camera)}: unless they were cropped, {remedy}")
+
+
+def _locate_principal_point(camera: Camera) -> np.ndarray:
+    """Return the principal point as fractions of the width and the height."""
+    return np.asarray((camera.intrinsics[:2, 2] + 0.5) / required(camera.size)[::-1])
+
+
+def _seems_scaled(x: float, y: float) -> bool:
     limit = np.log(MIN_SIZE_RATIO)
-    return bool(abs(np.log(2 * x)) < limit or abs(np.log(x / y)) > limit)
+    return bool(abs(np.log(2 * x)) >= limit and abs(np.log(x / y)) <= limit)
+
+
+def _describe_principal_point(camera: Camera) -> str:
+    x, y = camera.intrinsics[:2, 2]
+    height, width = required(camera.size)
+    return f"the principal point ({x:g}, {y:g}) is far from the center of frames of {width}x{height} pixels"

@@ -12,7 +12,7 @@ from semraft.drive.optics.frames import (
     as_fisheye,
     assume_camera,
     camera_with_angle,
-    check_principal_point,
+    require_centered,
     scale_camera,
 )
 from semraft.geometry.camera import Camera
@@ -65,22 +65,21 @@ class StatedLens:
     def for_frames(self, shape: FrameShape, may_be_cropped: bool = False) -> Camera:
         """Return the camera for frames of a shape. What is not stated is assumed.
 
-        Unless the frames may be cropped, a principal point far from their center causes a warning.
-
         Raises:
-            ValueError: The camera is for frames of another aspect ratio.
+            ValueError: The camera is for frames of another aspect ratio. Or it states no size, and its
+                principal point is far from the center of frames that cannot be cropped.
         """
         if self.camera is not None:
             camera = _from_file(self.camera, shape)
             if self.camera.size is None and not may_be_cropped:
-                check_principal_point(
-                    camera, option("camera"), "add image_width and image_height to the file"
-                )
+                remedy = "add the size that the matrix is for as image_width and image_height"
+                require_centered(camera, option("camera"), remedy)
             return camera
         if self.intrinsics is not None:
             camera = Camera(size=shape.size, intrinsics=self.intrinsics)
             if not may_be_cropped:
-                check_principal_point(camera, option("intrinsics"), "scale the values to this size")
+                remedy = f"scale the values to this size, or describe cropped frames in {option('camera')}"
+                require_centered(camera, option("intrinsics"), remedy)
             return as_fisheye(camera) if self.fisheye else camera
         if self.field_of_view is None:
             return assume_camera(shape, self.fisheye)
@@ -128,17 +127,13 @@ def _checked_camera(camera: Camera) -> Camera:
     """Convert and check the values that a program has put into a camera, such as OpenCV's arrays."""
     matrix = required(to_matrix(camera.intrinsics))
     if (model := MODELS.get(normalize_name(camera.model))) is None:
-        warn(
-            f"camera: the unknown model {camera.model!r} is read as plumb_bob: use {', '.join(COEFFICIENTS)}"
-        )
-        model = "plumb_bob"
+        raise ValueError(f"camera: the model is {camera.model!r}: expected one of {', '.join(COEFFICIENTS)}")
     distortion = tuple(np.ravel(camera.distortion).tolist())
     if model == "equidistant":
         if any(distortion[4:]):
             raise ValueError(f"camera: the model equidistant has 4 coefficients, but got {len(distortion)}")
         distortion = (*distortion, 0.0, 0.0, 0.0, 0.0)[:4]
-    if not HEIGHT_RANGE_M[0] <= camera.height_m <= HEIGHT_RANGE_M[1]:
-        warn(f"camera: height_m is {camera.height_m:g}: check that it is in meters")
+    require_range("camera.height_m", camera.height_m, HEIGHT_RANGE_M, "meters")
     if getattr(camera.intrinsics, "shape", ()) == matrix.shape:  # Its data type is part of a job's key.
         matrix = camera.intrinsics
     return replace(camera, intrinsics=matrix, model=model, distortion=distortion)

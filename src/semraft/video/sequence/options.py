@@ -6,9 +6,11 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, fields
+from pathlib import Path
 from typing import Literal, TypedDict
 
 import numpy as np
+from PIL import Image, ImageOps
 
 from semraft.data.files.pictures import read_full_depth
 from semraft.drive.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
@@ -128,26 +130,43 @@ def convert_camera(*, mask: object, intrinsics: Intrinsics | None, camera: objec
 
 
 def read_fixed_mask(mask: object) -> Mask | None:
-    """Read the user's mask of the pixels that are fixed to the camera, which are its bright ones."""
+    """Read the user's mask of the pixels that are fixed to the camera, which are bright and opaque."""
     if mask is None:
         return None
     if not isinstance(mask, str | os.PathLike):
         values = np.asarray(mask)
     elif user_path(mask).is_file():
-        values = read_full_depth(user_path(mask), upright=True)
+        values = _read_with_alpha(user_path(mask))
     else:
         raise ValueError(f"{option('mask')} {mask}: no such file")
     if values.ndim not in (2, 3) or not values.size:
         raise ValueError(f"mask: expected an image file or an array (H, W), got the shape {values.shape}")
-    values = values[..., :3].max(axis=2) if values.ndim == 3 else values
+    if values.ndim == 3:
+        has_alpha = values.shape[2] == 4 and values[..., 3].any()
+        is_opaque = values[..., 3] > values[..., 3].max() / 2 if has_alpha else np.True_
+        values = values[..., :3].max(axis=2) * is_opaque
+        if not (is_opaque.all() or values.any()):  # The parts are painted black on a transparent layer.
+            values = is_opaque
     # Half of the maximum separates 0 from 1 or 255, also with the noise of a JPEG file.
     fixed: Mask = values > values.max() / 2
-    if not 0 < fixed.mean() <= MAX_FIXED_FRAC:
-        warn(
-            f"{option('mask')} marks {fixed.mean():.0%} of the frame as fixed to the camera: it should be "
-            "white on the hood and other fixed parts, and black on the scene"
+    remedy = "it should be white on the hood and other fixed parts, and black or transparent on the scene"
+    if fixed.mean() > MAX_FIXED_FRAC:
+        raise ValueError(
+            f"{option('mask')} marks {fixed.mean():.0%} of the frame as fixed to the camera, but the limit "
+            f"is {MAX_FIXED_FRAC:.0%}: {remedy}"
         )
+    if not fixed.any():
+        warn(f"{option('mask')} marks nothing: {remedy}")
     return fixed
+
+
+def _read_with_alpha(path: Path) -> np.ndarray:
+    """Read an image as RGB with the file's bit depth, and as RGBA if it has transparency."""
+    colors = read_full_depth(path, upright=True)
+    with Image.open(path) as image:
+        if "A" not in image.mode and "transparency" not in image.info:
+            return colors
+        return np.dstack([colors, ImageOps.exif_transpose(image).convert("RGBA").getchannel("A")])
 
 
 def require_positive(name: str, value: float | None) -> None:

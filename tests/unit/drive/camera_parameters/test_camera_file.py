@@ -1,5 +1,6 @@
 """Tests of camera files, and of fitting a camera to frames."""
 
+import json
 from dataclasses import replace
 
 import cv2
@@ -65,11 +66,25 @@ def test_a_malformed_file_gets_one_line_that_names_it_and_its_fault(tmp_path, ol
 
 
 @pytest.mark.parametrize(
-    "text", [f"{MESSAGE}camera_height_m: 1.4", f"{ROS}  camera_height_m: 1.4", f"{ROS}camera_height: 1.4"]
+    "text",
+    [
+        f"{MESSAGE}camera_height_m: 1.4",
+        f"{ROS}  camera_height_m: 1.4",
+        f"{ROS}camera_height: 1.4  # with a tape",
+        f"{ROS}camera_height_m: 1.3\nCamera Height = 1,4 m\n".replace("\n", "\r\n"),
+        ROS.replace("front\n", "front\n  camera_height_m: 1.4\n"),
+        json.dumps({"K": K.tolist(), "mount": {"camera_height_m": 1.4}}, indent=2),
+    ],
+    ids=range(6),
 )
-def test_a_height_that_is_not_read_gets_a_notice(tmp_path, text):
-    with pytest.warns(SemraftWarning, match="1.4` is not read"):
-        assert read(tmp_path, text).height_certainty.source == "assumed"
+def test_a_height_is_read_wherever_it_was_added(tmp_path, text):
+    camera = read(tmp_path, text)
+    assert (camera.height_m, camera.height_certainty.source) == (1.4, "stated")
+
+
+def test_a_height_in_pixels_is_not_taken_for_meters(tmp_path):
+    with pytest.warns(SemraftWarning, match="camera_height"):
+        assert read(tmp_path, f"{ROS}camera_height: 360").height_certainty.source == "assumed"
 
 
 def test_a_file_keeps_what_is_assumed_until_the_user_edits_it(tmp_path):
@@ -129,10 +144,14 @@ def test_an_angle_spans_the_picture_and_the_assumed_one_its_longer_side():
 
 @pytest.mark.parametrize(
     ("options", "named"),
-    [({"field_of_view": 120}, "fisheye"), ({"intrinsics": (300, 300, 213, 118)}, "scale the values")],
+    [
+        ({"intrinsics": (300, 300, 213, 118)}, "scale the values"),
+        ({"camera": Camera(size=None, intrinsics=K, model="double_sphere")}, "double_sphere"),
+        ({"camera": Camera(size=None, intrinsics=K, height_m=135)}, "height_m"),
+    ],
 )
-def test_an_implausible_lens_gets_a_notice(options, named):
-    with pytest.warns(SemraftWarning, match=named):
+def test_an_implausible_camera_is_refused(options, named):
+    with pytest.raises(ValueError, match=named):
         camera_for((360, 640), **options)
 
 

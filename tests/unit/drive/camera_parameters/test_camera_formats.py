@@ -80,6 +80,8 @@ FILES = {
     "kalibr": KALIBR,
     "ini": INI,
     "ini with carriage returns": INI.replace("\n", "\r"),
+    "projection": message(P=[410, 0, 325, -90, 0, 480, 177, 0, 0, 0, 1, 0]),
+    "aliases": f"{ROS}rectification_matrix: &identity [1, 0, 0, 0, 1, 0, 0, 0, 1]\nrotation: *identity",
     "whole sensor": message(roi=roi(0, 0, 0, 0), binning_x=0, binning_y=0, P=[0] * 12),
     "roi": message(1280, 720, K + np.outer([318, 180, 0], [0, 0, 1]), roi=roi(318, 180, 640, 360)),
     "unequal binning": message(1280, 360, np.array([[1000, 0, 644.5], *K[1:]]), binning_x=2, binning_y=1),
@@ -107,10 +109,7 @@ def test_an_off_center_roi_is_cropped_before_it_is_binned(tmp_path):
 @pytest.mark.parametrize(
     ("text", "named"),
     [
-        (message(1280, 720, binning_x=2, binning_y=2), r"principal point at \(322, 178\).*1280x720"),
-        (message(960, 360), "principal point"),
-        (message(roi=roi(100, 0, 640, 360)), "roi .* not applied"),
-        (message(P=[410, 0, 325, -90, 0, 480, 177, 0, 0, 0, 1, 0]), "intrinsics 410.0 480.0 325.0 177.0"),
+        (message(1280, 720, binning_x=2, binning_y=2), r"principal point \(322, 178\).*1280x720"),
         (message(roi=[3, 5, 600, 340]), "not read: roi"),
         (message(resolution=[1280, 720]), "not read: resolution"),
         (message(resolution="720p"), "not read: resolution"),
@@ -118,7 +117,7 @@ def test_an_off_center_roi_is_cropped_before_it_is_binned(tmp_path):
         (message(video={"frame_shape": [720, 1280]}), "not read: video.frame_shape"),
         (f"width: 1280\n{message()}", "not read: width"),
     ],
-    ids=range(10),
+    ids=range(7),
 )
 def test_what_is_ignored_or_contradictory_gets_one_warning(tmp_path, text, named):
     with pytest.warns(SemraftWarning, match=named) as caught:
@@ -127,9 +126,19 @@ def test_what_is_ignored_or_contradictory_gets_one_warning(tmp_path, text, named
 
 
 @pytest.mark.parametrize("line", ["k1: -0.3", "distorsion: [-0.3, 0.1]", "lens: [-0.3, 0.1, 0, 0, 0]"])
-def test_an_unread_distortion_is_not_reported_as_a_stated_zero(tmp_path, line):
-    with pytest.warns(SemraftWarning, match=line.partition(":")[0]):
-        assert read(tmp_path, opencv(K=K) + line).distortion_certainty.source == "assumed"
+def test_an_unread_distortion_is_refused(tmp_path, line):
+    with pytest.raises(ValueError, match=f"{line.partition(':')[0]} .* distortion_coefficients"):
+        read(tmp_path, opencv(K=K) + line)
+
+
+def test_frames_that_were_cropped_on_one_side_need_their_size(tmp_path):
+    assert camera_for((360, 960), camera=read(tmp_path, message(960, 360))).size == (360, 960)
+    for size in ((360, 960), (240, 426)):
+        with pytest.raises(ValueError, match="image_width"):
+            camera_for(size, camera=read(tmp_path, opencv(K=K)))
+
+
+ALIASES = "a0: &a0 [1, 1, 1, 1]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
 
 
 def saved_by_numpy():
@@ -148,6 +157,12 @@ REJECTED = {
     "XML is malformed": FILES["xml"][:-30].encode(),
     "omni": KALIBR.replace("pinhole", "omni").encode(),
     "cam0, cam1": (KALIBR + KALIBR.replace("cam0", "cam1")).encode(),
+    "distortion_model: equidistant": opencv(K=K, D=D[:, :4]).encode(),
+    "contradicts": KALIBR.replace("pinhole", "fisheye").encode(),
+    "roi .* 640x360": message(roi=roi(100, 0, 640, 360)).encode(),
+    "principal point": message(320, 180).encode(),
+    "aliases": f"{ALIASES}camera_matrix: *a40".encode(),
+    "nested": b"camera_matrix: &a [*a]",
     "M1, M2": opencv(M1=K, M2=K).encode(),
 }
 
