@@ -30,7 +30,7 @@ OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map
 def train(arguments: Sequence[str]) -> None:
     """Train a recipe, repeat a run (--from RUN), or resume a run (--resume RUN)."""
     from semraft.config.dataset_options import warn_of_unused_options
-    from semraft.config.recipes import RECIPES
+    from semraft.config.recipes import RECIPE_WEIGHTS, RECIPES
     from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 
     is_main = os.environ.get("RANK", "0") == "0"
@@ -80,7 +80,7 @@ def train(arguments: Sequence[str]) -> None:
         else:
             raise ValueError(f"unknown recipe {first!r}: `semraft recipes --all` lists all recipes")
         if HELP_FLAGS & set(rest):
-            if first in RECIPES and RECIPES[first].weights:
+            if first in RECIPE_WEIGHTS:
                 base = with_recipe_weights(base, ())
             print(train_help(named, base, "--help-all" in rest))
             return

@@ -35,12 +35,8 @@ class Recipe:
     """Whether `semraft recipes` lists it under "Experiments". Other recipes are grouped by their data."""
     fine_tunes: bool = False
     """Whether the recipe expects trained weights. A random start must then be asked for."""
-    weights: str = ""
-    """The weights that a fine-tuning recipe starts from, unless its configuration or the user names any."""
 
 
-STUDY_WEIGHTS = "raft-things"
-"""The weights that the original study started from."""
 ORIGINAL_V1 = "semantic-v1:1,normalize=valid"
 """The semantic smoothness loss with the original study's ratio to the flow loss."""
 OBJECT_WEIGHT = "class-weight:0.2"
@@ -131,7 +127,6 @@ def _study_recipes() -> dict[str, Recipe]:
         overfit_text = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
         recipes[f"{name}-baseline"] = Recipe(baseline_text, base, experiment="+" in name)
         recipes[f"{name}-overfit-100"] = Recipe(overfit_text, overfit, experiment=True)
-    recipes = _marked(recipes, weights=STUDY_WEIGHTS)
     second_stage = changed(
         STUDY,
         data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
@@ -157,11 +152,7 @@ def _head_recipes() -> dict[str, Recipe]:
     about = "viper-baseline with 6 instead of 12 iterations in training"
     recipes["viper-6-iterations"] = Recipe(about, changed(viper, num_updates=6))
     described = head_recipes.on_viper(viper) | head_recipes.ON_LABELS
-    recipes |= {name: Recipe(*entry) for name, entry in described.items()}
-    return {
-        name: replace(recipe, weights=recipe.config.model.weights or STUDY_WEIGHTS)
-        for name, recipe in recipes.items()
-    }
+    return recipes | {name: Recipe(*entry) for name, entry in described.items()}
 
 
 def _files_recipes() -> dict[str, Recipe]:
@@ -181,11 +172,10 @@ def _files_recipes() -> dict[str, Recipe]:
     terms = along_the_flow(0.4, 0.2, "where=things,mask=forward-backward,ramp=200")
     description = "fine-tune the included weights on your own files; needs --data.root"
     return {
-        "files-base": Recipe(description, base, weights="small"),
+        "files-base": Recipe(description, base),
         "files-semantic": Recipe(
             "files-base with signed-distance and census losses on objects",
             with_terms(base, *terms),
-            weights="small",
         ),
         **_unsupervised_recipes(base),
         "files-adapt": Recipe(
@@ -265,7 +255,7 @@ def assign_recipe_names(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
 
 
 def _marked(recipes: dict[str, Recipe], **flags: Any) -> dict[str, Recipe]:
-    """Return the recipes with other values of `experiment`, `fine_tunes` or `weights`."""
+    """Return the recipes with the flags `experiment` or `fine_tunes` set."""
     return {name: replace(recipe, **flags) for name, recipe in recipes.items()}
 
 
@@ -293,14 +283,8 @@ RECIPES = assign_recipe_names(
             "RAFT's third stage: fine-tune raft-things on a mixture with Sintel",
             SINTEL,
             fine_tunes=True,
-            weights="raft-things",
         ),
-        "kitti": Recipe(
-            "RAFT's last stage: fine-tune raft-large on KITTI 2015",
-            KITTI,
-            fine_tunes=True,
-            weights="raft-large",
-        ),
+        "kitti": Recipe("RAFT's last stage: fine-tune raft-large on KITTI 2015", KITTI, fine_tunes=True),
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
         **_marked(_study_recipes() | _head_recipes() | _files_recipes(), fine_tunes=True),
         **{
@@ -310,3 +294,11 @@ RECIPES = assign_recipe_names(
         },
     }
 )
+
+RECIPE_WEIGHTS = {
+    name: recipe.config.model.weights or "raft-things"
+    for name, recipe in (_study_recipes() | _head_recipes()).items()
+    if name != "viper-then-virtual-kitti-baseline"
+} | {"sintel": "raft-things", "kitti": "raft-large", "files-base": "small", "files-semantic": "small"}
+"""The weights that a fine-tuning recipe starts from if the user names none. They are not part of its
+configuration, which can therefore be combined with any architecture."""

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from semraft.config import RunConfig, changed
 from semraft.config.architectures import architecture_of
-from semraft.config.recipes import RECIPES
+from semraft.config.recipes import RECIPE_WEIGHTS, RECIPES
 from semraft.config.run import RANDOM_WEIGHTS
 from semraft.plugins.registry import defines_network
 from semraft.runs.find import own_weights_file
@@ -35,9 +35,10 @@ def with_recipe_weights(config: RunConfig, stated_fields: Collection[str]) -> Ru
     is_arch_chosen = "model.arch" in stated_fields or arch != recipe.config.model.arch
     if is_arch_chosen and (defines_network(arch) or not architecture_of(arch).layouts):
         return config
-    recipe_arch = NAMED[recipe.weights].arch if recipe.weights in NAMED else INCLUDED_ARCH
-    if recipe.weights and (arch == recipe_arch or not is_arch_chosen):
-        return changed(config, model={"arch": recipe_arch, "weights": recipe.weights})
+    weights = RECIPE_WEIGHTS.get(config.recipe, "")
+    recipe_arch = NAMED[weights].arch if weights in NAMED else INCLUDED_ARCH
+    if weights and (arch == recipe_arch or not is_arch_chosen):
+        return changed(config, model={"arch": recipe_arch, "weights": weights})
     raise ValueError(
         f"{config.recipe} fine-tunes a trained network, but has no weights for the architecture {arch}: give "
         f"{option('model.weights')} with a run, a file or a name that `semraft weights` lists, or "
