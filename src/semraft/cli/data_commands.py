@@ -15,7 +15,7 @@ from semraft.cli.options import DatasetName, Json, LabelTable
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split
 from semraft.config.ranges import require
-from semraft.runs.outputs.checks import require_output_folder, require_writable_text
+from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.storage.atomic import trial_folder, write_text
 from semraft.storage.paths import STANDARD_OUTPUT
 from semraft.system.notices import warn
@@ -123,7 +123,9 @@ def check(
         )
     prints_ids = list_bad == STANDARD_OUTPUT
     if list_bad and not prints_ids:
-        require_writable_text(Path(list_bad), *input_files(flow_dataset), *opened, argument="list_bad")
+        all_ids = [pair.id for pair in flow_dataset.pairs] + [bad.pair_id for bad in flow_dataset.problems]
+        inputs = *input_files(flow_dataset), *opened
+        require_writable(Path(list_bad), "list", *inputs, argument="list_bad", known_lines=all_ids)
     report = check_dataset(
         flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(ProgressBar, unit="pair")
     )

@@ -11,7 +11,7 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.options import Json
-from semraft.runs.outputs.checks import require_writable_folder, require_writable_text
+from semraft.runs.outputs.checks import require_writable, require_writable_folder
 from semraft.storage.paths import expand_home
 from semraft.system.notices import warn
 
@@ -46,7 +46,7 @@ def diagnose(
     if not paths:
         raise ValueError("pass the folder of a run, or one or more checkpoints")
     if out is not None:
-        require_writable_text(out)
+        require_writable(out, "report")
     targets = find_targets(paths)
     only = Path(expand_home(paths[0])) if len(paths) == 1 else None
     if images is not None and only is None:  # Frames ask for the last checkpoint of each run that is named.
@@ -115,7 +115,7 @@ def _diagnose_one(
             require_writable_folder(run)
         except ValueError:
             return diagnosis, None
-    require_writable_text(page)
+    require_writable(page, "report")
     write_page(diagnosis, page)
     return diagnosis, page
 

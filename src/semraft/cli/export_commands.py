@@ -39,7 +39,7 @@ def convert(
         mix_frac: The fraction of the --mix-with weights in the mean, from 0 to 1.
         drop_heads: Remove the decoder and the occlusion head, also from the --mix-with weights.
     """
-    require_writable(out, source, mix_with)
+    require_writable(out, "weights", source, mix_with)
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")
     from semraft.export.conversion import convert_weights, mix_weights, remove_heads
@@ -79,7 +79,7 @@ def export(
         opset: The version of ONNX's operator set. Default: 18.
         size: Fix the frame size in the graph. Default: any size.
     """
-    require_writable(out, checkpoint)
+    require_writable(out, "graph", checkpoint)
     from semraft import inference
     from semraft.export.network_export import OPSET, choose_format, export_network
 
@@ -94,7 +94,7 @@ def export(
     print(f"network: {out} ({name}, {updates} iterations, {compared})")
     defaults = f"--start {model.validation_start} --finish {model.validation_finish}"
     if defaults != (plain := "--start zero --finish none"):
-        warn(f"the graph contains only the network ({plain}), but predict uses {defaults} by default")
+        inform(f"the graph contains only the network ({plain}), but predict uses {defaults} by default")
 
 
 def submit(
@@ -140,7 +140,7 @@ def submit(
 
     options = object_options(objects, reading, label_table, model, mask_model)
     if out.suffix == ".zip":
-        require_writable(out)
+        require_writable(out, "submission")
     network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
     call = benchmark, network, root, out, num_updates, start, partial

@@ -45,9 +45,8 @@ def label(
     with fast_imports():
         from semraft import runtime
         from semraft.data.frames import single_frames
-        from semraft.inference.identity.requests import describe_labeling
+        from semraft.inference.identity.requests import open_label_folder
         from semraft.inference.objects.labeling.files import write_labels
-        from semraft.inference.objects.labeling.label_folder import LabelFolder
         from semraft.inference.objects.labeling.labeler import Labeler
 
     footage = single_frames(inputs, video_cut(frames, every))
@@ -56,7 +55,7 @@ def label(
     options = ObjectOptions(
         model=model, mask_model=mask_model, min_score=min_score, object_classes=object_classes
     )
-    written = write_labels(labeler, footage, LabelFolder(out, describe_labeling(inputs, options)))
+    written = write_labels(labeler, footage, open_label_folder(out, inputs, footage, options))
     print_left_out(footage.left_out, [*footage.notices, labeler.notice])
     print(f"labels: {out} ({written} of {footage.count} frames, model-labelled by {labeler.description})")
     return 1 if footage.damaged or not written else 0

@@ -35,7 +35,7 @@ from semraft.cli.streams import accept_any_text
 from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.config import TermConfig
-from semraft.runs.outputs.checks import require_writable_text
+from semraft.runs.outputs.checks import require_writable
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.lost_output import NO_READER, tolerating_lost_output
 from semraft.system.signals import TERMINATING_SIGNALS, free_signals, listen_for_stop
@@ -66,7 +66,7 @@ def report(
     """
     from semraft.results.report.report import write_report
 
-    require_writable_text(out)
+    require_writable(out, "report")
     print(write_report(list(runs), out, without_pictures, metric or None, step))
     print(f"report: {out.resolve()}")
 

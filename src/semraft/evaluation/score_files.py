@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.per_sample import format_per_sample, write_per_sample
-from semraft.runs.outputs.checks import require_distinct, require_writable_text
+from semraft.runs.outputs.checks import require_distinct, require_writable
 from semraft.storage.atomic import write_text
 from semraft.storage.paths import STANDARD_OUTPUT
 
@@ -29,7 +29,7 @@ class ScoreFiles(NamedTuple):
         require_distinct(paths)
         for name, path in paths.items():
             if getattr(self, name) != STANDARD_OUTPUT:
-                require_writable_text(path, *inputs, argument=name)
+                require_writable(path, "scores", *inputs, argument=name)
 
     def write(self, evaluations: dict[str, Evaluation], comparison: Mapping[str, Any] | None = None) -> None:
         """Write the files. The `comparison` of some runs replaces the usual content of the JSON file."""

@@ -24,6 +24,7 @@ from semraft.models.training_history import HISTORY, history_of
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES
 from semraft.storage.atomic import trial_path, write_bytes
+from semraft.storage.seals import blank_seal, seal_archive, seal_bytes
 from semraft.system.notices import inform, option
 
 ENDINGS = (".pt", ".pth", ".safetensors")
@@ -124,12 +125,13 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     if history := portable_history(history_of(model.source)):
         notes[HISTORY] = history
     if out.suffix == ".safetensors":
-        metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None
-        content = _with_sorted_header(safetensors.torch.save(tensors, metadata=metadata))
+        metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else {}
+        metadata["comment"] = blank_seal("weights")
+        content = seal_bytes(_with_sorted_header(safetensors.torch.save(tensors, metadata=metadata)))
     else:
         packed = io.BytesIO()  # torch.save would hide a full disk behind an unrelated error.
         torch.save({**notes, "model": tensors} if layout == "semraft" else tensors, packed)
-        content = packed.getvalue()
+        content = seal_archive(packed.getvalue(), "weights")
     with trial_path(out) as trial:
         write_bytes(trial, content)
         reloaded = load(trial)

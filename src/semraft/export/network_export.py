@@ -23,6 +23,7 @@ from semraft.models.network import FlowNetwork, copy_network
 from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
 from semraft.storage.atomic import trial_path, write_bytes
+from semraft.storage.seals import blank_seal, seal_archive, seal_bytes
 from semraft.system.extras import install_command
 from semraft.system.notices import inform, option, warn
 
@@ -124,7 +125,7 @@ def export_network(
     elif opset is not None:
         raise ValueError(f"{option('opset')} applies only to ONNX: omit it, or write an .onnx file")
     if network.heads and not heads:
-        warn(f"the graph leaves out the heads ({', '.join(network.heads)}): {option('heads')} exports them")
+        inform(f"the graph leaves out the heads ({', '.join(network.heads)}): {option('heads')} exports them")
     sides = _frame_sides(network)
     if size is None:
         inform(f"tracing all frame sizes from {sides[0]} px in steps of {sides.step}, which can take minutes")
@@ -242,7 +243,7 @@ def write_graph(
                     node.meta.pop("stack_trace", None)
         packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
         torch.export.save(program, packed, extra_files=notes)
-        write_bytes(out, packed.getvalue())
+        write_bytes(out, seal_archive(packed.getvalue(), "graph"))
         return
     _require_onnx(opset)
     exported = torch.onnx.export(
@@ -258,7 +259,8 @@ def write_graph(
     for operation in exported.model.graph.all_nodes():
         operation.metadata_props.clear()
     exported.model.metadata_props.update(notes)
-    write_bytes(out, exported.model_proto.SerializeToString())
+    exported.model.doc_string = blank_seal("graph")
+    write_bytes(out, seal_bytes(exported.model_proto.SerializeToString()))
 
 
 def _floor_divide(size: Any, divisor: Any) -> Any:

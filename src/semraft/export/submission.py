@@ -1,5 +1,6 @@
 """Write predictions in the formats of the public benchmarks (see docs/how-to/submit.md)."""
 
+import io
 import zipfile
 from collections.abc import Sequence
 from itertools import pairwise
@@ -29,8 +30,9 @@ from semraft.export.submission_record import (
 )
 from semraft.inference.api import predict
 from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
-from semraft.inference.identity.requests import network_entries, object_entries
+from semraft.inference.identity.requests import network_entries, object_entries, other_request
 from semraft.inference.network import carried_forward
 from semraft.inference.objects import InputFrames, ObjectOptions
 from semraft.inference.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
@@ -38,8 +40,9 @@ from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork
 from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.sample import Flow
-from semraft.storage.atomic import atomic_write
+from semraft.storage.atomic import write_bytes
 from semraft.storage.paths import user_path
+from semraft.storage.seals import read_seal, seal_archive
 from semraft.system.files import remove_file, remove_folder
 from semraft.system.notices import inform, option, warn
 from semraft.system.progress_bar import ProgressBar
@@ -126,6 +129,9 @@ def write_submission(
         **method_entries(model, settings, is_warm=bool(followed)),
     }
     pairs = digest_pairs(wanted, followed)
+    method = digest(request["benchmark"], request["weights"], request["version of the refinement"])
+    if out.is_file() and (seal := read_seal(out)) is not None and seal.sources != [method]:
+        raise other_request(out, "another benchmark, other weights or another version of the refinement")
     require_resumable(folder, request, pairs)
     is_recorded = False
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
@@ -164,7 +170,7 @@ def write_submission(
         source.finish()
     if is_kitti:
         files = [file for file, _, _ in wanted]
-        write_archive(out, folder, files)
+        write_archive(out, folder, files, method)
         _remove_archived(folder, files)
     return len(wanted)
 
@@ -202,7 +208,7 @@ def _check_output(benchmark: Benchmark, out: Path) -> Path:
             f"{out}: a submission to {benchmark} must be {'a .zip file' if is_kitti else 'a folder'}"
         )
     if is_kitti:
-        require_writable(out, creates_folder=True)
+        require_writable(out, "submission", creates_folder=True)
     folder = out.with_suffix(".files") if is_kitti else out
     require_output_folder(folder)
     return folder
@@ -224,11 +230,16 @@ def _find_warm_starts(benchmark: Benchmark, model: FlowNetwork, wanted: Sequence
     return followed
 
 
-def write_archive(out: Path, folder: Path, files: Sequence[str]) -> None:
-    """Write files of a folder to a .zip file without compression, because PNGs are already compressed."""
-    with atomic_write(out) as file, zipfile.ZipFile(file, "w") as archive:
+def write_archive(out: Path, folder: Path, files: Sequence[str], method: str) -> None:
+    """Write files of a folder to a .zip file without compression, because PNGs are already compressed.
+
+    `method` is the digest of what has made the files.
+    """
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
         for name in files:
             archive.write(folder / name, name)
+    write_bytes(out, seal_archive(packed.getvalue(), "submission", method))
 
 
 def packing_command(benchmark: Benchmark, out: Path) -> str:

@@ -20,7 +20,6 @@ from semraft.models.network import FlowNetwork
 from semraft.runs.outputs.checks import require_empty_folder
 from semraft.storage.atomic import write_text
 from semraft.storage.records import DamagedFile, parse_json
-from semraft.system.notices import warn
 
 RECORD = ".semraft.json"
 """The file that identifies the request which has written a folder."""
@@ -69,12 +68,14 @@ def require_resumable(folder: Path, request: Request, pairs: Mapping[str, str]) 
         raise DamagedFile(
             path, "is not a record that `semraft submit` can resume: choose another folder"
         ) from error
+    if earlier_pairs:  # Their digests identify the test set, also after it has moved.
+        recorded.pop("test set", None)
     require_same(folder, recorded, request)
     for file, frames in earlier_pairs.items():
         if pairs.get(file) != frames and (folder / file).exists():
             raise other_request(folder, f"other frames for {file}")
     if request[USER_PARTS] and USER_PARTS not in recorded:
-        warn(f"{folder} has not recorded the network's code: delete the folder if that code has changed")
+        raise other_request(folder, "a version of semraft that did not record the network's code")
 
 
 def write_record(folder: Path, request: Request, pairs: Mapping[str, str]) -> None:

@@ -13,6 +13,8 @@ from typing import Any, BinaryIO
 from semraft.system.files import open_replacement, partial_path, remove_file, when_closed
 from semraft.system.locks import lock_file
 
+_UNWRITTEN = "can't be written"
+
 
 @contextmanager
 def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
@@ -150,7 +152,9 @@ def errors_with_path(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        reason = f"{path} can't be written: {error.strerror or error}"
+        if _UNWRITTEN in str(error):  # Another file has failed while this one was open.
+            raise
+        reason = f"{path} {_UNWRITTEN}: {error.strerror or error}"
         with suppress(OSError):
             folder = path.resolve().parent
             disk = next(part for part in (folder, *folder.parents) if os.path.ismount(part))

@@ -23,7 +23,12 @@ def hash_file(path: Path) -> bytes:
 
 def digest_files(paths: Iterable[Path]) -> str:
     """Return a hash of the contents of files. A file that cannot be read counts as empty."""
-    return hashlib.sha256(b"".join(hash_file(path) + b"/" for path in paths)).hexdigest()[:16]
+    return join_hashes(map(hash_file, paths))
+
+
+def join_hashes(hashes: Iterable[bytes]) -> str:
+    """Return the result of `digest_files` for files whose `hash_file` is known."""
+    return hashlib.sha256(b"".join(file_hash + b"/" for file_hash in hashes)).hexdigest()[:16]
 
 
 def digest_name(name: str) -> str:

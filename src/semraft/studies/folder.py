@@ -9,7 +9,7 @@ from typing import Any
 from semraft.config import load_config
 from semraft.results.analysis.study_file import RUNS, STUDY, read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results, write_text
-from semraft.runs.outputs.checks import require_unused
+from semraft.runs.outputs.checks import describe_obstacle, require_unused
 from semraft.runs.study_layout import START
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
@@ -102,6 +102,8 @@ def require_same_study(folder: Path, study: Study) -> None:
             )
         return
     old = read_study(folder)  # This also refuses another program's file.
+    if obstacle := describe_obstacle(folder / "report.html", "report"):
+        raise ValueError(f"{folder / 'report.html'} {obstacle}: rename it or delete it")
     if not started:
         return
     require_same_protocol(folder, _compare_with_stored(folder, study), sum(stored_extensions(folder)))

@@ -18,11 +18,10 @@ from tests.e2e.small_study import write_inputs
 
 
 def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
-    (tmp_path / "old.json").write_text("kept")
+    (tmp_path / "old.json").touch()
     for name in ("new.json", "old.json"):
-        require_writable(tmp_path / name)
+        require_writable(tmp_path / name, "scores")
     assert [path.name for path in tmp_path.iterdir()] == ["old.json"]
-    assert (tmp_path / "old.json").read_text("utf-8") == "kept"
 
 
 @pytest.mark.parametrize(
@@ -32,7 +31,7 @@ def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
 def test_a_file_that_can_not_be_written_is_refused(tmp_path: Path, name: str, says: str) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(ValueError, match=says):
-        require_writable(tmp_path / name)
+        require_writable(tmp_path / name, "scores")
 
 
 COMMANDS = [
@@ -65,6 +64,7 @@ def test_a_dash_lists_the_bad_pairs_on_standard_output(tmp_path, monkeypatch, ca
     assert not Path("-").exists()
     assert run([*command, "bad.txt"]) == 1
     assert printed == Path("bad.txt").read_text() != ""
+    assert run([*command, "bad.txt"]) == 1
 
 
 @pytest.fixture
@@ -142,7 +142,7 @@ def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:
     for name in ("config.json", "metrics.jsonl", "checkpoints/best.pt"):
         (tmp_path / name).touch()
     with pytest.raises(ValueError, match=r"best\.pt is a checkpoint"):
-        require_writable(tmp_path / "checkpoints" / "best.pt")
+        require_writable(tmp_path / "checkpoints" / "best.pt", "weights")
 
 
 @pytest.mark.extended
@@ -164,13 +164,33 @@ def test_a_stream_that_is_redirected_to_a_file_is_written_in_place(tmp_path):
     assert '"pairs": 1' in (tmp_path / "log").read_text("utf-8")
 
 
-@pytest.mark.parametrize("command", COMMANDS, ids=" ".join)
-def test_text_never_replaces_weights(command, tmp_path, capsys):
-    out = tmp_path / "first.pth"
-    out.write_bytes(b"PK\3\4\0\0weights")
-    assert run([str(out) if word == "OUT" else word for word in command]) == 2
-    assert str(out) in capsys.readouterr().err
-    assert out.read_bytes().endswith(b"weights")
+@pytest.mark.parametrize("content", [b"PK\3\4\0\0", b"My notes.\n", b'{"my": "data"}\n', b"split,id\n"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        *COMMANDS,
+        ("convert", "small", "OUT"),
+        ("export", "small", "OUT"),
+        ("predict", ".", "--overlay", "OUT"),
+        ("calibrate", ".", "--out", "OUT"),
+        ("submit", "kitti", ".", "--out", "OUT"),
+    ],
+    ids=" ".join,
+)
+def test_no_command_replaces_a_file_of_the_user(command, content, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    name = {"predict": "a.avi", "calibrate": "a.yaml", "submit": "a.zip"}.get(command[0], "a.pth")
+    Path(name).write_bytes(content)
+    assert run([name if word == "OUT" else word for word in command]) == 2
+    assert f"{name} was not written by this command" in capsys.readouterr().err
+    assert Path(name).read_bytes() == content
+
+
+@pytest.mark.parametrize("name", ["flow.mp4", "flow.FLO"])
+def test_no_output_folder_is_named_like_a_file(name, tmp_path, capsys):
+    assert run(["predict", str(tmp_path), "--out", str(tmp_path / name)]) == 2
+    assert "--overlay" in capsys.readouterr().err
+    assert not any(tmp_path.iterdir())
 
 
 def write_files(folder, contents):
@@ -192,19 +212,18 @@ def write_files(folder, contents):
             ["summary.json", "jobs/base-seed0.json"],
             ["jobs/scores.json", "targets/request.json", "timestamps.txt", "known_answers.json"],
         ),
-        ({"pairs.csv": "My drives\nImage 1;Image 2\n"}, ["classes.csv"], ["converted-labels/scores.csv"]),
     ],
 )
 def test_only_the_records_in_a_folder_of_semraft_are_protected(record, protected, own, tmp_path):
-    write_files(tmp_path, dict.fromkeys([*record, *protected, *own], '{"learning_rate": 0.001}'))
+    write_files(tmp_path, dict.fromkeys([*record, *protected, *own], ""))
     for name in (*record, *protected):
-        require_writable(tmp_path / name)
+        require_writable(tmp_path / name, "scores")
     write_files(tmp_path, record)
     for name in own:
-        require_writable(tmp_path / name)
+        require_writable(tmp_path / name, "scores")
     for name in (*record, *protected):
         with pytest.raises(ValueError, match="choose another output name"):
-            require_writable(tmp_path / name)
+            require_writable(tmp_path / name, "scores")
 
 
 LISTED = """
@@ -225,7 +244,7 @@ def test_in_the_folders_of_the_inputs_only_the_files_that_are_read_are_protected
     write_inputs()
     read = {"yard/split.txt": "val", "boxes/classes.txt": "car", "listed.py": LISTED}
     read |= {f"boxes/{number}a.txt": "0 0.5 0.5 0.3 0.3" for number in (4, 5)}
-    write_files(tmp_path, read | {"yard/scores.json": '{"commit": 1}', "yard/scores.csv": "\ufeffid;epe"})
+    write_files(tmp_path, read | {"yard/scores.json": "", "yard/scores.csv": ""})
     command = "evaluate zero --dataset listed --root yard --plugin listed.py"
     for name in read:
         assert run(f"{command} --objects boxes --json {name}".split()) == 2

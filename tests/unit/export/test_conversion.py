@@ -110,10 +110,11 @@ def test_a_copy_that_differs_replaces_no_file(
         return {name: value * 1.01 for name, value in revert(state, layout, arch).items()}
 
     monkeypatch.setattr("semraft.export.conversion.revert", broken)
-    (tmp_path / "out.pth").write_bytes(b"earlier")
+    assert run(["convert", str(small), str(tmp_path / "out.pth")]) == 0
+    earlier = (tmp_path / "out.pth").read_bytes()
     with pytest.raises(RuntimeError, match="differs by"):
         run(["convert", str(small), str(tmp_path / "out.pth"), "--layout", "torchvision"])
-    assert [file.read_bytes() for file in tmp_path.iterdir()] == [b"earlier"]
+    assert [file.read_bytes() for file in tmp_path.iterdir()] == [earlier]
 
 
 def test_weights_that_diverged_are_refused_and_no_source_is_written_over(

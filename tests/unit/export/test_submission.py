@@ -343,9 +343,9 @@ def test_the_packing_command_is_quoted():
 def test_only_the_archived_files_are_removed(weights, tmp_path, monkeypatch):
     write_archive = submission.write_archive
 
-    def add_notes(out, folder, files):
+    def add_notes(out, folder, files, method):
         (folder / "notes.txt").touch()
-        write_archive(out, folder, files)
+        write_archive(out, folder, files, method)
 
     make_frames(tmp_path, "kitti")
     monkeypatch.setattr(submission, "write_archive", add_notes)

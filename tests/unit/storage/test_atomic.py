@@ -14,7 +14,7 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.taxonomy import VIPER_CLASSES
-from semraft.describe import folder as described
+from semraft.describe import description as described
 from semraft.export.submission import write_archive
 from semraft.storage import atomic
 from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
@@ -46,7 +46,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "a.pfm": lambda path: write_flow(path, FLOW),
     "a.npz": lambda path: write_flow(path, np.random.default_rng(0).normal(size=(40, 60, 2)).astype("f4")),
     "a.png": lambda path: write_image(path, np.random.default_rng(0).integers(0, 255, (40, 60, 3), np.uint8)),
-    "a.zip": lambda path: write_archive(path, Path(__file__).parent, [Path(__file__).name]),
+    "a.zip": lambda path: write_archive(path, Path(__file__).parent, [Path(__file__).name], "0"),
     "a.avi": write_overlay,
     "a.mp4": write_overlay,
     "pairs.csv": write_pairs,
@@ -65,6 +65,12 @@ def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(tmp_path: Path, n
         WRITERS[name](tmp_path / name)
     assert [path.name for path in tmp_path.iterdir()] == [name]
     assert (tmp_path / name).read_text("utf-8") == "old"
+
+
+def test_an_error_names_only_the_file_that_has_failed(tmp_path: Path) -> None:
+    with pytest.raises(OSError, match="inner") as raised, atomic_write(tmp_path / "outer"):
+        write_text(tmp_path / "absent" / "inner", "")
+    assert "outer" not in str(raised.value)
 
 
 def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path) -> None:

@@ -28,6 +28,7 @@ from semraft.geometry.camera import (
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import scaling
 from semraft.storage.atomic import write_text
+from semraft.storage.seals import seal_text
 from semraft.system.notices import inform, option, warn
 
 MODELS: dict[str, LensModel] = {
@@ -78,14 +79,6 @@ def read_camera(path: Path) -> Camera:
             f"{path}: {error}. A camera file is ROS's YAML or INI, OpenCV's YAML, JSON or XML, or Kalibr's "
             f"YAML. For a lens without distortion, {option('intrinsics')} needs no file"
         ) from None
-
-
-def is_own_file(path: Path) -> bool:
-    """Return whether a file is a camera file that semraft has written."""
-    try:
-        return "semraft" in parse_document(read_text(path))
-    except ValueError:
-        return False
 
 
 def _parse_camera(text: str, path: Path) -> Camera:
@@ -348,4 +341,4 @@ def format_camera(camera: Camera) -> str:
 
 def write_camera(path: Path, camera: Camera) -> None:
     """Write a camera file atomically."""
-    write_text(path, format_camera(camera))
+    write_text(path, seal_text(format_camera(camera), "camera", ".yaml"))

@@ -6,20 +6,22 @@ missing entry means that an earlier release did not record it.
 
 import json
 import os
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
+from semraft.data.frames import Frames
+from semraft.data.frames.image_files import name_frames
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
-from semraft.inference.objects.labeling.label_folder import LabelRequest
+from semraft.inference.objects.labeling.label_folder import LabelFolder, LabelRequest
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
 from semraft.storage.own_code import differing_files
 from semraft.storage.paths import user_path
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 
 Request = dict[str, Any]
 USER_PARTS = "network code or settings"
@@ -81,8 +83,7 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
         else:
             raise other_request(folder, f"other {name}" if name.endswith("s") else f"another {name}")
     if wanted.get(EDITS) and EDITS not in recorded:
-        files = ", ".join(wanted[EDITS])
-        warn(f"{folder} has not recorded its {EDITS}: delete the folder if you have edited {files} since")
+        raise other_request(folder, f"a version of semraft that did not record {EDITS}")
 
 
 def other_request(folder: Path, difference: str) -> ValueError:
@@ -90,9 +91,18 @@ def other_request(folder: Path, difference: str) -> ValueError:
     return ValueError(f"{folder} was started with {difference}: delete it, or choose another {option('out')}")
 
 
-def describe_labeling(inputs: Collection[Path], options: ObjectOptions) -> LabelRequest:
-    """Describe a request of `semraft label`. It does not include the selection of frames."""
-    return LabelRequest(
+def open_label_folder(
+    out: Path, inputs: Sequence[Path], frames: Frames, options: ObjectOptions
+) -> LabelFolder:
+    """Open the output folder for `semraft label`, which has selected `frames` from its inputs."""
+    content = digest_frames(filter(Path.is_file, inputs))
+    request = LabelRequest(
         input=digest(sorted(path.resolve() for path in inputs)),
-        settings=digest(object_entries("detect", options, None), digest_frames(filter(Path.is_file, inputs))),
+        settings=digest(object_entries("detect", options, None), content),
     )
+    if frames.frames_per_s is not None:
+        return LabelFolder(out, request, dict.fromkeys(frames.names, content), "")
+    named = name_frames(inputs[0], []) if inputs[0].is_dir() else dict(zip(inputs, frames.names, strict=True))
+    selected = set(frames.names)
+    sources = {name: digest_files([path]) for path, name in named.items() if name in selected}
+    return LabelFolder(out, request, sources, digest(request.input, digest_files([next(iter(named))])))

@@ -17,6 +17,7 @@ from markupsafe import Markup
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.drive_log import printable
 from semraft.runs.directory import write_text
+from semraft.storage.seals import seal_text
 
 COMMON = (
     *("report.js", "vendor/uPlot.iife.min.js", "charts.js"),
@@ -44,7 +45,7 @@ def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Seque
     """Write the result of `render_html` atomically."""
     page = render_html(template, values, extra)
     out.parent.mkdir(parents=True, exist_ok=True)
-    write_text(out, page)
+    write_text(out, seal_text(page, "report", ".html"))
 
 
 def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> str:

@@ -63,6 +63,7 @@ from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_compared_runs
 from semraft.storage.atomic import write_text
+from semraft.storage.seals import seal_text
 from semraft.system.notices import option, warn
 from semraft.system.quoting import shell_command
 
@@ -140,7 +141,8 @@ def write_report(
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
         out.parent.mkdir(parents=True, exist_ok=True)
-        write_text(out, format_table(numbers))
+        table = format_table(numbers)
+        write_text(out, table if out.suffix.lower() == ".csv" else seal_text(table, "report", out.suffix))
     else:
         if out.suffix.lower() not in PAGE_SUFFIXES:
             suffixes = list_words(list(TABLE_FORMATS), "or")

@@ -1,31 +1,45 @@
 """The checks that a command or a function applies to its outputs before it starts. They create nothing."""
 
 import os
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from itertools import combinations
 from pathlib import Path
 from tempfile import TemporaryFile
 
 from semraft.runs.outputs.protected import describe_protected
+from semraft.runs.outputs.unsealed import has_own_form
 from semraft.storage.atomic import is_device
 from semraft.storage.paths import absolute_path, is_same_path
+from semraft.storage.seals import HEAD_BYTES, Kind, is_intact, read_seal
 from semraft.storage.shipped import hugging_face
 from semraft.system.notices import option
 
 LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""
-START_BYTES = 4096
+FILE_SUFFIXES = (
+    *(".mp4", ".avi", ".webm", ".mov", ".mkv", ".gif", ".png", ".jpg", ".jpeg"),
+    *(".flo", ".pfm", ".npy", ".npz", ".csv", ".json", ".html", ".yaml", ".pt", ".pth"),
+)
+"""A name with one of these endings means a file, so no output folder gets it."""
 
 
-def require_writable(path: Path, *read: object, creates_folder: bool = False, argument: str = "out") -> None:
-    """Check that an output file can be written, and that it replaces neither an input nor a record.
+def require_writable(
+    path: Path,
+    kind: Kind,
+    *read: object,
+    creates_folder: bool = False,
+    argument: str = "out",
+    known_lines: Collection[str] = (),
+) -> None:
+    """Check that an output file can be written, and that it replaces nothing but an earlier such output.
 
     Args:
         path: The output file.
+        kind: What the file will hold.
         read: The inputs of the request. Values that name no file or folder are ignored.
         creates_folder: Whether the writer creates the folder of the file.
         argument: The argument that chooses the file, which the refusal of a read-only place names.
+        known_lines: All lines that a file of the kind "list" can have.
 
     Raises:
         ValueError: The file cannot or must not be written.
@@ -47,28 +61,34 @@ def require_writable(path: Path, *read: object, creates_folder: bool = False, ar
     for place in _places(path):
         if description := describe_protected(place):
             raise ValueError(f"{path} is {description}: choose another output name")
+    if obstacle := describe_obstacle(path, kind, known_lines):
+        raise ValueError(f"{path} {obstacle}: delete it, or choose another output name")
 
 
-def require_writable_text(path: Path, *read: object, argument: str = "out") -> None:
-    """Apply `require_writable` to a page or a table, which must not replace weights, images or arrays."""
-    require_writable(path, *read, argument=argument)
-    start = b"" if is_device(path) else _read_start(path)
-    # A crash can leave only zeros in a file.
-    if b"\0" in start.strip(b"\0") and not start.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        raise ValueError(f"{path} holds binary data, which text would replace: choose another output name")
+def describe_obstacle(path: Path, kind: Kind, known_lines: Collection[str] = ()) -> str:
+    """Return why an output must not replace a file, or an empty string if it may.
+
+    It may replace an empty file, and an output of its kind that is still as semraft has written it.
+    """
+    if not path.is_file():
+        return ""
+    if (seal := read_seal(path)) is not None:
+        if not is_intact(path, seal):
+            return "was changed after semraft wrote it, and will not be overwritten"
+        return "" if seal.kind == kind else f"holds another output of semraft ({seal.kind})"
+    with path.open("rb") as file:
+        content = file.read(HEAD_BYTES)
+    is_empty = len(content) < HEAD_BYTES and not content.strip(b"\0\r\n")  # A crash can leave only zeros.
+    lines = content.decode(errors="surrogateescape").split("\n") if known_lines else []
+    is_own_list = lines[-1:] == [""] and set(lines[:-1]) <= set(known_lines)
+    if is_empty or is_own_list or has_own_form(path, kind):
+        return ""
+    return "was not written by this command or was changed since, and will not be overwritten"
 
 
 def _places(path: Path) -> set[Path]:
     """Return where a file lies by its name, and where it lies if symbolic links are followed."""
     return {absolute_path(path), path.parent.resolve() / path.name, path.resolve()}
-
-
-def _read_start(path: Path) -> bytes:
-    try:
-        with path.open("rb") as file:
-            return file.read(START_BYTES)
-    except OSError:
-        return b""
 
 
 def _is_input(path: Path, read: Iterable[object]) -> bool:
@@ -102,8 +122,16 @@ def require_empty_folder(folder: Path) -> None:
     require_output_folder(folder)
 
 
-def require_output_folder(folder: Path, argument: str = "out") -> None:
-    """Raise a ValueError if an output folder cannot be created or written to."""
+def require_output_folder(folder: Path, argument: str = "out", advice: str = "") -> None:
+    """Raise a ValueError if an output folder cannot be created or written to.
+
+    `advice` ends the refusal of a name that looks like a file's.
+    """
+    if folder.suffix.lower() in FILE_SUFFIXES and not folder.exists():
+        raise ValueError(
+            f"{folder} is named like a file, but {option(argument)} is a folder: choose a name without "
+            f"{folder.suffix}{advice}"
+        )
     candidates = (folder, *folder.absolute().parents)
     require_writable_folder(next(filter(os.path.lexists, candidates), folder), argument)
 

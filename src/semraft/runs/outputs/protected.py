@@ -1,25 +1,20 @@
-"""The files that no output may replace, such as the records of runs, studies, datasets and jobs.
+"""The files that no output may replace, such as the records of runs, studies, packs and jobs.
 
-A file is protected if semraft stores a record under its path, and the content of its folder shows that the
-folder is semraft's. The user's own files stay writable, also beside the records or with the same names.
+A record may be empty, or have the form of an output. A file is protected if semraft stores a record under its
+path, and the content of its folder shows that the folder is semraft's.
 """
 
-import ast
 import json
 import re
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.config.per_dataset import PAIR_TABLES
 from semraft.runs import directory
 from semraft.runs.lock import LOCK
 from semraft.runs.study_layout import INITIAL, JOBS, STUDY
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, is_pack
 from semraft.storage.shipped import HERE
-from semraft.storage.table_rows import find_header, keyword, read_lines
-from semraft.system.shared_state import recorded_warnings
 
 
 class Records(NamedTuple):
@@ -61,31 +56,6 @@ def _holds_run(folder: Path) -> bool:
     return has_trained and (_has_keys(config, "recipe", "optim") or not config.stat().st_size)
 
 
-def _holds_pair_table(folder: Path) -> bool:
-    """Return whether a folder has a table of frames. A table of scores may be called pairs.csv too."""
-    for path in (folder / name for name in PAIR_TABLES):
-        with suppress(OSError, ValueError, TypeError):
-            lines = [line for line in read_lines(path) if line.strip()]
-            if path.suffix == ".csv" and find_header(lines, ["image1"]):
-                return True
-            if any(keyword(str(key)) == "image1" for line in lines[:1] for key in json.loads(line)):
-                return True
-    return False
-
-
-def _is_program(path: Path) -> bool:
-    """Return whether a file holds statements of Python. JSON and CSV can be valid expressions."""
-    try:
-        with recorded_warnings():
-            statements = ast.parse(path.read_bytes()).body
-    except (OSError, SyntaxError, ValueError):
-        return False
-    return any(
-        not isinstance(statement, ast.Expr) or isinstance(statement.value, ast.Call)
-        for statement in statements
-    )
-
-
 _OF_RUN = (
     directory.CONFIG,
     directory.ENVIRONMENT,
@@ -125,14 +95,7 @@ RECORDS = (
     Records(
         "a record of a study", _described_by(STUDY, "variants", "protocol"), (STUDY, "summary.json"), _OF_JOBS
     ),
-    Records(
-        "a record of a dataset",
-        _holds_pair_table,
-        (*PAIR_TABLES, "classes.csv"),
-        (r"converted-labels/.+\.png",),
-    ),
     Records("a record of a pack", is_pack, (MANIFEST, UNFINISHED, JOURNAL)),
-    Records("a record of a dataset", _described_by("known_answers.json", "layout"), ("known_answers.json",)),
     Records("a record of a job", Path.is_dir, (".semraft.json",), (r"\.semraft-.+",)),
     Records("a file of the included weights", HERE.samefile, patterns=(".+",)),
 )
@@ -145,4 +108,4 @@ def describe_protected(path: Path) -> str:
         for records in RECORDS:
             if records.has(name) and records.is_owner(folder):
                 return records.description
-    return "Python code" if path.suffix.lower() == ".py" and _is_program(path) else ""
+    return ""

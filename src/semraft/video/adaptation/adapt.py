@@ -156,10 +156,6 @@ def adapt(
     weights = spell_weights(weights) or shipped.DEFAULT
     clips = _open_clips(_as_list(drives), _as_list(objects), options)
     network = load(weights, device=where)
-    if weights in shipped.shipped_names():
-        warn(
-            f"the included weights gain little: the public ones gain most ({option('weights', 'raft-small')})"
-        )
     _prepare(network, _choose_pairs(clips, run, pairs, options, where), run, options)
     if steps == 0:
         return Adaptation(run)

@@ -23,7 +23,7 @@ from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
-from semraft.system.notices import inform, warn
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -127,7 +127,7 @@ def predict_files(
         chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
             names, and named files are one drive.
         workers: The number of pairs that are predicted at once. Default: one per core.
-        restart: Predict all pairs again instead of resuming.
+        restart: Predict all pairs again instead of resuming, and replace the results of another input.
         jobs: The number of videos that are predicted at once, each in a process on the model's device, or
             "auto" for as many as the cores and the memory allow. By default no process is started.
         ray: The address of a Ray cluster that sees the same files, or "auto" for this machine's cluster.
@@ -142,8 +142,9 @@ def predict_files(
         car_shape: Give each near car among the objects the flow of a car's shape.
 
     Raises:
-        ValueError: The input or an option is invalid, or a file that semraft did not write would be
-            overwritten. Among several videos, one that fails is only reported in `frames.left_out`.
+        ValueError: The input or an option is invalid, or a file would be overwritten that is the user's,
+            was changed, or comes from another input or method. Among several videos, one that fails is only
+            reported in `frames.left_out`.
         OSError: The files would not fit on the disk.
 
     Examples:
@@ -249,21 +250,22 @@ def run_jobs(
 
 def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
     if options.out is not None:
-        require_output_folder(options.out)
+        require_output_folder(options.out, advice=f", or write a video with {option('overlay')}")
     if options.overlay is not None:
         is_created = options.home.resolve().is_relative_to(options.overlay.parent.resolve())
-        require_writable(options.overlay, *inputs, creates_folder=is_created, argument="overlay")
+        require_writable(options.overlay, "overlay", *inputs, creates_folder=is_created, argument="overlay")
 
 
 def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
     """List the pages of all calls that have written to a folder, if there are several."""
     folder = OutputFolder(out)
     ending = FORMATS["report"].ending
-    drives = find_drives(out, (out / file for file in folder.written_files if file.endswith(ending)))
-    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.written_files):
+    drives = find_drives(out, (out / file for file in folder.lines if file.endswith(ending)))
+    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.lines):
         return
-    if INDEX not in folder.written_files and (out / INDEX).exists():
-        warn(f"{out / INDEX} was not written by semraft, so it stays: `semraft view` lists the drives")
+    if folder.is_foreign(INDEX) or folder.is_corrected(INDEX):
+        warn(f"{out / INDEX} has your content, so it stays: `semraft view` lists the drives")
         return
     write_text(folder.claim(INDEX), render_index(drives, problems))
+    folder.confirm(INDEX)
     inform(f"index: {out / INDEX}")

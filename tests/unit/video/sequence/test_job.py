@@ -2,7 +2,7 @@
 
 import json
 import logging
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import make_dataclass
 from fractions import Fraction
 
@@ -162,7 +162,7 @@ def test_a_finished_job_is_repeated_only_if_something_has_changed(pan, tmp_path,
     assert [count_calls(), count_calls()] == [4, 0]
     assert "pan_000002.flo" in caplog.text
     write_clip(pan, [frame(number + 1) for number in range(5)])
-    assert count_calls() == 4
+    assert count_calls(restart=True) == 4
     network.px.data += 1
     assert count_calls() == 4
     assert read_flow(out / "pan_000003.flo")[0].min() == 2
@@ -176,7 +176,7 @@ def test_results_of_other_settings_are_set_aside(pan, tmp_path):
     for name in ("pan_000003_kitti.png", "other_000003.flo"):  # As an earlier release recorded its files.
         OutputFolder(out).claim(name).write_bytes(b"earlier")
     with pytest.warns(SemraftWarning, match="pan_000003_kitti.png"):
-        predict_plain(Shift(1.0), pan, out, formats=["flo"], cut=Cut(0, 2))
+        predict_plain(Shift(1.0), pan, out, formats=["flo"], cut=Cut(0, 2), restart=True)
     predict_plain(Shift(1.0), pan, out, formats=["flo"], cut=Cut(2, 4))
     assert visible(out) == ["other_000003.flo", *(f"pan_00000{number}.flo" for number in range(4))]
     before = contents(out)
@@ -202,11 +202,8 @@ def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, c
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(
-    ("owner", "name", "value"),
-    [(identity, "METHOD_REVISION", 0), (semraft, "__version__", "9.0"), (torch, "__version__", "9.0")],
-)
-def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypatch, owner, name, value):
+@pytest.mark.parametrize("package", [semraft, torch])
+def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypatch, package):
     def count_calls(**options):
         network.calls.clear()
         result = predict_plain(network, pan, out, overlay=out / "o.mp4", **options)
@@ -217,12 +214,11 @@ def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypat
     out = tmp_path / "out"
     count_calls()
     before = contents(out)
-    monkeypatch.setattr(owner, name, value)
+    monkeypatch.setattr(package, "__version__", "9.0")
     monkeypatch.setattr(
         predict_files, "identify_network", lambda one: identify_network(one)._replace(code="new")
     )
-    with pytest.warns(SemraftWarning, match="keeping the 4 pairs .* restart"):
-        assert count_calls() == 0
+    assert count_calls() == 0
     assert contents(out) == before
     assert [count_calls(restart=True), count_calls()] == [4, 0]
 
@@ -247,24 +243,21 @@ def test_a_finished_job_notices_an_edit_of_the_networks_but_not_of_a_loss(
     assert [count_calls(), count_calls()] == [4, 0]
 
 
-@pytest.mark.parametrize("change", ["option", "weights", "frames", "file", "unfinished"])
+@pytest.mark.parametrize("change", ["option", "weights", "file", "unfinished"])
 def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path, monkeypatch, change):
     network = Shift()
     out = tmp_path / "out"
     with monkeypatch.context() as patch, suppress(ZeroDivisionError):
-        patch.setattr(identity, "METHOD_REVISION", 0)
+        patch.setattr(semraft, "__version__", "0.0")
         if change == "unfinished":
             patch.setattr(Publisher, "finish", lambda *_: 1 / 0)
         predict_plain(network, pan, out, formats=["flo"])
     if change == "weights":
         network.px.data += 1
-    if change == "frames":
-        write_clip(pan, [frame(number + 1) for number in range(5)])
     if change == "file":
         (out / "pan_000001.flo").unlink()
     network.calls.clear()
-    with nullcontext() if change == "file" else pytest.warns(SemraftWarning, match="another version"):
-        predict_plain(network, pan, out, formats=["flo"], max_side=200 if change == "option" else None)
+    predict_plain(network, pan, out, formats=["flo"], max_side=200 if change == "option" else None)
     assert len(network.calls) == 4
 
 
@@ -399,8 +392,10 @@ def test_a_second_track_is_reported_and_can_be_selected(tmp_path):
     arguments = Shift(), tmp_path / "two.mkv", tmp_path / "out"
     with pytest.warns(SemraftWarning, match="2 video tracks"):
         predict_plain(*arguments, formats=["npy"])
+    with pytest.raises(ValueError, match="another input"):
+        predict_plain(*arguments, formats=["npy"], track=1)
     for track, width in enumerate((96, 80)):
-        predict_plain(*arguments, formats=["npy"], track=track)
+        predict_plain(*arguments, formats=["npy"], track=track, restart=bool(track))
         assert np.load(tmp_path / "out" / "two_000000.npy").shape == (64, width, 2)
     with pytest.raises(ValueError, match="no video track 2"):
         predict_plain(*arguments, track=2)

@@ -41,15 +41,15 @@ def shifted(rng: np.random.Generator, right_px: int) -> tuple[FramePair, np.ndar
     return pair, flow
 
 
-def write_prediction(out, pair, estimate, formats, replaceable):
-    write_files(PairOutput(pair, estimate, None), formats, OutputFolder(out, replaceable).claim)
+def write_prediction(out, pair, estimate, formats):
+    write_files(PairOutput(pair, estimate, None), formats, OutputFolder(out).claim)
 
 
 def test_files_can_be_read_back(tmp_path: Path, rng: np.random.Generator) -> None:
     flow = rng.normal(0, 20, (12, 17, 2)).astype(np.float32)
     pair = FramePair("scene/a", np.zeros((12, 17, 3), np.uint8), np.zeros((12, 17, 3), np.uint8))
     found = Estimate(flows=[flow], backward_flow=-flow)
-    write_prediction(tmp_path, pair, found, ("flo", "kitti", "color", "sheet"), set())
+    write_prediction(tmp_path, pair, found, ("flo", "kitti", "color", "sheet"))
     place = tmp_path / "scene"
     np.testing.assert_array_equal(read_flow(place / "a.flo")[0], flow)
     np.testing.assert_allclose(read_flow(place / "a_kitti.png", encoding="kitti")[0], flow, atol=1 / 128)
@@ -61,7 +61,7 @@ def test_outputs_of_heads_are_written(tmp_path: Path, rng: np.random.Generator) 
     heads = build_model(ModelConfig(arch="tiny", heads=("occlusion", "decoder")), 1)
     pair = FramePair("a", picture(rng), picture(rng))
     found = estimate(heads, pair.image1, pair.image2, 2, keep="last")
-    write_prediction(tmp_path, pair, found, (), set())
+    write_prediction(tmp_path, pair, found, ())
     assert written_before(tmp_path) == {"a_labels.png", "a_occlusion.png"}
     labels, occluded = read_ids(tmp_path / "a_labels.png"), read_mask(tmp_path / "a_occlusion.png")
     assert labels.shape == occluded.shape == (70, 93)
@@ -75,11 +75,11 @@ def test_files_of_the_user_are_not_written_over(tmp_path: Path) -> None:
     pair = FramePair("a", *np.zeros((2, 12, 17, 3), np.uint8))
     for motion in (1.0, 2.0):
         found = Estimate(flows=[np.full((12, 17, 2), motion, np.float32)])
-        write_prediction(tmp_path, pair, found, ("flo",), written_before(tmp_path))
+        write_prediction(tmp_path, pair, found, ("flo",))
         assert read_flow(tmp_path / "a.flo")[0].min() == motion
     (tmp_path / "a_kitti.png").write_bytes(b"truth")
     with pytest.raises(ValueError, match=r"a_kitti\.png exists"):
-        write_prediction(tmp_path, pair, found, ("kitti",), written_before(tmp_path))
+        write_prediction(tmp_path, pair, found, ("kitti",))
     assert (tmp_path / "a_kitti.png").read_bytes() == b"truth"
 
 
@@ -88,7 +88,7 @@ def test_pixels_a_format_cannot_hold_are_told(tmp_path: Path) -> None:
     flow[3, 4] = 700
     pair = FramePair("a", np.zeros((12, 17, 3), np.uint8), np.zeros((12, 17, 3), np.uint8))
     with pytest.warns(UserWarning, match="1 pixels"):
-        write_prediction(tmp_path, pair, Estimate(flows=[flow]), ("kitti",), set())
+        write_prediction(tmp_path, pair, Estimate(flows=[flow]), ("kitti",))
 
 
 def test_the_backward_flow_is_that_of_the_frames_exchanged(rng: np.random.Generator) -> None:

@@ -1,11 +1,13 @@
 """A range of frames selects a part of a folder, and keeps the tables of other ranges."""
 
+import logging
+import re
+
 import pytest
 
 import semraft
 from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.storage.table_rows import read_table
-from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.jobs.job_folder import EARLIER
 from tests.unit.data.frames.timed_clips import open_clip, write_files
@@ -50,7 +52,9 @@ def test_only_the_gaps_and_unpaired_frames_within_a_range_are_reported(tmp_path)
 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:.*(no rigid scene|other settings|speed)")
-def test_no_range_deletes_the_rows_of_another(tmp_path):
+def test_no_range_deletes_the_rows_of_another(tmp_path, caplog):
+    caplog.set_level(logging.INFO, "semraft")
+
     def predict(cut, rate=10):
         formats = ["pairs", "report"] if cut.last - cut.first > 1 else ["pairs"]
         options = {"formats": formats, "fast": True, "frames_per_s": rate}
@@ -61,8 +65,9 @@ def test_no_range_deletes_the_rows_of_another(tmp_path):
     out = tmp_path / "out"
     predict(Cut(0, 2))
     for cut, rate in ((Cut(4, 5), 10), (Cut(0, 2), 10), (Cut(2, 4), 20)):
-        with pytest.warns(SemraftWarning, match=f"in_pairs.csv.*{EARLIER}"):
-            predict(cut, rate)
+        caplog.clear()
+        predict(cut, rate)
+        assert re.search(f"in_pairs.csv.*{EARLIER}", caplog.text)
     predict(Cut(2, 5), 20)  # It covers the range before it.
     kept = {file.parent.name: [int(row["frame"]) for row in read_table(file)] for file in out.rglob("*.csv")}
     assert kept == {"frames-0-2": [0, 1], "frames": [4], "frames-0-2_2": [0, 1], "out": [2, 3, 4]}

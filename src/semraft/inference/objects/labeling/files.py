@@ -3,7 +3,7 @@
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import Frames
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.inference.objects.labeling.label_folder import LabelFolder
+from semraft.inference.objects.labeling.label_folder import LabelFolder, name_file
 from semraft.inference.objects.labeling.labeler import Labeler
 from semraft.inference.objects.readers.label_folders import INSTANCES_FOLDER
 from semraft.system.notices import option, warn
@@ -14,24 +14,26 @@ def write_labels(labeler: Labeler, frames: Frames, folder: LabelFolder) -> int:
     """Write `classes/NAME.png` and `instances/NAME.png` for each frame, and return the number of frames.
 
     The frames of a video are written too, as `frames/NAME.png`, so that the folder can be used for training.
+    A frame whose files the user has corrected keeps them.
 
     Raises:
-        ValueError: A file that semraft did not write would be overwritten, or the folder would mix
-            the labels of different settings.
+        ValueError: See `LabelFolder.check`.
     """
     kinds = ["classes", INSTANCES_FOLDER, *([] if frames.frames_per_s is None else ["frames"])]
-    folder.check([f"{kind}/{name}.png" for name in frames.names for kind in kinds])
+    kept = folder.check(kinds)
     count = 0
-    has_objects = False
+    has_objects = bool(kept)
     for name, image in ProgressBar(frames.frames, total=frames.count, unit="frame"):
-        labels = labeler(image)
-        write_palette(folder.claim(f"classes/{name}.png"), labels.classes, PALETTE)
-        instances = f"{INSTANCES_FOLDER}/{name}.png"
-        write_ids(folder.claim(instances), labels.instances)
-        folder.record_request(instances)
-        if "frames" in kinds:
-            write_image(folder.claim(f"frames/{name}.png"), image)
         count += 1
+        if name in kept:
+            continue
+        labels = labeler(image)
+        write_palette(folder.claim_frame("classes", name), labels.classes, PALETTE)
+        write_ids(folder.claim_frame(INSTANCES_FOLDER, name), labels.instances)
+        if "frames" in kinds:
+            write_image(folder.claim_frame("frames", name), image)
+        for kind in kinds:
+            folder.confirm(name_file(kind, name))
         has_objects |= bool(labels.instances.any())
     if count and not has_objects:
         warn(f"{labeler.description} found no object in any frame: try a lower {option('min_score')}")

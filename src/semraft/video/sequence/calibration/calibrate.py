@@ -12,7 +12,7 @@ from semraft import runtime
 from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.data.frames import WHOLE, Cut
 from semraft.drive.camera_parameters.height import with_known_scale, with_measured_height
-from semraft.drive.optics.camera_file import is_own_file, write_camera
+from semraft.drive.optics.camera_file import write_camera
 from semraft.drive.optics.frames import FrameShape, scale_camera
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import open_objects
@@ -167,9 +167,7 @@ def _scale_of(camera: Camera) -> float:
 def _check_output(out: Path) -> None:
     if out.suffix.lower() not in (".yaml", ".yml"):
         raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
-    require_writable(out)
-    if out.is_file() and out.stat().st_size and not is_own_file(out):
-        raise ValueError(f"{out} exists and was not written by semraft: choose another {option('out')}")
+    require_writable(out, "camera")
 
 
 def _open_inputs(paths: Sequence[Path], options: JobOptions, needs_first: bool) -> list[_Input]:

@@ -3,7 +3,7 @@
 import re
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from fractions import Fraction
 from functools import cached_property
 from itertools import accumulate, chain, islice, pairwise
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.config.formats import FORMATS
+from semraft.config.formats import FORMATS, IMAGE_FORMATS
 from semraft.data.file_names import in_order
 from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, FramePairs, files_below
 from semraft.data.frames.image_files import folder_pairs
@@ -20,8 +20,9 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.geometry.sizes import reduced_size, resize
+from semraft.inference.identity.digests import digest
 from semraft.inference.objects import InputFrames
-from semraft.storage.hashes import digest_files
+from semraft.storage.hashes import hash_file, join_hashes
 from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.chapters import group_chapters
@@ -81,11 +82,36 @@ class Clip:
         self._report_timing(any(FORMATS[name].is_table for name in options.formats))
 
     @cached_property
-    def content(self) -> str:
-        """A hash of the contents of the input's files."""
+    def _hashes(self) -> dict[Path, bytes]:
         if sum(path.stat().st_size for path in self.files if path.exists()) > 10**9:
             inform(f"reading {self.name} once, to recognize it when the job is resumed")
-        return digest_files(self.files)
+        return {path: hash_file(path) for path in self.files}
+
+    @cached_property
+    def content(self) -> str:
+        """A hash of the contents of the input's files."""
+        return join_hashes(self._hashes[path] for path in self.files)
+
+    @cached_property
+    def start(self) -> str:
+        """A hash of the input's name and first frame, which stays the same if the input grows."""
+        if self.frame_pairs.video is None:
+            return digest(self.name, self._hashes[self.files[0]])
+        first_pair = next(pairs_at(self.frame_pairs, WHOLE, 0), None)
+        return self.content if first_pair is None else digest(self.name, first_pair.image1)
+
+    def digest_each(self, files: Iterable[Path]) -> list[str]:
+        """Return the `digest_files` of each of some files. Each track of a video has another digest."""
+        video = self.frame_pairs.video
+        track = [str(video.track).encode()] if video is not None and video.track else []
+        return [join_hashes([self._hashes[path], *track]) for path in files]
+
+    def digest_sources(self, pair: FramePair | None = None) -> list[str]:
+        """Hash the files that a pair comes from. By default, the middle pair stands for the whole input."""
+        if self.frame_pairs.video is not None:
+            return self.digest_each(self.files[:1])
+        pairs = self.frame_pairs.files
+        return self.digest_each(pairs[len(pairs) // 2 if pair is None else self.index_of(pair)])
 
     @cached_property
     def whole_folder(self) -> FramePairs:
@@ -150,11 +176,15 @@ class Clip:
 
     def name_results(self, formats: Sequence[str]) -> Iterator[str]:
         """Yield the names of the files that the selected pairs get in these formats."""
+        frame_pairs = self.frame_pairs
         pairs = sorted(self._names)
-        if self.frame_pairs.video is not None:
-            pairs = list(name_selected(self.name, self.cut, self.frame_pairs.count))
-        for kind in (FORMATS[name] for name in formats if name != "colmap"):  # Its endings vary.
-            yield from (f"{name}{kind.ending}" for name in ([self.name] if kind.is_table else pairs))
+        frames = sorted({frame_pairs.names[file] for pair in frame_pairs.files for file in pair})
+        if frame_pairs.video is not None:
+            frames = list(name_selected(self.name, self.cut, frame_pairs.count + 1))
+            pairs = frames[:-1]
+        for kind in (name for name in formats if name != "colmap"):  # Its endings vary.
+            names = [self.name] if FORMATS[kind].is_table else frames if kind in IMAGE_FORMATS else pairs
+            yield from (f"{name}{FORMATS[kind].ending}" for name in names)
 
     def frames(self, size: tuple[int, ...]) -> InputFrames:
         """Describe the frames, which have this height and width, to a source of objects."""

@@ -17,7 +17,7 @@ from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.system.notices import inform, warn
+from semraft.system.notices import inform
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import StreamOptions
@@ -164,7 +164,7 @@ def report_change(name: str, earlier: Description, now: Description) -> None:
     )
     changed = [key for key in new | old if old.get(key) != new.get(key)]
     if not old or {"semraft", "method_revision"} & set(changed):
-        warn(f"{name}: starting again, because another version of semraft made the earlier results")
+        inform(f"{name}: starting again, because another version of semraft made the earlier results")
     elif changed:
         changes = (f"{key} from {json.dumps(old.get(key))} to {json.dumps(new.get(key))}" for key in changed)
         inform(f"{name}: starting again, because these settings have changed: {', '.join(changes)}")

@@ -11,10 +11,12 @@ from pathlib import Path
 from semraft.config.formats import formats_that_need
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
+from semraft.data.frames.reading import open_pairs
 from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.drive.description import find_moving_regions
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectSource
 from semraft.inference.objects.readers.file_source import FileSource
@@ -22,7 +24,9 @@ from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
-from semraft.system.notices import inform, option, warn
+from semraft.storage.output_folder import InputDigests
+from semraft.storage.seals import read_seal
+from semraft.system.notices import inform, option
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.stated import describe_assumed
@@ -31,9 +35,16 @@ from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.finished import find_finished
 from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_change
-from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost
+from semraft.video.sequence.jobs.input_watch import InputWatch
+from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost, other_origin
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
+from semraft.video.sequence.jobs.publisher import (
+    Publisher,
+    Solved,
+    create_overlay,
+    name_settings,
+    name_tables,
+)
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
 from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
@@ -81,6 +92,7 @@ class Job:
         options = self.options
         if (first_pair := next(clip.frame_pairs.pairs, None)) is None:
             return JobResult(clip.name, clip.frame_pairs)
+        watch = InputWatch(clip)
         self._size = first_pair.image1.shape[:2]
         if options.objects:
             frames = clip.frames(self._size)
@@ -102,8 +114,13 @@ class Job:
                     clip, options, self._is_drive, self._description, workspace, self._folder, progress
                 )
                 try:
-                    self._check()
-                    self._predict(chain([first_pair], clip.frame_pairs.pairs), publisher)
+                    self._check(progress.done)
+                    if (
+                        not (options.restart or progress.done)
+                        and (earlier := workspace.find_earlier()) is not None
+                    ):
+                        report_change(clip.name, earlier, self._description)
+                    self._predict(watch.follow(chain([first_pair], clip.frame_pairs.pairs)), publisher)
                 finally:
                     publisher.leave()
                 progress = publisher.progress
@@ -111,8 +128,8 @@ class Job:
                 workspace.remove()
         return self._build_result(progress)
 
-    def _check(self) -> None:
-        """Raise the errors that would otherwise stop the job after it has replaced earlier results."""
+    def _check(self, done: int) -> None:
+        """Raise the errors that must stop the job before it replaces anything. It has `done` pairs so far."""
         clip = self.clip
         options = self.options
         if options.start == "previous" and not options.fast and max(map(len, clip.sequences)) > 1:
@@ -123,7 +140,21 @@ class Job:
             labels = self.source.files.files.values() if isinstance(self.source, FileSource) else ()
             inputs = filter(None, (*clip.inputs, options.mask_file, *labels))
             self._folder.require_inputs_stay(inputs, clip.is_result)
-            self._folder.require_free(clip.name_results(options.formats))
+            settings_file = [name_settings(clip.name)] if clip.frame_pairs.count > 1 else []
+            self._folder.require_free(chain(clip.name_results(options.formats), settings_file), done)
+            if not done:
+                self._folder.require_same_origin(clip.is_result)
+        if options.overlay is not None and options.overlay.is_file() and not (options.restart or done):
+            self._require_same_input(options.overlay)
+
+    def _require_same_input(self, overlay: Path) -> None:
+        """Raise a ValueError if the seal of an overlay names another input."""
+        seal = read_seal(overlay)
+        if seal is not None and seal.sources:
+            start, *frames = seal.sources
+            digests = InputDigests(set(self.clip.digest_each(self.clip.files)), self.clip.start)
+            if not digests.has_made({"file": overlay.name, "start": start, "frames": frames}):
+                raise other_origin(overlay, "another input", "overlay")
 
     def _build_result(self, progress: Progress) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)
@@ -157,8 +188,6 @@ class Job:
             older_job = find_finished(workspace, self._description)
             if older_job is not None:
                 progress = older_job.progress
-            elif (earlier_description := workspace.find_earlier()) is not None:
-                report_change(name, earlier_description, self._description)
         self._adopt_key(workspace.key if older_job is None else older_job.key)
         if not progress.done:
             return Progress()
@@ -166,20 +195,35 @@ class Job:
             inform(f"{name}: starting again, because {lost_file} was removed or changed")
             self._adopt_key(workspace.key)
             return Progress()
+        if progress.report is not None and progress.report["damaged"] and self._count_pairs() > progress.done:
+            inform(f"{name}: starting again, because frames that were lost can be read")
+            self._adopt_key(workspace.key)
+            return Progress()
         hint = f"{option('restart')} predicts them again"
-        if older_job is not None:
-            warn(older_job.describe(name))
-        elif progress.report is not None:
+        if progress.report is not None:
             inform(f"{name}: all {progress.done} pairs are already done ({hint})")
         else:
             inform(f"{name}: resuming after {progress.done} of {self.clip.frame_pairs.count} pairs ({hint})")
         return progress
 
+    def _count_pairs(self) -> int:
+        """Read the input once more, and count the pairs that can be read."""
+        options = self.options
+        frame_pairs = open_pairs(
+            self.clip.inputs, options.cut, options.track, options.frames_per_s, options.chapters
+        )
+        return sum(1 for _ in frame_pairs.pairs)
+
     def _adopt_key(self, key: JobKey) -> None:
         """Treat the files that the job with this key has written as this job's."""
         self._key = key
-        prefix = "" if self.clip.frame_pairs.video is None else self.clip.name
-        self._folder = None if self.options.out is None else JobFolder(self.options.out, key, prefix)
+        self._folder = None
+        clip = self.clip
+        if self.options.out is not None:
+            digests = InputDigests(set(clip.digest_each(clip.files)), digest(key.input, clip.start))
+            revision = self._description["settings"]["method_revision"]
+            prefix = "" if clip.frame_pairs.video is None else clip.name
+            self._folder = JobFolder(self.options.out, key, digests, revision, self.options.restart, prefix)
 
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         options = self.options

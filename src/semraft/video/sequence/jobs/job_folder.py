@@ -10,12 +10,13 @@ from typing import BinaryIO
 from semraft.data.frames import Cut
 from semraft.results.report.drive_log import ROW
 from semraft.storage.atomic import append_to, open_shared
+from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
-from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
+from semraft.storage.output_folder import RECORD, InputDigests, OutputFolder, WrittenFile
 from semraft.storage.records import lines_of
 from semraft.system.files import move_file, remove_file, when_closed
 from semraft.system.locks import is_held
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, option
 from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Workspace
@@ -24,13 +25,8 @@ from semraft.video.sequence.writers.overlay import part_path, times_path
 
 EARLIER = ".semraft-earlier"
 """The subfolder to which the results of an earlier job on the same frames are moved."""
-
-
-class JobFile(WrittenFile, total=False):
-    """A line of `RECORD`. Earlier releases and `semraft label` write only the name of the file."""
-
-    job: str
-    pair: int
+NO_JOB = "--"
+"""The empty key, for the files of single images and those that belong to no job."""
 
 
 class JobFolder(OutputFolder):
@@ -39,11 +35,16 @@ class JobFolder(OutputFolder):
     Several jobs may write to it at once. One that would overwrite the results of another raises a ValueError.
 
     Args:
+        digests: What identifies the job's input.
+        revision: The revision of the job's method.
+        restart: Whether the job may replace the results of another input or revision.
         prefix: The start of the names of all files that the job may write. The lines of other inputs are
             skipped, because the record of many videos has millions.
     """
 
-    def __init__(self, path: Path, key: JobKey, prefix: str = "") -> None:
+    def __init__(
+        self, path: Path, key: JobKey, digests: InputDigests, revision: int, restart: bool, prefix: str = ""
+    ) -> None:
         self._known_bytes = 0
         start = json.dumps(prefix).removesuffix('"').encode()
         of_input = key.input.encode()
@@ -57,37 +58,66 @@ class JobFolder(OutputFolder):
 
         # Windows refuses to read the record while another process has locked it.
         wanted = when_closed(read_wanted, path / RECORD)
-        lines: list[JobFile] = lines_of(path / RECORD, b"".join(wanted), JobFile).records
+        lines: list[WrittenFile] = lines_of(path / RECORD, b"".join(wanted), WrittenFile).records
+        super().__init__(path, {line["file"]: line for line in lines})
         self.key = key
         self.job = "-".join(key)
-        self._jobs = {line["file"]: line.get("job", "--") for line in lines}
+        self._digests = digests
+        self._revision = revision
+        self._restart = restart
         self._pairs = {line["file"]: line.get("pair", 0) for line in lines if line.get("job") == self.job}
         self._set_aside: set[str] = set()
-        super().__init__(path, set(self._jobs))
 
     def find_lost(self, done: int) -> Path | None:
         """Return a file of the job's first `done` pairs that has been removed or replaced since."""
         if not self._pairs:
             return self.path / RECORD
         files = (file for file, pair in self._pairs.items() if pair < done)
-        lost = (file for file in files if self._jobs[file] != self.job or not (self.path / file).exists())
+        lost = (file for file in files if self._job_of(file) != self.job or not (self.path / file).exists())
         return next((self.path / file for file in lost), None)
 
-    def require_free(self, files: Iterable[str]) -> None:
-        """Raise a ValueError if one of the files exists and is the user's."""
-        taken = [file for file in files if file not in self.written_files and (self.path / file).exists()]
+    def require_free(self, files: Iterable[str], done: int = 0) -> None:
+        """Raise a ValueError if the user has written or changed one of the files.
+
+        The files of the job's first `done` pairs are not written again, so they may have changed.
+        """
+        taken = [
+            file for file in files if self._pairs.get(file, done) >= done and (self.path / file).exists()
+        ]
         if taken and (self.path / RECORD).exists():  # Another job may have just written them.
             with open_shared(self.path / RECORD) as record:
                 self._catch_up(record)
         for file in taken:
             self.require_own(file)
+            self._require_unchanged(file)
+
+    def _require_unchanged(self, file: str) -> None:
+        if self.is_corrected(file):
+            raise ValueError(
+                f"{self.path / file} was changed after semraft wrote it, and will not be overwritten: move "
+                f"it away, or choose another {option('out')}"
+            )
+
+    def require_same_origin(self, belongs_to_input: Callable[[str], bool]) -> None:
+        """Raise a ValueError if results with this input's names come from another input or method."""
+        if self._restart:
+            return
+        for file, line in self.lines.items():
+            is_other_input = "frames" in line and not self._digests.has_made(line)
+            if not is_other_input and line.get("revision") == self._revision:
+                continue
+            is_own = self._job_of(file) == self.job != NO_JOB
+            if not is_own and belongs_to_input(file) and (self.path / file).exists():
+                self._require_ended(self._job_of(file), file)
+                origin = "another input" if is_other_input else "another version of semraft's method"
+                raise other_origin(self.path / file, origin, "out")
 
     def require_inputs_stay(self, inputs: Iterable[Path], belongs_to_input: Callable[[str], bool]) -> None:
         """Raise a ValueError if the job reads an earlier result that it would replace or set aside."""
         folder = self.path.resolve()
         for path in map(Path.resolve, set(inputs)):
             file = path.relative_to(folder).as_posix() if path.is_relative_to(folder) else ""
-            if file in self.written_files and belongs_to_input(file):
+            if file in self.lines and belongs_to_input(file):
                 raise ValueError(
                     f"{self.path / file} is an earlier result that this job would replace, but also an "
                     f"input: choose another {option('out')}"
@@ -109,8 +139,8 @@ class JobFolder(OutputFolder):
         with open_shared(self.path / RECORD) as record:
             self._catch_up(record)
             for file in present:
-                job = self._jobs.get(file)
-                if job is None or (file not in replaced and self._has_same_settings(job)):
+                job = self._job_of(file)
+                if file not in self.lines or (file not in replaced and self._has_same_settings(job)):
                     continue
                 if name := self._name_other_range(job, cut):
                     self._require_ended(job, file)
@@ -122,7 +152,7 @@ class JobFolder(OutputFolder):
                     f"to {folder}"
                 )
         for notice in notices:
-            warn(notice)
+            inform(notice)
 
     def _name_other_range(self, job: str, cut: Cut) -> str:
         """Return a name for the frames of a job, or "" if `cut` is known to cover them."""
@@ -138,14 +168,19 @@ class JobFolder(OutputFolder):
         return f"frames-{first}-{'end' if last is None else last}"
 
     def set_aside(self, belongs_to_input: Callable[[str], bool]) -> None:
-        """Move this input's files to `EARLIER` if they were written with other settings or other content."""
+        """Move this input's files to `EARLIER` if they were written with other settings or other content.
+
+        The files that the user has corrected stay where they are.
+        """
         with open_shared(self.path / RECORD) as record:
             self._catch_up(record)
+        self.require_same_origin(belongs_to_input)  # Another job may have ended since this one started.
         stale = {
             file: job
-            for file, job in self._jobs.items()
+            for file, job in zip(self.lines, map(self._job_of, self.lines), strict=True)
             if not self._has_same_settings(job) and (job.startswith(self.key.input) or belongs_to_input(file))
             if not Path(file).is_absolute() and ".." not in Path(file).parts and (self.path / file).is_file()
+            if not self.is_corrected(file)
         }
         for job, file in {job: file for file, job in stale.items()}.items():
             self._require_ended(job, file)
@@ -157,27 +192,42 @@ class JobFolder(OutputFolder):
         if self._set_aside:
             inform(f"replacing the results in {self.path} that came from other settings or other frames")
 
-    def claim_for(self, file: str, pair: int | None, is_table: bool = False) -> Path:
-        """Register a file as `claim` does, and delete the earlier file that it replaces.
+    def claim_for(
+        self, file: str, pair: int | None, frames: list[str], is_table: bool = False, checksum: str = ""
+    ) -> Path:
+        """Record a file as `claim` does, and delete the earlier file that it replaces.
 
         Args:
             file: The name in the folder.
             pair: The index of the pair that writes it, or None for a file that belongs to no job.
+            frames: The digests of the input files that it is made from.
             is_table: The job appends to the file, so that it cannot share it with a job of equal settings.
+            checksum: The checksum of its content if that is known, so that it needs no `confirm`.
         """
-        if self._jobs.get(file) != self.job:
+        line = WrittenFile(file=file, frames=frames, start=self._digests.start, revision=self._revision)
+        if pair is not None:
+            line |= {"job": self.job, "pair": pair}
+        if checksum:
+            line["checksum"] = checksum
+        self._require_unchanged(file)
+        if self.lines.get(file) != line:
             with open_shared(self.path / RECORD) as record:
                 self._catch_up(record)
-                if (owner := self._jobs.get(file)) and (is_table or not self._has_same_settings(owner)):
+                owner = self._job_of(file)
+                if owner != self.job and (is_table or not self._has_same_settings(owner)):
                     self._require_ended(owner, file)
                 self.require_own(file)
-                line = JobFile(file=file) if pair is None else JobFile(file=file, job=self.job, pair=pair)
+                if checksum:  # After a kill, the earlier content would pass for a correction.
+                    remove_file(self.path / file)
                 append_to(record, line)
-            self._jobs[file] = line.get("job", "--")
-            self.written_files.add(file)
+            self.lines[file] = line
         remove_file(self.path / EARLIER / file)
         self._set_aside.discard(file)
-        return self.claim(file)
+        return self.claim(file, line)
+
+    def move_in(self, staged: Path, file: str, pair: int, frames: list[str]) -> None:
+        """Claim a file, and give it the complete content of a file in the workspace."""
+        move_file(staged, self.claim_for(file, pair, frames, checksum=file_checksum(staged)))
 
     def _catch_up(self, record: BinaryIO) -> None:
         """Read the lines that any job has added to the record."""
@@ -187,8 +237,11 @@ class JobFolder(OutputFolder):
         for text in added.splitlines():
             with suppress(ValueError):  # A killed job may have left half a line.
                 line = json.loads(text)
-                self._jobs[line["file"]] = line.get("job", "--")
-                self.written_files.add(line["file"])
+                if self.lines.get(line["file"]) != line:  # An equal line would only take more memory.
+                    self.lines[line["file"]] = line
+
+    def _job_of(self, file: str) -> str:
+        return self.lines[file].get("job", NO_JOB) if file in self.lines else NO_JOB
 
     def _has_same_settings(self, job: str) -> bool:
         return job.partition("-")[2].startswith(self.key.settings)
@@ -213,6 +266,14 @@ class JobFolder(OutputFolder):
             f"moved {len(self._set_aside)} files that came from other settings or other frames, such as "
             f"{min(self._set_aside)}, to {self.path / EARLIER}"
         ]
+
+
+def other_origin(path: Path, origin: str, argument: str) -> ValueError:
+    """Return the error for a result that a job replaces only on request."""
+    return ValueError(
+        f"{path} is a result of {origin}: choose another {option(argument)}, or pass {option('restart')} to "
+        "replace it"
+    )
 
 
 def find_lost(

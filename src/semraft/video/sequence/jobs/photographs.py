@@ -13,11 +13,14 @@ from semraft.data.frames import WHOLE, FramePairs, Frames
 from semraft.data.frames.image_files import ImageReader, folder_pairs, name_files, name_frames
 from semraft.data.frames.reading import is_video
 from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, is_scene_change, shared_fraction
+from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.segmentation import has_decoder, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork
 from semraft.sample import DamagedFile, required, spread
+from semraft.storage.hashes import digest_files
+from semraft.storage.output_folder import InputDigests
 from semraft.system.notices import inform, logger, option
 from semraft.system.progress_bar import ProgressBar
 from semraft.video.sequence.jobs.identity import JobKey
@@ -152,18 +155,17 @@ def _segment(
     """Write the files of each image, record in `report` those that cannot be used, and count the others."""
     if not names:
         return 0
+    formats = options.formats or IMAGE_FORMATS
+    sources = {path: digest_files([path]) for path in names}
+    digests = InputDigests(set(sources.values()), "")
     # A file that is claimed for no job no longer counts as a result of the job that first wrote it.
-    folder = JobFolder(required(options.out), JobKey("", "", ""))
-    place = partial(folder.claim_for, pair=None)
+    folder = JobFolder(required(options.out), JobKey("", "", ""), digests, METHOD_REVISION, options.restart)
+    endings = [FORMATS[kind].ending for kind in IMAGE_FORMATS if kind in ("labels", *formats)]
+    files = {f"{name}{ending}" for name in names.values() for ending in endings}
+    folder.require_free(sorted(files))
+    folder.require_same_origin(files.__contains__)
     frames = Frames(count=len(names), left_out=report.left_out)
     reader = ImageReader(frames)
-    formats = options.formats or IMAGE_FORMATS
-    folder.require_free(
-        f"{name}{FORMATS[kind].ending}"
-        for name in names.values()
-        for kind in formats
-        if kind in IMAGE_FORMATS
-    )
     count = 0
     is_silent = len(names) < 2 or not logger.isEnabledFor(logging.INFO)
     for path, name in ProgressBar(names.items(), unit="image", disable=is_silent):
@@ -175,7 +177,10 @@ def _segment(
                 continue
             labels = segment_frame(network, image, settings)
             folder.path.mkdir(parents=True, exist_ok=True)
+            place = partial(folder.claim_for, pair=None, frames=[sources[path]])
             write_classes(name, image, labels, network.class_list, formats, place)
+            for ending in endings:
+                folder.confirm(f"{name}{ending}")
             count += 1
     report.damaged += frames.damaged
     report.notices += frames.notices

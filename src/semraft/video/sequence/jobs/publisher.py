@@ -7,16 +7,18 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.config.formats import FORMATS
+from semraft.config.formats import FORMATS, IMAGE_FORMATS
+from semraft.data.frames import FramePair
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.drive.optics.camera_file import write_camera
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import Instances, ObjectSource
 from semraft.results.report.drive_log import ROW
+from semraft.runs.outputs.checks import describe_obstacle
 from semraft.sample import Estimate
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
-from semraft.system.files import move_file, when_closed
+from semraft.system.files import when_closed
 from semraft.system.notices import option, warn
 from semraft.video.sequence.calibration.automatic import is_calibrated
 from semraft.video.sequence.calibration.stated import describe_assumed
@@ -24,7 +26,7 @@ from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.identity import Description
 from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import Progress, Workspace, write_description
+from semraft.video.sequence.jobs.resume import PROGRESS, Progress, Workspace, write_description
 from semraft.video.sequence.jobs.steps import Steps, Task
 from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
 from semraft.video.sequence.writers.captions import Captions, caption_pair
@@ -84,6 +86,7 @@ class Publisher:
         self._is_drive = is_drive
         self._description = description
         self._folder = folder
+        self._sources = clip.digest_sources()
         self._tables, self._page = name_tables(clip.name, options.formats)
 
     def open_overlay(self, size: tuple[int, ...]) -> None:
@@ -127,7 +130,7 @@ class Publisher:
                 logbook = self._log(facts, task.seen.pinhole.camera, rows["report"])
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
             captions = caption_pair(facts, self._is_drive)
-        table_bytes = {} if self._folder is None else self._write(self._folder, files, rows)
+        table_bytes = {} if self._folder is None else self._write(self._folder, task.pair, files, rows)
         if self._folder is not None:
             self._save_camera(self._folder, task)
         if not progress.done:
@@ -166,18 +169,21 @@ class Publisher:
         progress = self.progress
         overlay = self.options.overlay
         if self.parts is not None:
-            self.parts.join()
+            self.parts.join([self.clip.start, *self._sources])
         if source is not None:
             source.finish()
         sizes = dict(progress.table_bytes)
         if self._page is not None and self._folder is not None and progress.logbook is not None:
             self._keep_other_ranges(self._folder)  # Another job may have written a page in the meantime.
-            page = self._folder.claim_for(self._page, 0, is_table=True)
+            page = self._folder.claim_for(self._page, 0, self._sources, is_table=True)
             objects = source.description if source else ""
             write_page(
                 page, self.clip.name, self.workspace.path / LOG, progress.logbook, frame_pairs, objects
             )
             sizes[self._page] = page.stat().st_size
+        if self._folder is not None:
+            for file in sizes:
+                self._folder.confirm(file)
         frame_pairs.notices += describe_incomplete_pairs(progress, self.options.formats)
         self.progress = replace(
             progress,
@@ -192,6 +198,8 @@ class Publisher:
 
     def leave(self) -> None:
         """Keep what is needed to resume the job, or to know that it is finished."""
+        if not self.progress.done and (self.workspace.path / PROGRESS).exists():
+            return  # The job has replaced nothing, so its earlier progress still holds.
         if not self.progress.done or self.clip.frame_pairs.count == 1:
             self.workspace.remove()
             return
@@ -206,7 +214,12 @@ class Publisher:
             task.seen.pinhole.camera, sequence, self.options, self._is_drive
         ):
             name = self.clip.name if len(self.clip.sequences) == 1 else task.pair.name
-            write_camera(folder.claim_for(f"{name}_camera.yaml", None), task.seen.pinhole.camera)
+            file = f"{name}_camera.yaml"
+            path = folder.path / file
+            if folder.is_foreign(file) or describe_obstacle(path, "camera"):
+                warn(f"{path} has your values, so it stays: {option('camera')} uses them")
+            else:
+                write_camera(folder.claim_for(file, None, self._sources), task.seen.pinhole.camera)
 
     def _log(self, facts: PairFacts, camera: Camera, row: bytes) -> Logbook:
         """Append a pair's row to the log of the page, and return the logbook after the pair."""
@@ -216,7 +229,9 @@ class Publisher:
             book = log_camera(book, facts.pair.name, camera)
         return log_pair(book, facts)
 
-    def _write(self, folder: JobFolder, files: dict[str, Path], rows: dict[str, bytes]) -> dict[str, int]:
+    def _write(
+        self, folder: JobFolder, pair: FramePair, files: dict[str, Path], rows: dict[str, bytes]
+    ) -> dict[str, int]:
         """Put the results of a pair into the output folder, and return the size of each table."""
         done = self.progress.done
         sizes = dict(self.progress.table_bytes)
@@ -225,12 +240,20 @@ class Publisher:
             folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
             header = TABLES[name].header() if name in TABLES and not done else b""
-            place = folder.claim_for(file, 0, is_table=True)
+            place = folder.claim_for(file, 0, self._sources, is_table=True)
             sizes[file] = _write_at(place, sizes.get(file, 0), header + rows.get(name, b""))
+        sources = self.clip.digest_sources(pair)
+        # The classes of a frame are the same result as those of the single image.
+        of_one_frame = {
+            f"{name}{FORMATS[kind].ending}": [source]
+            for name, source in ((pair.name, sources[0]), (pair.name2, sources[-1]))
+            for kind in IMAGE_FORMATS
+        }
         for file, staged in files.items():
-            move_file(staged, folder.claim_for(file, done))
+            folder.move_in(staged, file, done, of_one_frame.get(file, sources))
         if not done and self.clip.frame_pairs.count > 1:
-            write_description(folder.claim_for(f"{self.clip.name}_settings.json", None), self._description)
+            place = folder.claim_for(name_settings(self.clip.name), None, self._sources)
+            write_description(place, self._description)
         return sizes
 
     def _keep_other_ranges(self, folder: JobFolder) -> None:
@@ -260,6 +283,11 @@ def _add_comparison(progress: Progress, pair: Comparison | None) -> tuple[float 
     if pair.decoded is None:
         return difference_px, None
     return difference_px, pair.decoded.counts.plus(progress.class_counts or ClassCounts())
+
+
+def name_settings(name: str) -> str:
+    """Return the file that shows the user the settings of an input's job."""
+    return f"{name}_settings.json"
 
 
 def name_tables(name: str, formats: Sequence[str]) -> tuple[dict[str, str], str | None]:

@@ -87,7 +87,7 @@ class Workspace(ExitStack):
     def load(self) -> Progress:
         """Return the saved progress, or that of a new job."""
         try:
-            return msgspec.msgpack.decode(self._file.read_bytes(), type=Progress, dec_hook=_to_array)
+            return read_progress(self.path)
         except FileNotFoundError:
             return Progress()
         except (ValueError, TypeError) as error:
@@ -134,6 +134,11 @@ class Workspace(ExitStack):
         for folder in self._created:
             with suppress(OSError):
                 folder.rmdir()
+
+
+def read_progress(folder: Path) -> Progress:
+    """Read the progress that a job has saved in its folder."""
+    return msgspec.msgpack.decode((folder / PROGRESS).read_bytes(), type=Progress, dec_hook=_to_array)
 
 
 def workspace_path(parent: Path, key: JobKey) -> Path:

@@ -78,7 +78,7 @@ def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recordi
             overlay = overlay.with_stem(f"{overlay.stem}_{endings[number - 1]}")
         if overlay is not None and overlay.exists():
             try:
-                require_writable(overlay, *chain(*videos), argument="overlay")
+                require_writable(overlay, "overlay", *chain(*videos), argument="overlay")
             except ValueError as error:
                 refusal = str(error)
         heading = f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}"

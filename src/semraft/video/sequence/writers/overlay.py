@@ -21,7 +21,8 @@ from semraft.data.frames.video import open_container
 from semraft.inference.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.storage.atomic import atomic_path, write_text
+from semraft.storage.atomic import atomic_path, is_device, write_text
+from semraft.storage.seals import blank_seal, fill_seal
 from semraft.system.notices import warn
 from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, Rectangle, draw_captions
 
@@ -40,7 +41,7 @@ BT601 = 6
 FLOW_FRAC = 0.6
 """The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
 COMMENT = "semraft overlay"
-"""The comment in the file's metadata, which keeps an overlay from being taken for an input."""
+"""The start of the comment in the file's metadata, which keeps an overlay from being taken for an input."""
 PART_FRAMES = 30
 """The number of frames in each part of an `OverlayParts`."""
 MAX_PAUSE_S = 60.0
@@ -222,8 +223,11 @@ class OverlayParts(ExitStack):
         write_text(times_path(self._part.path), json.dumps(self.state.times_s))
         self.state = replace(self.state, parts=self.state.parts + 1, pictures=(), times_s=())
 
-    def join(self) -> None:
-        """Copy all parts into the overlay's file at their frames' times, without encoding them again."""
+    def join(self, sources: Sequence[str] = ()) -> None:
+        """Copy all parts into the overlay's file at their frames' times, without encoding them again.
+
+        The file's seal lists `sources`, which are digests of the input.
+        """
         if self.state.pictures:
             self._end_part()
         if not self.state.parts:
@@ -232,7 +236,7 @@ class OverlayParts(ExitStack):
         times_s = [time_s for path in paths for time_s in json.loads(times_path(path).read_bytes())]
         stamps, tick_s = stamp_frames(self.overlay, times_s)
         spans = pairwise(stamps)
-        with _create_video(self.overlay.path) as container:
+        with _create_video(self.overlay.path, sources) as container:
             stream = None
             for path in paths:
                 with open_container(path) as part:
@@ -312,22 +316,25 @@ def choose_scale(flows: Iterable[Flow]) -> float:
 def is_overlay(path: Path) -> bool:
     """Return whether semraft wrote a video."""
     with suppress(OSError, av.FFmpegError), open_container(path) as video:
-        return COMMENT in video.metadata.values()
+        return any(text.startswith(COMMENT) for text in video.metadata.values())
     return False
 
 
 @contextmanager
-def _create_video(path: Path) -> Iterator[OutputContainer]:
+def _create_video(path: Path, sources: Sequence[str] = ()) -> Iterator[OutputContainer]:
     """Write a video file atomically, and without the random ids that would make two runs differ."""
     kind = path.suffix.lower()[1:]
     options = {"fflags": "+bitexact"} | ({"movflags": "+faststart"} if kind == "mp4" else {})
     # FFmpeg opens the file itself, because PyAV prints a traceback when a Python file fails twice.
     with atomic_path(path) as partial:
         container = av.open(str(partial.absolute()), "w", format=kind, container_options=options)
-        container.metadata["comment"] = COMMENT
+        container.metadata["comment"] = blank_seal("overlay", *sources)
         try:
             yield container
             container.close()
+            if not is_device(path):
+                with partial.open("r+b") as file:
+                    fill_seal(file)
         finally:
             with suppress(OSError, av.FFmpegError):  # After an error, the file is deleted anyway.
                 container.close()
