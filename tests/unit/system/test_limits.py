@@ -71,6 +71,15 @@ def test_workers_fit_into_the_memory_of_a_slurm_job(variables, workers, loaders,
     assert runtime.loader_workers("auto", torch.device("cuda")) == loaders
 
 
+def test_the_plan_of_the_memory_counts_the_working_size(monkeypatch):
+    monkeypatch.setenv("SLURM_MEM_PER_NODE", "16384")
+    network = semraft.raft_tiny()
+    assert [choose_workers(network, 3840 * 2160, max_side=side) for side in (None, 960)] == [1, 4]
+    monkeypatch.setenv("SLURM_MEM_PER_NODE", "800")
+    with pytest.warns(SemraftWarning, match="lower max_side"):
+        choose_workers(network, 3840 * 2160, max_side=960)
+
+
 def test_too_many_workers_are_started_with_a_notice(monkeypatch):
     monkeypatch.setenv("SLURM_MEM_PER_NODE", "4096")
     with pytest.warns(SemraftWarning, match="4295 MB: lower workers"):

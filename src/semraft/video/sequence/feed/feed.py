@@ -160,7 +160,8 @@ class Feed:
 
     def flow_source(self, fed: FedPair, keep: Keep = "last") -> FlowSource:
         """Return the source of a pair's input flows, which any thread may read."""
-        return partial(predict_input_flows, self.network, fed.settings, self._request._replace(keep=keep))
+        request = self._request._replace(keep=keep, enlarges_all=False)
+        return partial(predict_input_flows, self.network, fed.settings, request)
 
     def note_observation(self, seen: Observation) -> None:
         """Carry the labels to the next frame, and tell the user what a pair shows about the camera."""

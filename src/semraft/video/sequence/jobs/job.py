@@ -234,8 +234,9 @@ class Job:
         # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
         is_serial = frame_pairs.count == 1 or options.start == "previous"
         jobs = options.jobs if isinstance(options.jobs, int) else 1
+        pixels = math.prod(self._size)
         workers = (
-            0 if is_serial else choose_workers(self.network, math.prod(self._size), options.workers, jobs)
+            0 if is_serial else choose_workers(self.network, pixels, options.workers, jobs, options.max_side)
         )
         inform(describe_settings(self.settings, self._is_drive, workers))
         if options.overlay is not None:
@@ -285,10 +286,9 @@ class Job:
         """Predict one pair in a worker, write its files to the workspace, and draw it for the overlay."""
         options = self.options
         task = tasks[0]
-        is_checked = index == 0 or "sheet" in options.formats
-        estimate = network_steps[0].solve(task, keeps_all=is_checked)
         # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
-        is_checked &= estimate.moving1 is None
+        is_checked = self.settings.finish != "rigid" and (index == 0 or "sheet" in options.formats)
+        estimate = network_steps[0].solve(task, keeps_all=is_checked)
         undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
         shows_objects = options.overlay is not None or not {"objects", "report"}.isdisjoint(options.formats)
         files: dict[str, Path] = {}

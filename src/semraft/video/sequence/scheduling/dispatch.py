@@ -9,7 +9,7 @@ from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.scheduling.meter import PairBar
 from semraft.video.sequence.scheduling.parallel import count_gpus, pack_method, predict_at_once
 from semraft.video.sequence.scheduling.recordings import Method, Recording, predict_recording
-from semraft.video.sequence.scheduling.workers import choose_jobs
+from semraft.video.sequence.scheduling.workers import choose_jobs, count_planned_pixels
 
 
 def predict_all(
@@ -44,7 +44,7 @@ def count_jobs(method: Method, recordings: Sequence[Recording]) -> int:
         return min(options.jobs or 1, len(recordings))
     return choose_jobs(
         [recording.pairs for recording in recordings],
-        max(recording.pixels for recording in recordings),
+        count_planned_pixels(max(recording.pixels for recording in recordings), options.max_side),
         count_gpus(method.network, options),
         options.objects == "detect",
     )

@@ -46,7 +46,7 @@ from semraft.video.sequence.scheduling.recordings import (
     needs_traceback,
     predict_recording,
 )
-from semraft.video.sequence.scheduling.workers import CORES_PER_JOB, estimate_job_bytes
+from semraft.video.sequence.scheduling.workers import CORES_PER_JOB, count_planned_pixels, estimate_job_bytes
 
 WATCH_S = 0.25
 """The journals are read this often."""
@@ -165,7 +165,7 @@ def _choose_engine(
         name = (options.device or device.type).partition(":")[0]
         cores = options.workers or CORES_PER_JOB
         tasks = 0 if options.workers else len(recordings)
-        pixels = max(recording.pixels for recording in recordings)
+        pixels = count_planned_pixels(max(recording.pixels for recording in recordings), options.max_side)
         memory_bytes = estimate_job_bytes(pixels, options.objects == "detect", options.workers or 1)
         return ray_engine(options.ray, cores, name != "cpu", packed, tasks, memory_bytes), name
     gpus = spread_gpus(method.network, options)

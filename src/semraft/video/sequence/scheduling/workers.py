@@ -26,6 +26,8 @@ Result = TypeVar("Result")
 
 BYTES_PER_PIXEL = 1000
 """The memory that a worker needs for each pixel of a frame, with a margin."""
+FRAME_FRAC = 0.1
+"""With `max_side`, the frames and the outputs keep their full size, and need this fraction of that memory."""
 BASE_BYTES = 500_000_000
 """The memory of the libraries and the network."""
 MAX_WORKERS = 16
@@ -43,12 +45,17 @@ WAITING_TASKS = 2
 _DEFAULT_THREADS_LOCK = process_lock()
 
 
+def count_planned_pixels(pixels: int, max_side: int | None) -> int:
+    """Return the size of a frame that needs as much memory as these pixels need with `max_side`."""
+    return pixels if max_side is None else min(max_side**2 + round(FRAME_FRAC * pixels), pixels)
+
+
 def choose_jobs(pairs: Sequence[int], pixels: int, gpus: int, detects: bool) -> int:
     """Return the number of videos to predict at once: one per core, or a few per GPU, as the memory allows.
 
     Args:
         pairs: The number of pairs of each video.
-        pixels: The size of the largest frames.
+        pixels: The `count_planned_pixels` of the largest frames.
         detects: Whether each job loads the models that find objects.
     """
     by_cores = own_cores()
@@ -67,7 +74,9 @@ def estimate_job_bytes(pixels: int, detects: bool, workers: int = 1) -> int:
     return BASE_BYTES + workers * BYTES_PER_PIXEL * pixels + (DETECTOR_BYTES if detects else 0)
 
 
-def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None, jobs: int = 1) -> int:
+def choose_workers(
+    network: FlowNetwork, pixels: int, asked: int | None = None, jobs: int = 1, max_side: int | None = None
+) -> int:
     """Return one worker per core, and another that feeds a GPU, as far as half of the memory allows.
 
     Args:
@@ -75,7 +84,7 @@ def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None, 
             per core, which take over a neighbor's cores when it has no more videos.
     """
     memory = usable_memory() / jobs
-    each = BYTES_PER_PIXEL * pixels
+    each = BYTES_PER_PIXEL * count_planned_pixels(pixels, max_side)
     cores = own_cores()
     if jobs > 1:
         cores *= 2
@@ -83,7 +92,7 @@ def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None, 
         cores += 1
     workers = asked or int(max(min(cores, MAX_WORKERS, min(memory / 2, memory - BASE_BYTES) / each), 1))
     if (needed := BASE_BYTES + workers * each / 4) > memory:  # Without the margin.
-        remedy = f"allow more, or pass {option('max_side')}"
+        remedy = f"allow more, or {'pass' if max_side is None else 'lower'} {option('max_side')}"
         if jobs > 1 or workers > 1:
             remedy = f"lower {option('jobs' if jobs > 1 else 'workers')}"
         warn(f"the job may need {needed / 1e6:.0f} MB of memory, but has {memory / 1e6:.0f} MB: {remedy}")

@@ -18,6 +18,7 @@ from semraft.data.frames import FramePair
 from semraft.data.labels.predicted_labels import write_labels
 from semraft.drive.camera.travel import Travel, metric_depth
 from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import resize_flow, shrink
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.sample import ClassList, Estimate, Flow, Image, Labels, Mask
@@ -194,9 +195,12 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
     """Return the iteration after which the flow became clearly worse, or None if there is none.
 
     The residual of an iteration is the mean absolute difference of frame 1 and the warped frame 2, each minus
-    its local mean. Two iterations are compared where both flows stay inside frame 2.
+    its local mean. Two iterations are compared where both flows stay inside frame 2, at the size of the
+    first flow.
     """
-    greys = [to_gray(image).astype(np.float32) for image in (pair.image1, pair.image2)]
+    size = flows[0].shape[:2]
+    flows = [*flows[:-1], resize_flow(flows[-1], size)]
+    greys = [to_gray(shrink(image, size)).astype(np.float32) for image in (pair.image1, pair.image2)]
     contrast1, contrast2 = (grey - cv2.blur(grey, (_BLUR_PX, _BLUR_PX)) for grey in greys)
 
     def compared(flow: Flow) -> tuple[np.ndarray, Mask]:
