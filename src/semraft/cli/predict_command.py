@@ -139,7 +139,8 @@ def predict(
         chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
             names, and named files are one drive.
         workers: The number of pairs to predict at once. The results are the same. Default: one per core.
-        restart: Predict all pairs again instead of resuming.
+        restart: Predict all pairs again instead of resuming, and replace the results of another input or of
+            another version of the method.
         jobs: The number of videos to predict at once, each in its own process. Default: one per core, or a
             few per GPU, as far as the memory allows.
         ray: The address of a Ray cluster that sees the same files, or `auto` for this machine's cluster. Each

@@ -30,7 +30,7 @@ COMMON = {
         "frames": "The range of frames, counted from 0.",
         "every": "Use only every Nth frame.",
         "frames-per-s": "The frame rate, if the input does not state it.",
-        "restart": "Start again instead of resuming a stopped job.",
+        "restart": "Start again, and replace the results of another input.",
     },
     "objects": {
         "objects": "People and vehicles: files of masks or boxes, a pretrained detector, "

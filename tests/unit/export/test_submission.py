@@ -339,6 +339,18 @@ def test_the_packing_command_is_quoted():
 
 
 @pytest.mark.usefixtures("iterations")
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_an_archive_is_replaced_only_by_the_same_weights(weights, tmp_path):
+    make_frames(tmp_path, "kitti")
+    model = semraft.load(weights)
+    for _ in range(2):
+        submission.write_submission("kitti", model, tmp_path, tmp_path / "a.zip", partial=True)
+    next(model.parameters()).data += 1
+    with pytest.raises(ValueError, match="other weights"):
+        submission.write_submission("kitti", model, tmp_path, tmp_path / "a.zip", partial=True)
+
+
+@pytest.mark.usefixtures("iterations")
 @pytest.mark.filterwarnings("ignore:.*not the complete test set")
 def test_only_the_archived_files_are_removed(weights, tmp_path, monkeypatch):
     write_archive = submission.write_archive

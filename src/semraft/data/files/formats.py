@@ -122,7 +122,7 @@ def write_flow(
     PNG files.
 
     Args:
-        path: The file to write. Its suffix selects the format.
+        path: The file to write, which is replaced if it exists. Its suffix selects the format.
         flow: The flow in pixels, with u to the right and v down.
         valid: The pixels whose flow is known. Default: all pixels with finite flow.
         encoding: `kitti` or `virtual-kitti`. Required for PNG files.
