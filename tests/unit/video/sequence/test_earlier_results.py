@@ -104,6 +104,21 @@ def test_a_job_resumes_where_its_input_went_away(monkeypatch):
     assert solved.count("f0") == 1
 
 
+def test_a_frame_that_fails_only_once_is_not_lost(monkeypatch):
+    read = image_files.read_upright
+    failures = [OSError("Input/output error")]
+
+    def fail_once(path):
+        if path.stem == "f3" and failures:
+            raise failures.pop()
+        return read(path)
+
+    monkeypatch.setattr(image_files, "read_upright", fail_once)
+    with pytest.raises(OSError, match="same command"):
+        predict(write_drive("frames", range(6)))
+    assert predict("frames") == 5
+
+
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_a_loss_is_final_only_while_the_frame_cannot_be_read(monkeypatch):
     read = image_files.read_upright

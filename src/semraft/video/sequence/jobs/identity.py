@@ -157,8 +157,10 @@ def versions_of(description: Description) -> tuple[str, int, str]:
     return settings.get("semraft"), settings.get("method_revision"), description.get("torch", "")
 
 
-def report_change(name: str, earlier: Description, now: Description) -> None:
+def report_change(name: str, earlier: Description | None, now: Description) -> None:
     """Report why a job does not continue an earlier job on its input, whose description may be empty."""
+    if earlier is None:
+        return
     old, new = (
         description.get("settings", {}) | description.get("outputs", {}) for description in (earlier, now)
     )

@@ -5,11 +5,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from semraft.data.frames import FramePair
+from semraft.data.frames.reading import pairs_at
 from semraft.video.sequence.jobs.clips import Clip
 
 
 class InputWatch:
-    """Stops a job at a lost frame if its file has changed or gone, so that the job can resume from there."""
+    """Stops a job at a lost frame that is not simply corrupt, so that the job can resume from there."""
 
     def __init__(self, clip: Clip) -> None:
         self._clip = clip
@@ -20,7 +21,7 @@ class InputWatch:
         """Yield the pairs of the input.
 
         Raises:
-            OSError: A pair is missing, and its file is not what it was when the job started.
+            OSError: A pair is missing, but its file has changed since the start, or can be read again.
         """
         expected = 0
         for pair in pairs:
@@ -34,13 +35,16 @@ class InputWatch:
         frame_pairs = self._clip.frame_pairs
         if start >= stop:
             return
-        of_images = (path for pair in frame_pairs.files[start:stop] for path in pair)
-        for path in of_images if frame_pairs.video is None else self._clip.files:
-            if _read_state(path) != self._states[path]:
-                raise OSError(
-                    f"{path} has changed or become unreadable during the job: once it is back, run the same "
-                    "command to resume"
-                )
+        files = self._clip.files
+        is_back = False
+        if frame_pairs.video is None:  # After a seek, a corrupt video may decode differently.
+            files = [path for pair in frame_pairs.files[start:stop] for path in pair]
+            is_back = any(pairs_at(frame_pairs, self._clip.cut, start, stop - start))
+        if is_back or any(_read_state(path) != self._states[path] for path in files):
+            raise OSError(
+                f"{self._clip.inputs[0]} has changed or was unreadable during the job: once it is back, run "
+                "the same command to resume"
+            )
 
 
 def _read_state(path: Path) -> tuple[int, int] | None:

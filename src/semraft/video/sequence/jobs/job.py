@@ -115,11 +115,8 @@ class Job:
                 )
                 try:
                     self._check(progress.done)
-                    if (
-                        not (options.restart or progress.done)
-                        and (earlier := workspace.find_earlier()) is not None
-                    ):
-                        report_change(clip.name, earlier, self._description)
+                    if not (options.restart or progress.done):
+                        report_change(clip.name, workspace.find_earlier(), self._description)
                     self._predict(watch.follow(chain([first_pair], clip.frame_pairs.pairs)), publisher)
                 finally:
                     publisher.leave()

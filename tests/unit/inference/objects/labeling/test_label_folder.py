@@ -49,7 +49,7 @@ def test_another_input_may_share_the_folder(capsys):
 
 def test_a_file_of_the_user_is_noticed_before_any_frame_is_labeled():
     write_video("b.avi", 2)
-    Path("out/classes/b_000001.png").touch()
+    Path("out/classes/b_000001.png").write_bytes(b"mine")
     before = snapshot()
     assert label("b.avi") == 2
     assert snapshot() == before
