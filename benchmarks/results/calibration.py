@@ -37,6 +37,7 @@ import cv2
 import numpy as np
 from benchmarks.results.camera import KITTI_HEIGHT_M, KITTI_RATE, kitti_drives, read_folder
 from benchmarks.results.tables import print_header, print_row
+from benchmarks.tools.assumed_scale import trusting_assumed_camera
 
 import semraft
 from semraft.data.datasets.kitti_raw import RawDrive
@@ -161,6 +162,7 @@ def score_turn(data: Path, work: Path) -> None:
         print_row(f"KITTI's turn with only its height, {name}: focal length; median speed error", errors)
 
 
+@trusting_assumed_camera()
 def score_hills(data: Path, work: Path) -> None:
     result = predict(data / "dashcams/hills.mp4", work, cut=HILLS)
     wheel = read_columns(data / "dashcams/hills_steering.csv", "steering_wheel_rad")["steering_wheel_rad"]
@@ -183,10 +185,10 @@ def score_freeway(data: Path, work: Path) -> None:
     video = data / "dashcams/freeway.mp4"
     result = predict(video, work)
     truth = read_columns(data / "dashcams/freeway_speed.csv", "speed_m_s")["speed_m_s"][: len(result.speeds)]
-    is_covered = np.abs(result.speeds - truth) <= 2 * result.columns["speed_std_m_s"]
-    print_row("`freeway` with no option: median error", f"{median_error(result.speeds, truth):.0f} %")
-    print_row("its pairs within two standard deviations", f"{100 * is_covered.mean():.0f} %")
-    print_row("CPU time of its calibration, of the job", f"{100 * result.calibration_s / result.job_s:.1f} %")
+    print_row(
+        "`freeway`: CPU time of the calibration",
+        f"{100 * result.calibration_s / result.job_s:.1f} %",
+    )
     with collect_notices():
         camera = semraft.calibrate(video, known_speed=(1, 100))
     speeds = predict(video, work, camera=camera).speeds

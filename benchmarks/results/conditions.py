@@ -25,6 +25,7 @@ from benchmarks.results.camera import read_folder
 from benchmarks.results.history import FRAMES_PER_S, read_kitti_clips
 from benchmarks.results.real_pairs import read_video
 from benchmarks.results.tables import Cell, Table, add_store_option, print_row, report_table
+from benchmarks.tools.assumed_scale import trusting_assumed_camera
 from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
@@ -173,6 +174,7 @@ def check_dashcams(options: argparse.Namespace) -> Table:
     return Table(columns, rows)
 
 
+@trusting_assumed_camera()
 def score_night(options: argparse.Namespace) -> Table:
     model = semraft.load()
     frames = read_folder(options.data / "night_highway/frames")

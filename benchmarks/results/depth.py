@@ -32,6 +32,7 @@ from benchmarks.results.camera import KINDS, KITTI_HEIGHT_M, KITTI_RATE, kitti_d
 from benchmarks.results.drives import compress, decode
 from benchmarks.results.objects import read_rows
 from benchmarks.results.tables import print_header, print_row
+from benchmarks.tools.assumed_scale import trusting_assumed_camera
 from benchmarks.tools.footage import drive
 
 import semraft
@@ -51,6 +52,7 @@ RIGHT_FRAC, NEAR_SKY_M = 0.3, 50
 SEED, SIZE, FRAMES = 2, (216, 384), 21
 
 
+@trusting_assumed_camera()
 def predict(options: argparse.Namespace, source: Path, kind: str, cut: Cut = WHOLE, **camera) -> list[Path]:
     """Run a job that writes one format, and return its files in the order of the pairs."""
     out = Path(tempfile.mkdtemp(prefix=f"{kind}-", dir=options.out))

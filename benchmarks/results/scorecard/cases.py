@@ -13,6 +13,7 @@ import numpy as np
 from benchmarks.results import camera, conditions, drives, fixed_cameras, history, night, planes
 from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
 from benchmarks.results.scene_geometry import kitti_samples
+from benchmarks.tools.assumed_scale import trusting_assumed_camera
 from benchmarks.tools.conditions import compress_video, simulate
 
 import semraft
@@ -58,11 +59,13 @@ class Frames(NamedTuple):
     def estimate(self, images: Sequence[Image], **options: Any) -> semraft.Scene:
         return semraft.estimate(load_model(), *self.disturb(images), keep="last", **options).scene
 
+    @trusting_assumed_camera()
     def stream(self, images: Sequence[Image], rate: float, **options: Any) -> list[StreamResult]:
         stream = semraft.Stream(load_model(), frames_per_s=rate, **options)
         return list(map(stream.push, self.disturb(images)))[1:]
 
 
+@trusting_assumed_camera()
 def run_job(images: Sequence[Image], rate: float, **options: Any) -> list[JobResult]:
     """Predict the images as a folder of frames. Unlike a stream, a job looks ahead."""
     with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory() as out:

@@ -14,6 +14,7 @@ from semraft.cli.camera_options import (
     FixedMask,
     FramesPerS,
     Intrinsics,
+    KnownSpeed,
     Track,
 )
 from semraft.cli.frame_options import FrameRange, ObjectFlags, object_options, video_cut
@@ -26,7 +27,7 @@ def calibrate(
     /,
     out: Annotated[Path, arg(metavar="FILE.yaml")] = Path("camera.yaml"),
     objects: Annotated[str, arg(metavar="PATH|detect")] = "",
-    known_speed: Annotated[tuple[float, float] | None, arg(metavar="SECONDS KM_H")] = None,
+    known_speed: KnownSpeed = None,
     camera: CameraFile = None,
     intrinsics: Intrinsics = None,
     field_of_view: FieldOfView = None,
@@ -45,15 +46,13 @@ def calibrate(
     """Measure a camera on its own drives, and write a file for --camera.
 
     The focal length and the distortion are estimated from turns. Stated values are kept. A value that cannot
-    be measured keeps its default, and a warning describes the footage that would help.
+    be measured keeps its default, and a warning reports if the camera then gives no meters.
 
     Args:
         inputs: One or more videos, a folder of videos, or a folder of frames, all from the same camera.
         out: The camera file to write, in the format of ROS's camera_info.
         objects: Measure the camera's height from the size of cars, which `detect` finds with a pretrained
             model, or which a file or folder labels as for `semraft predict`.
-        known_speed: A time of the first input, and the speedometer's reading at that time. It gives the
-            metric scale, even without a turn.
     """
     with fast_imports():
         from semraft.video.sequence.calibration.calibrate import calibrate as measure

@@ -35,14 +35,22 @@ FieldOfView = Annotated[
     float | None,
     arg(
         metavar="DEG",
-        help="The horizontal field of view. Default: measured in the turns, or else 80.",
+        help="The horizontal field of view. Default: measured in the turns.",
     ),
 ]
 CameraHeight = Annotated[
     float | None,
     arg(
         metavar="M",
-        help="The camera's height above the road. Speeds and distances are proportional to it. Default: 1.3.",
+        help="The camera's height above the road. Results in meters need it and the lens, or a known speed.",
+    ),
+]
+KnownSpeed = Annotated[
+    tuple[float, float] | None,
+    arg(
+        metavar="SECONDS KM_H",
+        help="A time of the first input, and the speed that a speedometer or the dashcam shows at that time. "
+        "It gives results in meters without the lens and the height.",
     ),
 ]
 FramesPerS = Annotated[

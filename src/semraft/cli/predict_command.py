@@ -19,6 +19,7 @@ from semraft.cli.camera_options import (
     FixedMask,
     FramesPerS,
     Intrinsics,
+    KnownSpeed,
     Track,
 )
 from semraft.cli.frame_options import (
@@ -68,7 +69,7 @@ Formats = Annotated[
         metavar="NAME ...",
         help="The files to write, from the list below. "
         f"The formats {', '.join(sorted(formats_that_need('backward')))} double the time. "
-        f"Default: {', '.join(DEFAULT_FORMATS)}; for a single pair also sheet.",
+        f"Default: {', '.join(DEFAULT_FORMATS)}, with sheet for a single pair and pairs for a drive.",
     ),
 ]
 
@@ -115,6 +116,7 @@ def predict(
     against: Annotated[str, arg(metavar="WEIGHTS")] = "",
     average_classes: bool = True,
     car_shape: CarShape = True,
+    known_speed: KnownSpeed = None,
 ) -> int:
     """Predict the flow of two images, a folder of frames, or videos.
 
@@ -135,7 +137,8 @@ def predict(
             stored with the weights.
         independent: Solve each pair independently. By default the fixed parts and the road are learned from
             the sequence, and each pair uses the pair before it.
-        overlay_scale: The flow that has the overlay's full color. Default: chosen from some of the pairs.
+        overlay_scale: The flow that has the full color in the overlay and in the color images. Default:
+            chosen from some of the pairs.
         chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
             names, and named files are one drive.
         workers: The number of pairs to predict at once. The results are the same. Default: one per core.
@@ -194,6 +197,7 @@ def predict(
             device=device,
             compares=bool(against),
             mask_file=mask,
+            known_speed=known_speed,
         )
         network = choose_network(weights, arch, device)
         inform(f"network: {describe_network(network)}")
@@ -252,6 +256,8 @@ def _report(result: "JobResult", out: Path | None) -> None:
     if overlay is not None:
         scale = f"full color {overlay.fastest_px:.1f} px"
         print(f"overlay: {overlay.path} ({overlay.frames_per_s:.5g} frames/s, {scale})")
+    if result.color_scale_px is not None:
+        print(f"color images: full color {result.color_scale_px:.1f} px")
     for table in result.tables:
         print(f"table: {table}")
     if result.page is not None:
@@ -276,6 +282,8 @@ def _report(result: "JobResult", out: Path | None) -> None:
             f"{counts['standing']} with a stationary camera), "
             f"{counts['rejected']} rejected{repeated}{no_speed}"
         )
+    if speed := result.mean_speed.describe():
+        print(f"speed: {speed}")
     left_out = f", {len(inputs.left_out)} left out" if inputs.left_out else ""
     scenes = f" in {inputs.sequences} sequences" if inputs.sequences > 1 else ""
     place: Path | str = "none"

@@ -7,14 +7,14 @@ from semraft.config.formats import FORMATS
 EXAMPLES = {
     "The flow of two images, with a contact sheet": "frame1.png frame2.png --out flow",
     "A video that shows the flow of a drive": "clip.mp4 --overlay flow.mp4 --fast",
-    "A page with the speed and the traffic": "clip.mp4 --out drive --formats report --objects detect",
+    "A page with the speed (90 km/h at 12 s)": "clip.mp4 --out drive --formats report --known-speed 12 90",
     "Two training runs side by side": "clip.mp4 --weights runs/v1 --against runs/base --out both",
 }
 COMMON = {
     "output": {
         "out": "The folder to write to.",
         "overlay": "Write a video of the flow, and of the classes if the network has a decoder.",
-        "formats": f"The files to write: {', '.join(FORMATS)}. Default: flo, kitti and color.",
+        "formats": f"The files to write: {', '.join(FORMATS)}. Default: flo, kitti, color and pairs.",
     },
     "network": {
         "weights": "A name from `semraft weights`, a file or a run folder. Default: the included weights.",
@@ -39,6 +39,7 @@ COMMON = {
     "camera": {
         "camera": "A camera file, as from `semraft calibrate`.",
         "camera-height": "The camera's height above the road, in meters.",
+        "known-speed": "A time and the speed at that time, which give results in meters.",
     },
 }
 """The options that `--help` lists, each with a summary."""

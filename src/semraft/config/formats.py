@@ -48,7 +48,7 @@ FORMATS = {
     "colmap": FileFormat(".jpg.png", "a mask of the static scene for COLMAP", "geometry"),
     "confidence": FileFormat("_confidence.png", "the confidence of each pixel's flow", "geometry", 0.25),
     "objects": FileFormat("_objects.csv", "a table of each object's motion in each frame", "geometry"),
-    "pairs": FileFormat("_pairs.csv", "a table of the camera's motion in each pair", "geometry"),
+    "pairs": FileFormat("_pairs.csv", "a table of the camera's speed and rotation", "geometry"),
     "trajectory": FileFormat("_trajectory.txt", "the camera's path in the TUM format", "drive"),
     "depth": FileFormat("_depth.npy", "the depth in meters as a NumPy array", "drive", 4),
     "report": FileFormat(
@@ -66,7 +66,7 @@ FORMATS = {
     "class-overlay": FileFormat("_overlay.png", "the classes over the frame, with a legend", "decoder", 1.3),
 }
 DEFAULT_FORMATS = ("flo", "kitti", "color")
-"""A single pair also gets `sheet`, and a second network adds `comparison`."""
+"""A single pair also gets `sheet`, a drive `pairs`, and a second network adds `comparison`."""
 IMAGE_FORMATS = ("labels", "class-overlay")
 """The formats that need only one image. They are the default for an image that is in no pair."""
 HEAD_FORMATS = ("labels", "occlusion")

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from semraft.drive.known_scale import measured_motions
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.motions import ObjectMotion, describe_objects
 from semraft.drive.objects.tracker import Tracker, moving_regions
@@ -31,7 +32,7 @@ def describe_motions(
     motions: list[ObjectMotion] = []
     if regions is not None and estimate.scene is not None:
         motions, tracks = _describe(seen, estimate.scene, state.memory.scene, regions, tracker, tracks)
-    return motions, Discovered(tracker.state(), tracks)
+    return measured_motions(motions, seen.pinhole.camera), Discovered(tracker.state(), tracks)
 
 
 @joining_side_tasks()

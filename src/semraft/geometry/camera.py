@@ -35,6 +35,8 @@ ASSUMED_HEIGHT = Certainty("assumed", 0.15)
 """Two standard deviations span the windshields of sports cars and of vans."""
 WEAK_STD = 0.08
 """A focal length or a height with a larger relative standard deviation is only weakly measured."""
+MAX_SCALE_STD = 0.1
+"""Results in meters are left out if their relative standard deviation exceeds this value."""
 
 
 @accepts_old_pickles
@@ -66,6 +68,11 @@ class Camera:
         if self.measured_scale_std is not None:
             return self.measured_scale_std
         return float(np.hypot(self.focal_certainty.std, self.height_certainty.std))
+
+    @property
+    def has_scale(self) -> bool:
+        """Whether the lens and the height are known well enough for results in meters."""
+        return self.scale_std <= MAX_SCALE_STD
 
     @property
     def has_assumed_lens(self) -> bool:
@@ -141,6 +148,8 @@ class Camera:
         )
         if self.measured_scale_std is not None:
             scale = f"scaled to a known speed, within {self.scale_std:.0%}"
+        if not self.has_scale:
+            scale = f"left empty, because the scale is uncertain by {self.scale_std:.0%}"
         return [
             f"focal length: {focal} ({_describe(self.focal_certainty)})",
             f"distortion: {distortion} ({self.distortion_certainty.source})",

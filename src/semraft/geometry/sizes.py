@@ -7,8 +7,6 @@ from jaxtyping import Float, Float32
 from semraft.geometry.derived import once_per_frame
 
 MIN_SIDE_PX = 64
-MAX_SIDE_PX = 32766
-"""The longest side that OpenCV can warp."""
 
 
 def reduced_size(size: tuple[int, ...], max_pixels: float, min_side_px: int = MIN_SIDE_PX) -> tuple[int, int]:

@@ -5,6 +5,8 @@ from jaxtyping import Bool, Float, UInt8
 
 UNKNOWN_FLOW_PX = 1e9
 """In Middlebury's format, a larger component marks the flow of a pixel as unknown."""
+MIN_SCALE_PX = 1.0
+"""The smallest automatic scale, which keeps the noise of a camera at rest pale."""
 
 # The six colors of the wheel and the steps between them, chosen for perceptual uniformity. From Baker et al.,
 # "A Database and Evaluation Methodology for Optical Flow" (2007).
@@ -27,8 +29,8 @@ def flow_to_color(
 
     Right is red, down is yellow, left is light blue and up is violet. Zero flow is white, a magnitude of
     `max_px` is fully saturated, and larger magnitudes are darkened by a quarter. `max_px` defaults to the
-    largest valid magnitude; set it to make images comparable. Invalid and non-finite pixels are black, and
-    so are the pixels with Middlebury's mark for unknown flow.
+    largest valid magnitude, and at least 1 px; set it to make images comparable. Invalid and non-finite
+    pixels are black, and so are the pixels with Middlebury's mark for unknown flow.
 
     The wheel is continuous. In the published code, the 55 shades span 54/55 of a turn and jump at the right.
     """
@@ -40,7 +42,7 @@ def flow_to_color(
         seen &= valid
     u, v = (np.where(seen, flow[..., axis], 0).astype(np.float32, copy=False) for axis in range(2))
     speed_px = np.hypot(u, v)
-    speed = speed_px / (max_px or speed_px.max(initial=0) or 1.0)
+    speed = speed_px / (max_px or speed_px.max(initial=MIN_SCALE_PX))
     # Each channel is `white + gain * hue`, with the hue of the nearest of many directions.
     is_within = speed <= 1
     white, gain = (255 * np.where(is_within, *parts) * seen for parts in ((1 - speed, 0), (speed, 0.75)))

@@ -33,7 +33,7 @@ def flow_to_image(
         flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
         valid: A mask (H, W) or (B, H, W). Invalid and non-finite pixels are black, and so are pixels with
             a component above 1e9, which is Middlebury's mark for unknown flow.
-        max_px: The length that gets full saturation. Default: the largest length in the whole batch.
+        max_px: The length that gets full saturation. Default: the largest in the batch, and at least 1 px.
 
     Returns:
         A uint8 array (H, W, 3), or a uint8 tensor (3, H, W) or (B, 3, H, W) on the device of `flow`.

@@ -69,7 +69,7 @@ def test_python_arguments_without_an_effect_are_named():
     options = ObjectOptions(min_score=0.5)
     with pytest.warns(semraft.SemraftWarning, match="min_score"):
         semraft.evaluate("zero", "world", size=(64, 64), pairs=1, object_options=options)
-    with pytest.warns(semraft.SemraftWarning, match="label_model"), pytest.raises(ValueError, match="absent"):
+    with pytest.raises(ValueError, match="label_model"):
         semraft.predict_files(
             semraft.raft_tiny(), "absent", "out", label_model="mine", object_options=options
         )

@@ -86,7 +86,9 @@ def test_a_user_may_draw_on_the_frame_of_a_detector_and_change_the_camera_of_a_r
         def detect(image):
             image[: 40 * edits] = 255
 
-        stream = semraft.Stream(semraft.load(), detect, fast=True, frames_per_s=20.0)
+        stream = semraft.Stream(
+            semraft.load(), detect, fast=True, frames_per_s=20.0, field_of_view=80, camera_height=1.3
+        )
         for pair in islice(turning_pairs(), 4):
             if (result := stream.push(pair.sample.image1)) and edits:
                 result.scene.camera.translation[:] *= -5

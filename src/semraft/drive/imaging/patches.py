@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.geometry.sizes import MAX_SIDE_PX
+from semraft.storage.npz import MAX_SIDE_PX
 
 PATCH_PX = 24
 PATCHES = 192

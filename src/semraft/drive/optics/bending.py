@@ -29,6 +29,8 @@ MIN_CHANGE = 3
 """A sequence keeps its lens unless the best candidate is this many steps away."""
 CLEAR_GAIN = 11.0
 """The log-likelihood that a lens must gain in one frame. It grows with the square root of the frames."""
+REFUTING_LOSS = 5.0
+"""The same for the log-likelihood that rules out the one fisheye of a stated angle."""
 PROMISING_GAIN = 2.0
 """A pair's other image is examined only if one has this gain."""
 BOW_STD = 0.6, 0.001
@@ -60,6 +62,11 @@ class Evidence(NamedTuple):
         if not is_clear or abs(best - current) < MIN_CHANGE:
             return current
         return best if best >= MIN_CANDIDATE else 0
+
+    def refutes(self, fisheye: Camera) -> bool:
+        """Return whether a straight lens clearly beats an equidistant one."""
+        gain = np.interp(_corner_angle(fisheye), CORNER_ANGLES, self.gains)
+        return bool(-gain > REFUTING_LOSS * max(self.frames, 2) ** 0.5)
 
 
 def is_distortion_unknown(camera: Camera) -> bool:
@@ -105,8 +112,12 @@ def describe_distortion(camera: Camera) -> str:
 
 
 def _corner_radius(camera: Camera) -> float:
-    corner = np.divide(required(camera.size)[::-1], 2 * camera.intrinsics.diagonal()[:2])
-    return min(float(np.hypot(*corner)), MAX_CORNER_RADIUS)
+    return min(_corner_angle(camera), MAX_CORNER_RADIUS)
+
+
+def _corner_angle(camera: Camera) -> float:
+    """Return the radius of the corners in focal lengths, which is their angle for an equidistant lens."""
+    return float(np.hypot(*np.divide(required(camera.size)[::-1], 2 * camera.intrinsics.diagonal()[:2])))
 
 
 def _rate_lenses(camera: Camera, edges: Edges) -> Evidence:

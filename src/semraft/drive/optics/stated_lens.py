@@ -15,12 +15,12 @@ from semraft.drive.optics.frames import (
     require_centered,
     scale_camera,
 )
-from semraft.geometry.camera import Camera
+from semraft.geometry.camera import ASSUMED_DISTORTION, Camera, Certainty
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.matrix import Matrix
 from semraft.sample import required
 from semraft.storage.paths import user_path
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 
 FIELD_OF_VIEW_RANGE_DEG = 5, 170
 MAX_PINHOLE_DEG = 95.0
@@ -55,6 +55,11 @@ class StatedLens:
         """The names of all given options."""
         return self.focal_options + (["fisheye"] if self.fisheye else [])
 
+    @property
+    def may_be_fisheye(self) -> bool:
+        """Whether the angle is so wide that its focal length depends on a distortion that is not stated."""
+        return (self.field_of_view or 0) > MAX_PINHOLE_DEG and not self.fisheye
+
     def check(self) -> None:
         """Raise a ValueError if the angle has another unit, or if two options contradict each other."""
         require_range("field_of_view", self.field_of_view, FIELD_OF_VIEW_RANGE_DEG, "degrees")
@@ -83,12 +88,14 @@ class StatedLens:
             return as_fisheye(camera) if self.fisheye else camera
         if self.field_of_view is None:
             return assume_camera(shape, self.fisheye)
-        if self.field_of_view > MAX_PINHOLE_DEG and not self.fisheye:
-            warn(
-                f"{option('field_of_view', self.field_of_view)} assumes a lens without distortion: "
-                f"if straight lines look bent, add {option('fisheye')}, or the speeds will be far too low"
-            )
-        return camera_with_angle(shape, self.field_of_view, self.fisheye)
+        camera = camera_with_angle(shape, self.field_of_view, self.fisheye)
+        if not self.may_be_fisheye:
+            return camera
+        fisheye = camera_with_angle(shape, self.field_of_view, is_fisheye=True)
+        std = float(np.log(fisheye.intrinsics[0, 0] / camera.intrinsics[0, 0]))
+        return replace(
+            camera, focal_certainty=Certainty("stated", std), distortion_certainty=ASSUMED_DISTORTION
+        )
 
 
 def require_range(name: str, value: float | None, limits: tuple[float, float], unit: str) -> None:

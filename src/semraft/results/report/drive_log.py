@@ -31,6 +31,7 @@ CAUSES = {
     "no scale": "the road's motion cannot be measured",
     "mounting": "the camera is not mounted as expected",
     "missing": "frames are missing",
+    "unscaled": "the camera's lens and height are not known well enough",
 }
 """Why a pair has no speed."""
 

@@ -27,6 +27,7 @@ from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
 from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.options import Intrinsics, convert_camera
@@ -90,6 +91,7 @@ def predict_files(
     average_classes: bool = True,
     against: nn.Module | None = None,
     car_shape: bool = True,
+    known_speed: tuple[float, float] | None = None,
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -101,7 +103,8 @@ def predict_files(
         inputs: Two image files, a folder of frames, one or more videos, or a folder of videos. A network
             with a decoder also segments single images, and a folder of unrelated images.
         out: The folder to write to. It is created if necessary.
-        formats: The files to write. Default: flo, kitti and color; for one pair also sheet.
+        formats: The files to write. Default: flo, kitti and color, with sheet for one pair and pairs for a
+            drive.
         overlay: A video file that shows the flow over the frames. Several videos add their names to it.
         cut: The frames of a video or the files of a folder to use.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
@@ -122,7 +125,8 @@ def predict_files(
         field_of_view: The lens, as for `Stream`.
         camera_height: The camera's height, as for `Stream`.
         frames_per_s: The frame rate of the input. Default: the video's.
-        overlay_scale: The flow in pixels that has the overlay's full color. Default: chosen from the input.
+        overlay_scale: The flow in pixels that has the full color in the overlay and in the color images.
+            Default: chosen from the input.
         track: The video track, counted from 0. Default: the main track.
         chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
             names, and named files are one drive.
@@ -140,6 +144,8 @@ def predict_files(
             difference, and likewise the classes if both networks have a decoder. Both networks then default
             to the start "zero" and the finish "none".
         car_shape: Give each near car among the objects the flow of a car's shape.
+        known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives all
+            inputs their meters, which otherwise need a known lens and height.
 
     Raises:
         ValueError: The input or an option is invalid, or a file would be overwritten that is the user's,
@@ -159,7 +165,7 @@ def predict_files(
     if object_options is None:
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
     elif (label_table, label_model, mask_model) != (None, DETECTOR, MASK_MODEL):
-        warn("label_table, label_model and mask_model have no effect with object_options: set them there")
+        raise ValueError("label_table, label_model and mask_model belong in object_options: set them there")
     options = JobOptions(
         num_updates=num_updates,
         precision=precision,
@@ -189,6 +195,7 @@ def predict_files(
         jobs=jobs,
         ray=ray,
         compares=against is not None,
+        known_speed=known_speed,
         mask_file=user_path(mask) if isinstance(mask, str | os.PathLike) else None,
     )
     paths = user_paths(inputs)
@@ -218,12 +225,13 @@ def run_jobs(
         if not path.exists():
             raise ValueError(f"{path} does not exist")
     _require_outputs(inputs, options)
-    method = Method(network, identify_network(network), options, settings)
-    if against is not None:
-        method = method._replace(against=prepare_against(network, against, options))
     recordings = list_recordings(inputs, options)
     require_space_for_videos(recordings, options)
     advise(recordings, options, options.resolve_flow(network, is_video=True))
+    options = calibrate_by_known_speed(recordings[0].paths, recordings[0].name, options)
+    method = Method(network, identify_network(network), options, settings)
+    if against is not None:
+        method = method._replace(against=prepare_against(network, against, options))
     remove_ended_journals(options.home)
     numbers = {recording.name: number for number, recording in enumerate(recordings)}
     workspaces = []

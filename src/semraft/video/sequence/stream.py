@@ -14,6 +14,7 @@ from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.drive.camera.travel import metric_depth
 from semraft.drive.inputs import DrivePair
+from semraft.drive.known_scale import measured_travel
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.observation import change_lens, follow_levels
 from semraft.drive.optics.bending import describe_distortion
@@ -32,6 +33,7 @@ from semraft.sample import Image
 from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import inform, warn
+from semraft.video.sequence.calibration.stated import describe_unknown_scale
 from semraft.video.sequence.feed.clock import Clock, to_stamp
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.options import (
@@ -39,7 +41,7 @@ from semraft.video.sequence.options import (
     StreamOptions,
     convert_camera,
 )
-from semraft.video.sequence.writers.tables import REPEATED, measured_travel
+from semraft.video.sequence.writers.tables import REPEATED
 
 
 @accepts_old_pickles
@@ -63,9 +65,9 @@ class StreamResult:
     is_repeated: bool = False
     """Whether the later frame is a copy of the earlier one. The scene's status is then "unknown"."""
     speed_m_s: float | None = None
-    """The camera's speed, or None if it or the time between the frames is not known."""
+    """The camera's speed, or None if it, the scale or the time between the frames is not known."""
     speed_std_m_s: float | None = None
-    """The standard deviation of the speed, which includes the uncertainty of an assumed lens or height."""
+    """The standard deviation of the speed, which includes the uncertainty of the lens and the height."""
     distance_m: float | None = None
     """The distance that the camera has moved between the frames, or None if it is not known."""
     labels1: np.ndarray | None = None
@@ -107,9 +109,9 @@ class Stream:
             whose rate was raised by repeating frames needs `time_s`.
         mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
         intrinsics: The camera's matrix K (3, 3), or its values (fx, fy, cx, cy), in the frames' pixels.
-        field_of_view: The horizontal field of view in degrees, in place of `intrinsics`. Default: 80.
-        camera_height: The camera's height above the road in meters. Speeds and distances are proportional
-            to it. Default: 1.3.
+        field_of_view: The horizontal field of view in degrees, in place of `intrinsics`.
+        camera_height: The camera's height above the road in meters. Speeds, distances and depths are None
+            or NaN unless it and the lens are known.
         independent: Solve each pair independently, as `predict` does.
         max_side: The working size, as for `predict`.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
@@ -118,7 +120,7 @@ class Stream:
         finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
         object_options: The options of "detect" and "decoder".
         camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
-            measures only the lens distortion, so without a lens its speeds are uncertain by a third.
+            measures only the lens distortion, so it needs a lens for results in meters.
         fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
         average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
             The average starts again at a cut, and `independent` turns it off.
@@ -255,7 +257,10 @@ class Stream:
         if self._latest is not None and self._latest.image.shape != image.shape:
             self._forget_frames()
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
-        self._feed.pinhole_for(image)
+        camera = self._feed.pinhole_for(image).camera
+        if not (self._frames or camera.has_scale) and self._feed.settings.finish == "rigid":
+            report = inform if self._feed.options.camera_height is None else warn
+            report(describe_unknown_scale(camera, other_remedy="pass the result of `calibrate` as camera"))
         previous_frame = self._latest
         self._latest = _Frame(image, instances, time_s)
         frame_number = self._frames - 1

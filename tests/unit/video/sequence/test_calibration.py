@@ -15,7 +15,7 @@ from semraft.data.frames import Cut, FramePair
 from semraft.drive.optics.camera_file import read_camera, write_camera
 from semraft.drive.optics.pinhole import Pinhole
 from semraft.drive.optics.rectification import Rectifier
-from semraft.geometry.camera import Certainty
+from semraft.geometry.camera import STATED, Certainty
 from semraft.video.sequence.jobs import job
 from semraft.video.sequence.jobs.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
@@ -216,14 +216,16 @@ def test_calibrate_takes_the_option_that_it_advises_for_a_missing_mask_model(tmp
 
 
 @pytest.mark.extended
-def test_an_assumed_camera_increases_the_uncertainty_of_the_speed():
-    def relative_std(**camera):
-        stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10, **camera)
+def test_a_measured_camera_increases_the_uncertainty_of_the_speed():
+    def relative_std(focal_std):
+        lens = film("hill")[0][0].intrinsics
+        certainties = {"focal_certainty": Certainty("measured", focal_std), "height_certainty": STATED}
+        camera = semraft.Camera(size=None, intrinsics=lens, **certainties)
+        stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10, camera=camera)
         result = [stream.push(frame) for frame in film("hill")[1][:5]][-1]
         return result.speed_std_m_s / result.speed_m_s
 
-    stated = relative_std(field_of_view=80, camera_height=1.3)
-    assert relative_std() == pytest.approx(np.linalg.norm([stated, 0.3, 0.15]))
+    assert relative_std(0.03) == pytest.approx(np.hypot(relative_std(0), 0.03))
 
 
 def swing(frame, number):
@@ -278,7 +280,7 @@ def test_a_stream_says_once_that_it_is_upside_down():
 @needs_real_data
 @pytest.mark.extended
 def test_a_real_gentle_bend_leaves_the_lens_assumed():
-    with pytest.warns(semraft.SemraftWarning, match="too gentle"):
+    with pytest.warns(semraft.SemraftWarning, match="lens is not known"):
         camera = semraft.calibrate(REAL_DATA / "dashcams/gentle_bend.mp4", cut=Cut(0, 300), camera_height=1.7)
     assert camera.has_assumed_lens
 

@@ -50,7 +50,7 @@ def test_a_known_speed_is_found_at_a_varying_frame_rate(tmp_path, monkeypatch, t
     monkeypatch.setattr(scale.CameraFollower, "observe", observe)
     times_ms = [*range(0, 8000, 500), *range(8000, 11000, 100)]
     video = write_clip(tmp_path / "a.mkv", list(map(frame, range(46))), times_ms=times_ms)
-    with pytest.warns(semraft.SemraftWarning, match=f"give {number} km/h"):
+    with pytest.raises(ValueError, match=f"give {number} km/h"):
         semraft.calibrate(video, known_speed=(time_s, 50), field_of_view=80, camera_height=1.3)
     with pytest.raises(ValueError, match=r"0 to 10\.9 s"):
         semraft.calibrate(video, known_speed=(12, 50))

@@ -73,6 +73,7 @@ def street(tmp_path_factory):
             "report",
         ]
         options |= {"objects": labels, "overlay": out / "overlay.mp4", "fast": True, "frames_per_s": 10.0}
+        options |= {"field_of_view": 80, "camera_height": 1.3}
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(overlay, "PART_FRAMES", 2)
             return semraft.predict_files(semraft.load(), frames, out, formats=formats, **options)
@@ -293,13 +294,11 @@ def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypa
 
 
 @pytest.mark.extended
-def test_a_job_names_what_it_assumes_of_the_camera(tmp_path, capsys):
+def test_a_job_reports_an_unknown_frame_rate(tmp_path, capsys):
     frames = write_folder(tmp_path / "in", drive_frames()[:3])
     command = f"predict {frames} --out {tmp_path}/out --fast --field-of-view 75 --formats trajectory"
-    assert run(command.split()) == 0
+    assert run([*command.split(), "--camera-height", "1.3"]) == 0
     printed = "".join(capsys.readouterr())
-    assert "1.3 m above the road (--camera-height)" in printed
-    assert "--field-of-view" not in printed
     assert "2 without a speed" in printed
     assert "frame numbers in place of times" in printed
 

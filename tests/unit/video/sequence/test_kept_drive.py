@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from benchmarks.results.drives import to_pairs
 from benchmarks.results.real_pairs import read_video
+from benchmarks.tools.assumed_scale import trusting_assumed_camera
 
 import semraft
 from semraft.data.frames import Cut
@@ -25,6 +26,7 @@ def film_with_hood():
     ]
 
 
+@trusting_assumed_camera()
 def test_a_stream_keeps_its_speed_and_its_hood_when_it_finds_a_lens(monkeypatch):
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=20)
     *frames, last = film_with_hood()
@@ -37,6 +39,7 @@ def test_a_stream_keeps_its_speed_and_its_hood_when_it_finds_a_lens(monkeypatch)
 
 
 @pytest.mark.parametrize("first", [0, 15])
+@trusting_assumed_camera()
 def test_one_pair_at_either_end_of_a_folder_has_its_speed_and_its_hood(tmp_path, first):
     folder = write_folder(tmp_path / "in", film_with_hood())
     options = {"formats": ["npy", "pairs"], "fast": True, "frames_per_s": 20, "camera_height": 1.5}
@@ -66,6 +69,7 @@ def test_a_short_range_has_a_moving_lane_behind_reflections(tmp_path):
 
 
 @needs_real_data
+@trusting_assumed_camera()
 def test_a_real_stream_keeps_its_lane_when_it_finds_its_lens():
     frames, _ = read_video(REAL_DATA / "dashcams/reflections.mp4", 64, 99)
     results = list(map(semraft.Stream(semraft.load(), fast=True, frames_per_s=30).push, frames))[29:]

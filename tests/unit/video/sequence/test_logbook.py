@@ -68,7 +68,7 @@ def test_only_the_closest_encounters_are_kept():
 
 def test_a_row_has_the_step_and_the_turn_to_the_right():
     facts = facts_of(3, distance_m=2.0, turn_deg=(0, 10, 0))
-    after, _, guesses = extend_path(Waypoint(), facts, 1, "")
+    after, _, guesses = extend_path(Waypoint(), facts, 1)
     (row,) = np.frombuffer(logbook.format_row(facts, 1, Waypoint(), after, guesses), ROW)
     assert (row["time"], row["speed_m_s"], row["ahead_m"]) == pytest.approx((1.5, 4, 2))
     assert np.degrees(row["turn_rad"]) == pytest.approx(10)
@@ -96,10 +96,10 @@ def test_only_an_object_on_a_collision_course_has_a_time_to_collision(collides, 
 @pytest.mark.parametrize(
     ("lens", "height", "scale_std", "named"),
     [
-        (ASSUMED_FOCAL_LENGTH, STATED, None, "lens is assumed"),
-        (Certainty("measured", 0.12), STATED, None, "lens is weakly measured"),
-        (STATED, ASSUMED_HEIGHT, None, "height is assumed"),
-        (STATED, Certainty("measured", 0.12), None, "height is weakly measured"),
+        (ASSUMED_FOCAL_LENGTH, STATED, None, "lens is not known"),
+        (Certainty("measured", 0.12), STATED, None, "lens is uncertain by 12%"),
+        (STATED, ASSUMED_HEIGHT, None, "height is not known"),
+        (STATED, Certainty("measured", 0.12), None, "height is uncertain by 12%"),
         (Certainty("measured", 0.03), STATED, None, ""),
         (ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, 0.04, ""),
     ],

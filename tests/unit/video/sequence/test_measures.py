@@ -38,7 +38,7 @@ def row_of(facts):
 def trace(pairs):
     end, text, guesses = Waypoint(), "", []
     for facts in pairs:
-        end, lines, more = extend_path(end, facts, 1, "")
+        end, lines, more = extend_path(end, facts, 1)
         text, guesses = text + lines, guesses + more
     return np.loadtxt(text.splitlines()), text, guesses
 
@@ -83,7 +83,7 @@ def test_the_lens_is_given_in_three_ways():
     expected = [[100.5, 0, 100], [0, 100.5, 49.5], [0, 0, 1]]
     for lens in ({"field_of_view": 90}, {"intrinsics": (100.5, 100.5, 100, 49.5)}, {"intrinsics": expected}):
         np.testing.assert_allclose(matrix(**lens), expected)
-    with pytest.warns(SemraftWarning, match="scale the values"):
+    with pytest.raises(ValueError, match="scale the values"):
         matrix((200, 402), intrinsics=expected)
 
 
@@ -193,7 +193,8 @@ def test_a_stream_has_seconds_from_its_stamps_and_skips_repeats_and_shares_no_ar
     """In the smaller `drive_frames`, rounding decides from which pair on the speed is known."""
 
     def push_all(numbers, edit=False, step_s=None, **options):
-        stream, results = semraft.Stream(semraft.load(), fast=True, **options), []
+        stream = semraft.Stream(semraft.load(), fast=True, field_of_view=80, camera_height=1.3, **options)
+        results = []
         for number in numbers:
             if result := stream.push(
                 turning_pairs()[number].sample.image1, time_s=step_s and number * step_s

@@ -93,12 +93,12 @@ def test_a_network_that_logs_its_calls_stays_the_same(frames, tmp_path):
 @pytest.mark.extended
 def test_a_calibration_beside_the_frames_is_an_input(frames, tmp_path):
     frames = frames.rename(tmp_path / "image_0")
-    table = tmp_path / "out/image_0_trajectory.txt"
-    semraft.predict_files(Shift(), frames, table.parent, formats=["trajectory"], fast=True)
+    table = tmp_path / "out/image_0_report.html"
+    semraft.predict_files(Shift(), frames, table.parent, formats=["report"], fast=True)
     before = table.read_bytes()
     (tmp_path / "calib.txt").write_text("P0: 300 0 47.5 0 0 300 31.5 0 0 0 1 0\n")
     for out in (table.parent, tmp_path / "fresh"):
-        semraft.predict_files(Shift(), frames, out, formats=["trajectory"], fast=True)
+        semraft.predict_files(Shift(), frames, out, formats=["report"], fast=True)
     assert table.read_bytes() == (tmp_path / "fresh" / table.name).read_bytes() != before
 
 

@@ -17,7 +17,8 @@ def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_
     for file, image in zip(files, drive_frames(), strict=False):
         write_image(folder / file, image)
     out = tmp_path / "out"
-    semraft.predict_files(semraft.load(), folder, out, formats=["trajectory", "colmap"], fast=True)
+    camera = {"field_of_view": 80, "camera_height": 1.3}
+    semraft.predict_files(semraft.load(), folder, out, formats=["trajectory", "colmap"], fast=True, **camera)
     lines = (out / "rgb_trajectory.txt").read_text("utf-8").splitlines()
     assert [line.split()[0] for line in lines if not line.startswith("#")] == [file[:-4] for file in files]
     assert sorted(mask.stem for mask in out.glob("*.png")) == files

@@ -9,7 +9,7 @@ from semraft.drive.optics.frames import FrameShape
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
 from semraft.system.notices import inform
-from semraft.video.sequence.calibration.distortion_search import measure_distortion
+from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars
@@ -54,6 +54,8 @@ def find_camera(
     if options.camera is not None and sequence == clip.sequences[0]:
         inform(f"camera of {clip.name}: {describe_stated(options.camera, camera)}")
     footage = Footage.of(clip, sequence, beyond_cut=is_drive)
+    if options.lens.may_be_fisheye:
+        return settle_wide_lens(options, shape, [footage.widened(WARM_UP_PAIRS)], clip.name)
     if not is_drive or options.camera is not None or len(footage.available) == 1:
         return camera
 

@@ -19,11 +19,12 @@ from semraft.inference.objects import open_objects
 from semraft.runs.outputs.checks import require_writable
 from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.calibration.distortion_search import measure_distortion
+from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
 from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.calibration.known_speed import apply_known_speed, check_known_speed, scale_of
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
-from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
-from semraft.video.sequence.calibration.stated import state_camera
+from semraft.video.sequence.calibration.scale import measure_cars
+from semraft.video.sequence.calibration.stated import describe_unknown_scale, state_camera
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import Intrinsics, convert_camera
@@ -33,8 +34,6 @@ DETECTED_FRAMES = 40
 """The number of frames in which "detect" looks for cars."""
 LABELED_FRAMES = 150
 """The number of frames whose cars are read from files."""
-SPEED_RANGE_KM_H = (10.0, 300.0)
-"""At a lower speed, neither the speedometer nor the estimate is accurate enough."""
 
 
 class _Input(NamedTuple):
@@ -65,7 +64,7 @@ def calibrate(
     """Measure a camera on its own drives, as `semraft calibrate` does.
 
     The focal length and the distortion are estimated from turns. Stated values are kept. A value that cannot
-    be measured keeps its default, and a `SemraftWarning` describes the footage that would help.
+    be measured keeps its default, and a `SemraftWarning` reports if the camera then gives no meters.
 
     Args:
         inputs: One or more videos, a folder of videos, or a folder of frames, all from the same camera.
@@ -123,45 +122,34 @@ def calibrate(
     for sequence in sequences:
         _scale_to(calibration, sequence)
     if known_speed is not None:
-        _check_known_speed(known_speed, sequences[0])
+        check_known_speed(known_speed, sequences[0].footage, sequences[0].clip.inputs[0])
     if options.objects not in ("", "detect") and len({sequence.clip for sequence in sequences}) > 1:
         raise ValueError(f"{option('objects')} {options.objects} labels one input: pass one, or use `detect`")
 
+    fixed = options.mask_for(sequences[0].shape.size)
+    footages = [sequence.footage for sequence in sequences]
+    if options.lens.may_be_fisheye:
+        calibration = settle_wide_lens(options, sequences[0].shape, footages, sequences[0].clip.name)
     stated_camera = calibration
     if calibration.focal_certainty.source == "assumed":
         calibration = _measure_lens(calibration, sequences, options)
-        fixed = options.mask_for(sequences[0].shape.size)
-        calibration = measure_distortion(
-            calibration, [sequence.footage for sequence in sequences], fixed, sequences[0].clip.name
-        )
+        calibration = measure_distortion(calibration, footages, fixed, sequences[0].clip.name)
     if calibration.height_certainty.source == "assumed" and options.objects:
         calibration = _measure_height(calibration, sequences, options, device)
     elif options.objects:
         warn(f"{option('objects')} is not used, because the height is {calibration.height_certainty.source}")
     if known_speed is not None:
-        calibration = _apply_known_speed(calibration, sequences[0], known_speed, options)
+        calibration = apply_known_speed(calibration, sequences[0].footage, known_speed, fixed)
     elif stated_camera.measured_scale_std is not None and stated_camera.scale_std < calibration.scale_std:
         calibration = with_known_scale(
-            calibration, _scale_of(stated_camera) / _scale_of(calibration), stated_camera.scale_std
+            calibration, scale_of(stated_camera) / scale_of(calibration), stated_camera.scale_std
         )
         inform("kept the scale that an earlier known speed has given")
-    if (
-        calibration.height_certainty.source == "assumed"
-        and calibration.measured_scale_std is None
-        and not options.objects
-    ):
-        warn(
-            f"the height is assumed: measure it with a tape ({option('camera_height')}), or from the size of "
-            f"cars ({option('objects', 'detect')})"
-        )
+    if not calibration.has_scale:
+        warn(describe_unknown_scale(calibration))
     if out is not None:
         write_camera(user_path(out), calibration)
     return calibration
-
-
-def _scale_of(camera: Camera) -> float:
-    """Return the product of the focal length and the height, to which the speeds are nearly proportional."""
-    return float(camera.intrinsics[0, 0] * camera.height_m)
 
 
 def _check_output(out: Path) -> None:
@@ -224,10 +212,9 @@ def _measure_lens(camera: Camera, sequences: Sequence[_Input], options: JobOptio
         inform(f"measured the lens in {len(lens.angles_deg)} of {lens.turns} turns, of {angles} degrees")
         return lens.camera
     reason = "its turns are too gentle or show too few static features" if lens.turns else "it has no turn"
-    warn(
+    inform(
         f"the lens is undetermined by this footage, because {reason}: add a video of the same camera with "
-        f"turns at junctions, by day and between buildings or trees, state {option('field_of_view')}, "
-        f"or correct the speeds with {option('known_speed')}"
+        "turns at junctions, by day and between buildings or trees"
     )
     return camera
 
@@ -249,55 +236,8 @@ def _measure_height(
     if (measured := with_measured_height(camera, heights)) is not None:
         inform(f"measured the height on {len(heights)} sightings of cars")
         return measured
-    warn(
+    inform(
         f"the height is undetermined by {len(heights)} sightings of unoccluded cars within about 40 m: add a "
-        f"video that drives past parked cars, with class labels, or state {option('camera_height')}"
+        "video that drives past parked cars, with class labels"
     )
     return camera
-
-
-def _check_known_speed(known_speed: tuple[float, float], first: _Input) -> None:
-    time_s, speed_km_h = known_speed
-    name = option("known_speed")
-    if not SPEED_RANGE_KM_H[0] <= speed_km_h <= SPEED_RANGE_KM_H[1]:
-        low, high = SPEED_RANGE_KM_H
-        raise ValueError(
-            f"{name}: expected the time in seconds, and then {low:g} to {high:g} km/h, not {speed_km_h:g}"
-        )
-    times_s = first.footage.list_times()
-    if times_s is None:
-        raise ValueError(
-            f"{name} needs the frame rate of {first.clip.inputs[0]}: pass {option('frames_per_s')}"
-        )
-    start_s, end_s = times_s[[0, -1]].round(6)
-    if not start_s <= time_s <= end_s:
-        raise ValueError(
-            f"{name}: {time_s:g} s is not in {first.clip.inputs[0]}, which spans {start_s:g} to {end_s:.1f} s"
-        )
-
-
-def _apply_known_speed(
-    camera: Camera, first: _Input, known_speed: tuple[float, float], options: JobOptions
-) -> Camera:
-    time_s, speed_km_h = known_speed
-    name = option("known_speed")
-    fixed = options.mask_for(first.shape.size)
-    if camera.focal_certainty.source == camera.height_certainty.source == "stated":
-        measured = measure_speed(camera, first.footage, time_s, fixed)
-        speed_text = "no speed" if measured is None else f"{3.6 * measured[0]:.0f} km/h"
-        warn(
-            f"{name} is not used, because the lens and the height are stated: "
-            f"they give {speed_text} at that time"
-        )
-        return camera
-    scaled = fit_known_speed(camera, first.footage, time_s, speed_km_h / 3.6, fixed)
-    if scaled is None:
-        raise ValueError(
-            f"{name}: no speed can be measured at {time_s:g} s: choose a time at which the vehicle drives "
-            "steadily on a straight, dry road with lane markings"
-        )
-    factor = _scale_of(scaled) / _scale_of(camera)
-    inform(f"the known speed multiplies all speeds by {factor:.2f}")
-    if abs(math.log(factor)) > 3 * math.hypot(camera.scale_std, scaled.scale_std):
-        warn(f"{name} changes the speeds by a factor of {factor:.2f}: check its time, and that it is in km/h")
-    return scaled

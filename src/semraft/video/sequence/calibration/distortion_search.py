@@ -1,6 +1,7 @@
 """The distortion of a lens, from pairs that are spread over recorded footage."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -11,10 +12,13 @@ from semraft.drive.optics.bending import (
     is_distortion_unknown,
     with_bending,
 )
-from semraft.geometry.camera import Camera
+from semraft.drive.optics.frames import FrameShape, assume_camera
+from semraft.geometry.camera import STATED, Camera
 from semraft.sample import Mask
 from semraft.system.notices import inform
 from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.calibration.stated import state_camera
+from semraft.video.sequence.options import StreamOptions
 
 PAIRS_PER_SAMPLE = 10
 SAMPLE_RANGE = 4, 24
@@ -25,6 +29,30 @@ def measure_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask 
     """Give a camera with an unknown lens the distortion that the footage clearly shows, and report it."""
     if not is_distortion_unknown(camera):
         return camera
+    if candidate := _gather_evidence(camera, footages, fixed).choose():
+        camera = with_bending(camera, candidate)
+        inform(f"camera of {name}, {describe_distortion(camera)}")
+    return camera
+
+
+def settle_wide_lens(
+    options: StreamOptions, shape: FrameShape, footages: Sequence[Footage], name: str
+) -> Camera:
+    """Let the footage decide whether a wide stated angle is a fisheye's. Else its scale stays uncertain."""
+    camera = state_camera(options, shape)
+    fisheye = state_camera(replace(options, fisheye=True), shape)
+    evidence = _gather_evidence(
+        assume_camera(shape, is_fisheye=False), footages, options.mask_for(shape.size)
+    )
+    if evidence.choose():
+        inform(f"camera of {name}: its upright edges are bent, so the field of view describes a fisheye")
+        return fisheye
+    if evidence.refutes(fisheye):
+        return replace(camera, focal_certainty=STATED, distortion_certainty=STATED)
+    return camera
+
+
+def _gather_evidence(camera: Camera, footages: Sequence[Footage], fixed: Mask | None) -> Evidence:
     offsets = np.cumsum([0, *(len(footage.chosen) for footage in footages)])
     count = int(np.clip(offsets[-1] // PAIRS_PER_SAMPLE, *SAMPLE_RANGE))
     evidence = Evidence()
@@ -34,7 +62,4 @@ def measure_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask 
         for pair in footage.read_pairs(footage.chosen[place - offsets[number]], 1):
             if pair.image1.shape[:2] == camera.size:
                 evidence = evidence.plus(examine_pair(camera, pair.image1, pair.image2, fixed))
-    if candidate := evidence.choose():
-        camera = with_bending(camera, candidate)
-        inform(f"camera of {name}, {describe_distortion(camera)}")
-    return camera
+    return evidence

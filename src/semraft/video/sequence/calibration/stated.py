@@ -8,9 +8,12 @@ from semraft.drive.optics.frames import (
     FrameShape,
     scale_camera,
 )
-from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty, scale_focal_length
+from semraft.geometry.camera import MAX_SCALE_STD, STATED, Camera, scale_focal_length
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.options import StreamOptions
+
+NEGLIGIBLE_STD = MAX_SCALE_STD / 3
+"""A lens or a height with a smaller standard deviation is not blamed for an unknown scale."""
 
 
 def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = None) -> Camera:
@@ -64,25 +67,44 @@ def describe_stated(stated: Camera, scaled: Camera) -> str:
         size += " (the file states no size)"
     elif stated.size != scaled.size:
         size += f" (scaled from {stated.size[1]}x{stated.size[0]})"
-    focal, distortion, height, _ = scaled.describe()
+    focal, distortion, height, speeds = scaled.describe()
     x, y = scaled.intrinsics[:2, 2]
     if not scaled.is_pinhole:
         coefficients = " ".join(f"{value:.3g}" for value in scaled.distortion)
         distortion += f" with the coefficients {coefficients}, so the frames must be raw, not rectified"
+    if scaled.measured_scale_std is not None:
+        height += f"; {speeds}"
     return f"{size}; {focal}; principal point: ({x:.1f}, {y:.1f}); {distortion}; {height}"
 
 
-def describe_uncertain_scale(camera: Camera) -> str:
-    """Return the warning for a drive's page if the lens or the height is assumed or weakly measured."""
+def explain_unknown_scale(camera: Camera) -> str:
+    """Return why a camera gives no meters."""
+    if camera.measured_scale_std is not None:
+        return f"the speed at the time of the known speed is uncertain by {camera.scale_std:.0%}"
     values = {"lens": camera.focal_certainty, "camera's height": camera.height_certainty}
-    reasons = [
-        f"the {name} is {describe_certainty(certainty)}"
-        for name, certainty in values.items()
-        if certainty.source == "assumed" or certainty.std > WEAK_STD
-    ]
-    if not reasons or camera.measured_scale_std is not None:
-        return ""
-    return f"All speeds and distances may be far too low or too high, because {' and '.join(reasons)}."
+    if all(certainty.source == "assumed" for certainty in values.values()):
+        return "neither the lens nor the camera's height is known"
+    return " and ".join(
+        f"the {name} is {'not known' if source == 'assumed' else f'uncertain by {std:.0%}'}"
+        for name, (source, std) in values.items()
+        if std > NEGLIGIBLE_STD
+    )
+
+
+def describe_unknown_scale(
+    camera: Camera, effect: str = "speeds, distances and depths are left empty", other_remedy: str = ""
+) -> str:
+    """Return the line that says how to get meters. `other_remedy` replaces the option for a known speed."""
+    missing = [option("camera_height")] if camera.height_certainty.std else []
+    if camera.focal_certainty.source == "stated" and camera.focal_certainty.std:
+        missing.append(f"{option('fisheye')} if straight lines look bent or else {option('intrinsics')}")
+    elif camera.focal_certainty.std > NEGLIGIBLE_STD or not missing:
+        missing.append(option("field_of_view"))
+    other_remedy = other_remedy or f"pass a speedometer's reading as {option('known_speed')} SECONDS KM_H"
+    return (
+        f"{effect}, because {explain_unknown_scale(camera)}: for meters, state {' and '.join(missing)}, "
+        f"or {other_remedy}"
+    )
 
 
 def describe_assumed(camera: Camera) -> str:

@@ -199,8 +199,9 @@ class Clip:
             return Fraction(1)
         return video.pixel_aspect if size == video.size else 1 / video.pixel_aspect  # They may be rotated.
 
-    def estimate_scale(self) -> float:
-        """Choose the overlay's scale from the classical flow of some pairs."""
+    @cached_property
+    def color_scale_px(self) -> float:
+        """The flow that has the full color, which is chosen from the classical flow of some pairs."""
         places = np.unique(np.linspace(0, self.frame_pairs.count - 1, SCALE_PAIRS).astype(int)).tolist()
         pairs = (pair for at in places for pair in pairs_at(self.frame_pairs, self.cut, at))
         flows = []

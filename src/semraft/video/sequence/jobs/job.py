@@ -8,12 +8,12 @@ from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 
-from semraft.config.formats import formats_that_need
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import open_pairs
 from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.drive.description import find_moving_regions
+from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.identity.digests import digest
@@ -38,6 +38,7 @@ from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_ch
 from semraft.video.sequence.jobs.input_watch import InputWatch
 from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost, other_origin
 from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.meters import report_unknown_scale
 from semraft.video.sequence.jobs.publisher import (
     Publisher,
     Solved,
@@ -52,7 +53,6 @@ from semraft.video.sequence.scheduling.meter import Meter
 from semraft.video.sequence.scheduling.workers import choose_workers, map_in_order
 from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
 from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
-from semraft.video.sequence.writers.tables import measured_travel
 
 
 class Job:
@@ -85,6 +85,7 @@ class Job:
         has_neighbors = clip.frame_pairs.count > 1 or not self._is_single_pair(clip.sequences[0])
         self._is_drive = settings.finish == "rigid" and not options.independent and has_neighbors
         self.source: ObjectSource | None = None
+        self._color_scale_px: float | None = None
 
     def run(self) -> JobResult:
         """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
@@ -174,6 +175,8 @@ class Job:
             difference_px=None if progress.difference_px is None else progress.difference_px / progress.done,
             formats=self.options.formats,
             class_counts=progress.class_counts,
+            mean_speed=progress.mean_speed,
+            color_scale_px=self._color_scale_px,
         )
 
     def _resume(self, workspace: Workspace) -> Progress:
@@ -236,6 +239,9 @@ class Job:
             0 if is_serial else choose_workers(self.network, pixels, options.workers, jobs, options.max_side)
         )
         inform(describe_settings(self.settings, self._is_drive, workers))
+        if "color" in options.formats and (options.overlay_scale or max(map(len, self.clip.sequences)) > 1):
+            self._color_scale_px = options.overlay_scale or self.clip.color_scale_px
+            self._description["color_scale_px"] = self._color_scale_px
         if options.overlay is not None:
             publisher.open_overlay(self._size)
 
@@ -312,9 +318,8 @@ class Job:
             objects = task.seen.labels.objects
             ids = None if objects is None else objects.ids
             travel = measured_travel(task.seen.frame_motion)
-            output = PairOutput(
-                task.pair, estimate, ids, travel, task.seen.frame_motion.hints.fixed, comparison
-            )
+            fixed = task.seen.frame_motion.hints.fixed
+            output = PairOutput(task.pair, estimate, ids, travel, fixed, comparison, self._color_scale_px)
             write_files(output, options.formats, stage)
         if publisher.parts is None:
             return solved
@@ -368,9 +373,7 @@ class Job:
         options = self.options
         camera = find_camera(self.clip, first_pair, options, self._is_drive, self.source)
         if "assumed" not in self._description:
-            self._description["assumed"] = assumptions = describe_assumed(camera)
-            metric_formats = {"pairs", "objects", *formats_that_need("drive")}
-            is_metric = options.overlay is not None or not metric_formats.isdisjoint(options.formats)
-            if is_metric and self._is_drive and assumptions:
-                inform(f"assumed for angles, speeds and distances: {assumptions}")
+            self._description["assumed"] = describe_assumed(camera)
+            if not camera.has_scale:
+                report_unknown_scale(camera, options, self._is_drive)
         return camera

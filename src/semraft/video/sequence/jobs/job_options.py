@@ -37,6 +37,8 @@ class JobOptions(StreamOptions):
     """Whether a second network predicts the same pairs."""
     mask_file: Path | None = None
     """The file that `mask` was read from, which the job must not replace."""
+    known_speed: tuple[float, float] | None = None
+    """A time of the first input in seconds, and the speed at that time in km/h."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -52,8 +54,10 @@ class JobOptions(StreamOptions):
             raise ValueError(
                 f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"
             )
-        if self.overlay_scale and self.overlay is None:
-            raise ValueError(f"{option('overlay_scale')} has no effect without {option('overlay')}")
+        if self.overlay_scale and self.overlay is None and "color" not in (self.formats or DEFAULT_FORMATS):
+            raise ValueError(
+                f"{option('overlay_scale')} has no effect without {option('overlay')} or the format color"
+            )
         if self.compares and self.fast:
             raise ValueError(
                 f"{option('against')} compares two networks, but {option('fast')} replaces their flow with "
@@ -64,11 +68,12 @@ class JobOptions(StreamOptions):
                 f"{option('formats')} {min(compared)} needs a second network: add {option('against')}"
             )
 
-    def choose_formats(self, pairs: int) -> tuple[str, ...]:
+    def choose_formats(self, pairs: int, is_drive: bool = False) -> tuple[str, ...]:
         """Return the formats to write for an input with this many pairs."""
         if self.out is None:
             return ()
-        formats = self.formats or (*DEFAULT_FORMATS, *(["sheet"] if pairs == 1 else []))
+        extra = ["sheet"] if pairs == 1 else ["pairs"] if is_drive else []
+        formats = self.formats or (*DEFAULT_FORMATS, *extra)
         is_shown = self.overlay is not None or not formats_that_need("against").isdisjoint(formats)
         return (*formats, "comparison") if self.compares and not (self.formats and is_shown) else formats
 
@@ -118,4 +123,6 @@ class JobOptions(StreamOptions):
         """Return the settings of each pair, with the post-processing that the formats imply."""
         geometric = sorted(formats_that_need("geometry", "drive") & set(self.formats))
         purpose: Purpose = "comparison" if self.compares else "video" if is_video else "pair"
-        return self.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "", purpose)
+        implying = [f"{option('formats')} {name}" for name in geometric]
+        implying += [option("known_speed")] if self.known_speed else []
+        return self.resolve(network, implying[0] if implying else "", purpose)

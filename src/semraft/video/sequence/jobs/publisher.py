@@ -21,7 +21,7 @@ from semraft.storage.hashes import digest_files
 from semraft.system.files import when_closed
 from semraft.system.notices import option, warn
 from semraft.video.sequence.calibration.automatic import is_calibrated
-from semraft.video.sequence.calibration.stated import describe_assumed
+from semraft.video.sequence.calibration.stated import describe_unknown_scale
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.identity import Description
 from semraft.video.sequence.jobs.job_folder import JobFolder
@@ -92,7 +92,7 @@ class Publisher:
     def open_overlay(self, size: tuple[int, ...]) -> None:
         """Start or resume the overlay, for frames of this height and width."""
         options = self.options
-        state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())
+        state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.color_scale_px)
         overlay = create_overlay(self.clip, options, size, state)
         self.parts = self.workspace.enter_context(OverlayParts(overlay, self.workspace.path, state))
 
@@ -116,6 +116,7 @@ class Publisher:
         path = progress.path
         logbook = progress.logbook
         captions: Captions = ()
+        mean_speed = progress.mean_speed
         if estimate.scene is not None:  # A network whose flow is not finite has no scene.
             facts = PairFacts(
                 task.pair,
@@ -130,6 +131,7 @@ class Publisher:
                 logbook = self._log(facts, task.seen.pinhole.camera, rows["report"])
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
             captions = caption_pair(facts, self._is_drive)
+            mean_speed = mean_speed.plus(facts)
         table_bytes = {} if self._folder is None else self._write(self._folder, task.pair, files, rows)
         if self._folder is not None:
             self._save_camera(self._folder, task)
@@ -159,6 +161,7 @@ class Publisher:
             against_steps=None if against_steps is None else against_steps.state,
             difference_px=difference_px,
             class_counts=class_counts,
+            mean_speed=mean_speed,
         )
         if self.clip.frame_pairs.count > 1:
             self.workspace.save(self.progress, only_if_due=True)
@@ -268,8 +271,9 @@ class Publisher:
         guesses: list[str] = []
         rows = {name: table.lines(facts) for name, table in TABLES.items() if name in options.formats}
         if {"trajectory", "report"} & {*options.formats}:
-            assumed = "" if facts.lens is None else describe_assumed(facts.lens)
-            path, lines, guesses = extend_path(path, facts, options.cut.every, assumed)
+            path, lines, guesses = extend_path(path, facts, options.cut.every)
+            if facts.lens is not None and not (facts.has_scale or self.progress.done):
+                lines = f"# {describe_unknown_scale(facts.lens)}\n"
             rows["trajectory"] = lines.encode()
             rows["report"] = format_row(facts, options.cut.every, self.progress.path, path, guesses)
         return path, rows, guesses if "trajectory" in options.formats else []

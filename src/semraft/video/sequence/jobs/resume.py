@@ -21,6 +21,7 @@ from semraft.video.sequence.jobs.steps import StepsState
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.logbook import Logbook
 from semraft.video.sequence.writers.overlay import OverlayState
+from semraft.video.sequence.writers.tables import MeanSpeed
 from semraft.video.sequence.writers.trajectory import Waypoint
 
 JOBS = ".semraft-jobs"
@@ -59,6 +60,7 @@ class Progress:
     difference_px: float | None = None
     """The mean distance to the flow of a second network, summed over the pairs."""
     class_counts: ClassCounts | None = None
+    mean_speed: MeanSpeed = field(default_factory=MeanSpeed)
 
 
 class Workspace(ExitStack):

@@ -12,7 +12,7 @@ from semraft.system.notices import option
 from semraft.video.sequence.jobs.resume import Progress
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.overlay import Overlay
-from semraft.video.sequence.writers.tables import PairFacts
+from semraft.video.sequence.writers.tables import MeanSpeed, PairFacts
 from semraft.video.sequence.writers.trajectory import GUESSES
 
 
@@ -38,6 +38,9 @@ class JobResult(NamedTuple):
     """The comparison of the classes, if both networks have a decoder."""
     segmented: int = 0
     """The number of images that were segmented without a pair. If there is no pair, `written` equals it."""
+    mean_speed: MeanSpeed = MeanSpeed()
+    color_scale_px: float | None = None
+    """The flow that has the full color in all color images, if they share one scale."""
 
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
@@ -59,13 +62,15 @@ def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
     scene = facts.scene
     if facts.step.is_repeated:
         return ["repeated"]
+    is_metric = is_drive and facts.has_scale
     applies = {
         "rejected": scene.is_rejected,
         "refined": not scene.is_rejected,
         "standing": facts.status == "standing",
         "no road": not (scene.is_rejected or scene.has_road or facts.status == "standing"),
-        "no distance": is_drive and facts.travel.distance_m is None,
-        "no speed": is_drive and facts.travel.speed_m_s is None,
+        "no distance": is_metric and facts.travel.distance_m is None,
+        "no speed": is_metric and facts.travel.speed_m_s is None,
+        "uncertain": is_metric and facts.is_too_uncertain,
     }
     return [outcome for outcome, is_true in applies.items() if is_true]
 
@@ -76,6 +81,10 @@ def describe_incomplete_pairs(progress: Progress, formats: Collection[str]) -> l
     consequences = {
         "not finite": ("have NaN or infinite flow", f"use other weights or another {option('precision')}"),
         "rejected": ("show no rigid scene", f"their flow is not refined by the geometry{no_masks}"),
+        "uncertain": (
+            "have no speed, because the lens and the height make it too uncertain",
+            f"state {option('camera_height')} and {option('field_of_view')}",
+        ),
         **{kind: (f"are marked as {kind} in the trajectory", about) for kind, about in GUESSES.items()},
     }
     if "depth" in formats:

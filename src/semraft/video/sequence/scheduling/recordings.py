@@ -166,14 +166,15 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
         clip.frame_pairs.left_out.append(f"{recording.paths[0]} has fewer than two frames")
     if clip.frame_pairs.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
         raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
-    options = replace(options, formats=options.choose_formats(clip.frame_pairs.count))
+    is_video = _is_video(clip)
+    settings = (
+        method.against.settings[0] if method.against else options.resolve_flow(method.network, is_video)
+    )
+    is_drive = is_video and settings.finish == "rigid" and not options.independent
+    options = replace(options, formats=options.choose_formats(clip.frame_pairs.count, is_drive))
     if not recording.name and clip.frame_pairs.count > 1:
         samples = 1 if has_space([_extent_of_clip(clip, recording.overlay)], options) else SAMPLED_PAIRS
         require_space([_extent_of_clip(clip, recording.overlay, samples)], options)
-    if method.against is None:
-        settings = options.resolve_flow(method.network, _is_video(clip))
-    else:
-        settings = method.against.settings[0]
     job = Job(method.network, clip, options, settings, method.identity, meter, method.against)
     with naming_max_side(method.network):
         result = job.run()

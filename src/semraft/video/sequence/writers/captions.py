@@ -43,18 +43,17 @@ Captions = tuple[Caption, ...]
 def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
     """Return the speed, and then a caption for each object, from the nearest to the farthest."""
     captions = []
-    tilde = "~" if facts.lens is not None and facts.lens.has_assumed_lens else ""
-    if is_drive and facts.pair.duration_s:
+    if is_drive and facts.has_scale and facts.pair.duration_s:
         speed_m_s = facts.travel.speed_m_s
         speed = "? km/h" if speed_m_s is None else f"{round(3.6 * speed_m_s)} km/h"
-        captions.append(Caption(f"{tilde}{speed} (lens assumed)" if tilde and speed_m_s else speed, 0, 0))
+        captions.append(Caption(speed, 0, 0))
     label_count = 0
     for motion in sorted(
         facts.objects, key=lambda motion: (_rough_distance_m(motion, facts.objects), -motion.box[3])
     ):
         caption = Caption("", *motion.box[:2], box=motion.box)
         if motion.is_moving and label_count < MAX_LABELS:
-            caption = _label(motion, tilde)
+            caption = _label(motion)
             label_count += bool(caption.text)
         captions.append(caption)
     return tuple(captions)
@@ -68,12 +67,12 @@ def _rough_distance_m(motion: ObjectMotion, objects: list[ObjectMotion]) -> floa
     return min(behind, default=math.inf)
 
 
-def _label(motion: ObjectMotion, tilde: str) -> Caption:
+def _label(motion: ObjectMotion) -> Caption:
     time_s = motion.time_to_collision_s
     is_urgent = motion.is_on_collision_course and time_s is not None and time_s < SHORT_TIME_S
     # OpenCV's font may have no other letters.
     name = motion.class_name[:16].encode("ascii", "replace").decode()
-    distance = "" if motion.distance_m is None else f"{tilde}{motion.distance_m:.0f} m"
+    distance = "" if motion.distance_m is None else f"{motion.distance_m:.0f} m"
     text = " ".join(filter(None, [name, distance, f"{time_s:.1f} s" if is_urgent else ""]))
     return Caption(text, *motion.box[:2], is_urgent, motion.box)
 

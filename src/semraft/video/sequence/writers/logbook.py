@@ -14,7 +14,7 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize
 from semraft.results.report.drive_log import CAUSES, ROW, Encounter, printable
 from semraft.sample import Image
-from semraft.video.sequence.calibration.stated import describe_uncertain_scale
+from semraft.video.sequence.calibration.stated import explain_unknown_scale
 from semraft.video.sequence.writers.drive_page import write_drive_page
 from semraft.video.sequence.writers.tables import PairFacts
 from semraft.video.sequence.writers.trajectory import Waypoint
@@ -45,7 +45,7 @@ class Logbook:
     cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The first different descriptions of the camera, each after the name of its first pair."""
     scale_warning: str = ""
-    """The warning for the first camera whose lens or height is assumed or weakly measured."""
+    """The warning for the first camera whose scale is not known."""
     faults: tuple[Fault, ...] = ()
 
 
@@ -59,14 +59,15 @@ def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, 
         guesses: What `extend_path` has guessed for the pair.
     """
     travel = facts.travel
+    cause = _cause(facts)
     row = np.zeros((), ROW)
     row["is_timed"] = facts.time_s is not None and bool(facts.pair.duration_s)
     row["time"] = facts.time_s if row["is_timed"] else facts.frame
     row["duration"] = facts.pair.duration_s if row["is_timed"] else every
-    row["speed_m_s"] = math.nan if travel.speed_m_s is None else travel.speed_m_s
+    row["speed_m_s"] = travel.speed_m_s if cause == "measured" else math.nan
     row["speed_std_m_s"] = travel.speed_std_m_s or 0
     row["right_m"], row["ahead_m"], row["turn_rad"] = _step_over_ground(facts, before, after)
-    row["cause"] = list(CAUSES).index(_cause(facts))
+    row["cause"] = list(CAUSES).index(cause)
     row["is_bridged"] = "bridged" in guesses
     row["is_broken"] = "broken" in guesses
     return row.tobytes()
@@ -78,9 +79,8 @@ def log_camera(book: Logbook, name: str, camera: Camera) -> Logbook:
     cameras = book.cameras
     if len(cameras) < MAX_CAMERAS and all(lines != known for _, known in cameras):
         cameras = (*cameras, (printable(name), lines))
-    return replace(
-        book, cameras=cameras, scale_warning=book.scale_warning or describe_uncertain_scale(camera)
-    )
+    warning = "" if camera.has_scale else f"Meters are left out, because {explain_unknown_scale(camera)}."
+    return replace(book, cameras=cameras, scale_warning=book.scale_warning or warning)
 
 
 def write_page(
@@ -116,6 +116,8 @@ def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
 
 def _cause(facts: PairFacts) -> str:
     """Return the key of `CAUSES` for a pair."""
+    if not facts.has_scale or facts.is_too_uncertain:
+        return "unscaled"
     if facts.travel.speed_m_s is not None:
         return "measured"
     if not facts.pair.duration_s:

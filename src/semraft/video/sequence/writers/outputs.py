@@ -63,6 +63,7 @@ class PairOutput:
     travel: Travel = field(default_factory=Travel)
     fixed: Mask | None = None
     against: Comparison | None = None
+    color_scale_px: float | None = None
 
     @property
     def flow(self) -> Flow:
@@ -165,7 +166,7 @@ _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], obj
     "flo": (lambda output: output.flow, write_flow),
     "kitti": (lambda output: output, _write_kitti),
     "npy": (lambda output: output.flow, _write_array),
-    "color": (lambda output: flow_to_color(output.flow), write_image),
+    "color": (lambda output: flow_to_color(output.flow, max_px=output.color_scale_px), write_image),
     "warped": (lambda output: user_arrays.warp(output.pair.image2, output.flow)[0], write_image),
     "moving": (lambda output: output.estimate.moving1, write_mask),
     "confidence": (lambda output: output.confidence, write_ids),

@@ -9,6 +9,7 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.drive.camera.state import Step
 from semraft.drive.camera.travel import Travel
+from semraft.drive.known_scale import measured_travel
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import CameraMotion, Scene
@@ -43,6 +44,17 @@ class PairFacts(NamedTuple):
         return measured_travel(self.step)
 
     @property
+    def has_scale(self) -> bool:
+        """Whether the pair can have results in meters."""
+        return self.lens is None or self.lens.has_scale
+
+    @property
+    def is_too_uncertain(self) -> bool:
+        """Whether the uncertainty of the lens and the height has cost the pair its distance."""
+        is_measured = self.step.travel.distance_m is not None and self.status not in ("cut", "repeated")
+        return is_measured and self.travel.distance_m is None
+
+    @property
     def camera(self) -> CameraMotion | None:
         """The ego-motion as estimated from the drive or else from the pair, or None if it is unknown."""
         if self.travel.camera is not None:
@@ -50,9 +62,31 @@ class PairFacts(NamedTuple):
         return self.scene.camera if self.status in ("driving", "standing") else None
 
 
-def measured_travel(step: Step) -> Travel:
-    """Return the travel of a pair. It is unknown for a cut or a repeated frame."""
-    return Travel() if step.is_cut or step.is_repeated else step.travel
+class MeanSpeed(NamedTuple):
+    """The sums over the pairs that have a speed."""
+
+    duration_s: float = 0.0
+    distance_m: float = 0.0
+    std_m: float = 0.0
+    """The errors of the pairs are correlated, so their standard deviations add up."""
+
+    def plus(self, facts: PairFacts) -> "MeanSpeed":
+        """Add a pair. Without a scale only the stops are known, and their mean would mislead."""
+        travel = facts.travel
+        if not (facts.has_scale and travel.duration_s and travel.distance_m is not None):
+            return self
+        return MeanSpeed(
+            self.duration_s + travel.duration_s,
+            self.distance_m + travel.distance_m,
+            self.std_m + (travel.speed_std_m_s or 0) * travel.duration_s,
+        )
+
+    def describe(self) -> str:
+        """Return the mean and its standard deviation, or an empty string if no pair has a speed."""
+        if not self.duration_s:
+            return ""
+        speed_km_h, std_km_h = (3.6 * meters / self.duration_s for meters in (self.distance_m, self.std_m))
+        return f"{speed_km_h:.0f} +- {std_km_h:.0f} km/h on average, over {self.duration_s:.1f} s"
 
 
 class Table(NamedTuple):

@@ -29,24 +29,25 @@ class Waypoint:
     """What is added to the stamps to keep them in order, because the sequences of a folder may overlap."""
 
 
-def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tuple[Waypoint, str, list[str]]:
-    """Add a pair to the path.
+def extend_path(end: Waypoint, facts: PairFacts, every: int) -> tuple[Waypoint, str, list[str]]:
+    """Add a pair to the path, unless its scale is unknown.
 
     Args:
         end: The result for the preceding pair.
         every: The difference of the numbers of the pair's frames.
-        assumed: The assumptions about the camera, for the first lines of the file.
 
     Returns:
         The new end, the lines to append, and the keys of `GUESSES` that apply. The first pair of an input
         without times also gets "untimed".
     """
     pair = facts.pair
+    if not facts.has_scale:
+        return end, "", []
     stamps = _stamps(facts, every)
     lines: list[str] = []
     guesses: list[str] = []
     if end.name is None:
-        lines += _header(bool(pair.duration_s), assumed)
+        lines += _header(bool(pair.duration_s))
         if not pair.duration_s:
             guesses.append("untimed")
     elif end.name != pair.name:
@@ -91,7 +92,7 @@ def _move(facts: PairFacts, velocity: np.ndarray) -> tuple[np.ndarray, np.ndarra
     if facts.step.is_repeated:
         return motion, velocity, ""
     camera = facts.camera
-    distance_m = facts.step.travel.distance_m
+    distance_m = facts.travel.distance_m
     duration = facts.step.travel.duration_s or 1.0
     guess = ""
     if camera is not None:
@@ -106,14 +107,11 @@ def _move(facts: PairFacts, velocity: np.ndarray) -> tuple[np.ndarray, np.ndarra
     return motion, velocity, guess
 
 
-def _header(is_timed: bool, assumed: str) -> list[str]:
-    lines = [
+def _header(is_timed: bool) -> list[str]:
+    return [
         f"# {'time_s' if is_timed else 'frame'} x y z qx qy qz qw",
         "# The camera's pose in meters, in the first camera's axes: right, down and ahead.",
     ]
-    if assumed:
-        lines.append(f"# assumed: {assumed}")
-    return lines
 
 
 def _format_guess(kind: str) -> str:

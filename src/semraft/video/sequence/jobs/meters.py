@@ -1,0 +1,44 @@
+"""The scale of a job: its camera from a known speed, and what it does if the scale is unknown."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from semraft.geometry.camera import Camera
+from semraft.system.notices import inform, option, warn
+from semraft.video.sequence.calibration.automatic import find_camera
+from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.calibration.known_speed import apply_known_speed, check_known_speed
+from semraft.video.sequence.calibration.stated import describe_unknown_scale
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.job_options import JobOptions
+
+ONLY_METERS = frozenset({"depth", "trajectory"})
+"""The formats that are empty without a scale."""
+WITH_METERS = ONLY_METERS | {"pairs", "objects", "report"}
+
+
+def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOptions) -> JobOptions:
+    """Replace the known speed and the camera's options by the camera that they give on the first input."""
+    if options.known_speed is None:
+        return options
+    clip = Clip(paths, options, name)
+    if (first := next(clip.frame_pairs.pairs, None)) is None:
+        raise ValueError(f"{option('known_speed')} needs a drive, but {paths[0]} has no pair of frames")
+    footage = Footage.of(clip, clip.sequence_of(first), beyond_cut=True)
+    check_known_speed(options.known_speed, footage, paths[0])
+    camera = find_camera(clip, first, options, is_drive=True)
+    camera = apply_known_speed(camera, footage, options.known_speed, options.mask_for(first.image1.shape[:2]))
+    unstated = dict.fromkeys(("known_speed", "intrinsics", "field_of_view", "fisheye", "camera_height"))
+    return replace(options, camera=camera, **unstated)  # type: ignore[arg-type]
+
+
+def report_unknown_scale(camera: Camera, options: JobOptions, is_drive: bool) -> None:
+    """Say how to get meters if an output lacks them, and raise a ValueError if every output is empty."""
+    formats = set(options.formats)
+    if formats and formats <= ONLY_METERS and options.overlay is None:
+        raise ValueError(describe_unknown_scale(camera, f"{option('formats')} {min(formats)} would be empty"))
+    line = describe_unknown_scale(camera)
+    if formats & ONLY_METERS:
+        warn(line)
+    elif "objects" in formats or (is_drive and (options.overlay is not None or formats & WITH_METERS)):
+        inform(line)

@@ -1,0 +1,164 @@
+"""Results in meters need a known scale. All other results do not."""
+
+import json
+import re
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.cli.main import run
+from semraft.data.files.pictures import read_image, write_image
+from semraft.data.frames import Cut
+from semraft.drive.camera.state import Step
+from semraft.drive.camera.travel import Travel
+from semraft.drive.hints import Hints
+from semraft.drive.known_scale import measured_travel
+from semraft.results.report.drive_index import read_summary
+from semraft.storage.table_rows import read_table
+from semraft.video.sequence.writers.captions import caption_pair
+from tests.helpers import REAL_DATA, needs_real_data
+from tests.unit.drive.camera_parameters.camera_files import camera_for
+from tests.unit.inference.corridor import corridor
+from tests.unit.video.sequence.drives import drive_pairs, turning_pairs, write_folder
+from tests.unit.video.sequence.pair_facts import facts_of
+
+STATED = {"field_of_view": 80, "camera_height": 1.3}
+
+
+@pytest.mark.parametrize(
+    ("speed_m_s", "own_std", "scale_std", "is_known"),
+    [
+        (20, 0.05, 0.0, True),
+        (20, 0.05, 0.07, True),
+        (20, 0.08, 0.09, False),
+        (20, 0.02, 0.15, False),
+        (0.5, 0.02, 0.3, False),
+        (0, 0.02, 0.3, True),
+    ],
+)
+def test_the_lens_and_the_height_count_in_the_limit(speed_m_s, own_std, scale_std, is_known):
+    travel = Travel(
+        distance_m=speed_m_s, distance_std_m=own_std * speed_m_s, duration_s=1.0, scale_std=scale_std
+    )
+    assert measured_travel(Step(Hints(), travel=travel)).speed_m_s == (speed_m_s if is_known else None)
+
+
+def test_the_overlay_shows_no_speed_without_a_scale():
+    def captions(**camera):
+        return [
+            caption.text
+            for caption in caption_pair(facts_of()._replace(lens=camera_for((40, 60), **camera)), True)
+        ]
+
+    assert captions(**STATED) == ["14 km/h"]
+    assert captions(field_of_view=80) == captions(camera_height=1.3) == []
+
+
+def follow(**options):
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=20, **options)
+    return [stream.push(pair.sample.image1, pair.sample.instances1) for pair in turning_pairs()][-1]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("independent", [False, True])
+def test_a_stream_keeps_all_but_the_meters_without_a_scale(independent):
+    known, unknown = follow(**STATED, independent=independent), follow(independent=independent)
+    assert any(motion.distance_m for motion in known.objects)
+    assert (unknown.speed_m_s, unknown.speed_std_m_s, unknown.distance_m) == (None, None, None)
+    assert np.isnan(unknown.depth_m).all()
+    assert not any(motion.distance_m or motion.speed_m_s for motion in unknown.objects)
+    assert any(motion.time_to_collision_s for motion in unknown.objects)
+    assert np.abs(unknown.flow - known.flow).mean() < 0.1
+
+
+def test_a_stream_with_a_height_asks_for_the_lens():
+    with pytest.warns(semraft.SemraftWarning, match="field_of_view"):
+        semraft.Stream(semraft.load(), camera_height=1.3).push(drive_pairs()[0].sample.image1)
+
+
+@pytest.fixture(scope="module")
+def frames(tmp_path_factory):
+    """A drive at 36 km/h."""
+    return write_folder(tmp_path_factory.mktemp("scale") / "in", corridor("clean", 17).frames[:9])
+
+
+def predict(frames, out, options):
+    return run(f"predict {frames} --out {out} --fast --frames-per-s 20 {options}".split())
+
+
+@pytest.mark.extended
+def test_no_file_of_a_job_has_guessed_meters_and_one_line_names_the_options(frames, tmp_path, capsys):
+    assert predict(frames, tmp_path, "--field-of-view 80 --formats pairs depth trajectory report") == 0
+    printed = "".join(capsys.readouterr())
+    (line,) = (line for line in printed.splitlines() if "--camera-height" in line)
+    assert "--known-speed" in line
+    assert "km/h" not in printed
+    rows = read_table(tmp_path / "in_pairs.csv")
+    assert all(row["yaw_deg"] and not (row["speed_m_s"] or row["speed_std_m_s"]) for row in rows)
+    assert np.isnan([np.load(file) for file in tmp_path.glob("*_depth.npy")]).all()
+    assert (tmp_path / "in_trajectory.txt").read_text("utf-8").count("\n") == 1
+    summary = read_summary(tmp_path / "in_report.html")
+    assert (summary.distance_m, summary.mean_km_h, summary.closest_m) == (None, None, None)
+
+
+@pytest.mark.extended
+def test_a_job_that_would_write_only_empty_files_is_refused(frames, tmp_path, capsys):
+    assert predict(frames, tmp_path / "out", "--formats depth trajectory") == 2
+    assert "--known-speed" in capsys.readouterr().err.splitlines()[-1]
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.extended
+def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(frames, tmp_path, capsys):
+    assert predict(frames, tmp_path, "--known-speed 0.2 45 --frames 4 8") == 0
+    speeds_km_h = [3.6 * float(row["speed_m_s"]) for row in read_table(tmp_path / "in_pairs.csv")]
+    assert speeds_km_h == pytest.approx([45] * 4, rel=0.1)
+    printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", capsys.readouterr().out, re.MULTILINE)[1])
+    assert printed_km_h == pytest.approx(np.mean(speeds_km_h), abs=0.51)
+
+
+@needs_real_data
+@pytest.mark.extended
+def test_a_known_speed_of_a_real_drive_serves_another_range(tmp_path):
+    options = {"formats": ["pairs"], "fast": True, "cut": Cut(60, 64)}
+    video = REAL_DATA / "dashcams/freeway.mp4"
+    semraft.predict_files(semraft.load(), video, tmp_path, known_speed=(1, 100), **options)
+    truth = [float(row["speed_m_s"]) for row in read_table(REAL_DATA / "dashcams/freeway_speed.csv")[60:64]]
+    speeds = [float(row["speed_m_s"]) for row in read_table(tmp_path / "freeway_pairs.csv")]
+    assert speeds == pytest.approx(truth, rel=0.08)
+
+
+@pytest.mark.extended
+def test_the_color_images_of_a_sequence_share_one_recorded_scale(frames, tmp_path):
+    assert predict(frames, tmp_path, "--formats npy color --frames 0 3") == 0
+    scale_px = json.loads((tmp_path / "in_settings.json").read_text("utf-8"))["color_scale_px"]
+    for number in range(3):
+        expected = semraft.flow_to_image(np.load(tmp_path / f"f{number}.npy"), max_px=scale_px)
+        np.testing.assert_array_equal(read_image(tmp_path / f"f{number}_flow.png"), expected)
+
+
+@pytest.mark.extended
+def test_a_camera_at_rest_is_pale(tmp_path):
+    image = corridor().frames[0]
+    noisy = image + np.random.default_rng(0).normal(0, 1.5, image.shape)
+    files = [tmp_path / "1.png", tmp_path / "2.png"]
+    for file, frame in zip(files, (image, noisy.round().clip(0, 255).astype(np.uint8)), strict=True):
+        write_image(file, frame)
+    semraft.predict_files(semraft.load(), files, tmp_path / "out", formats=["color"])
+    assert np.percentile(read_image(tmp_path / "out/1_flow.png").min(axis=2), 5) > 200
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("condition", "model"), [("lens130", "equidistant"), ("clean", "plumb_bob")])
+def test_the_frames_decide_whether_a_wide_angle_is_a_fisheye(tmp_path, condition, model):
+    folder = write_folder(tmp_path / "in", corridor(condition, 5).frames)
+    camera = semraft.calibrate(folder, field_of_view=130, camera_height=1.3)
+    assert (camera.model, camera.scale_std) == (model, 0)
+
+
+def test_a_wide_angle_has_no_scale_if_the_frames_show_no_edges(tmp_path):
+    noise = np.random.default_rng(0).integers(100, 110, (2, 96, 160, 3), np.uint8)
+    with pytest.warns(semraft.SemraftWarning, match="fisheye .* intrinsics"):
+        camera = semraft.calibrate(write_folder(tmp_path / "in", noise), field_of_view=130, camera_height=1.3)
+    assert not camera.has_scale
