@@ -2,8 +2,8 @@
 
 Every reader raises FileNotFoundError for a missing file and DamagedFile for a file with unexpected content.
 Invalid arguments raise ValueError. The size of an image is read from its header before it is decoded: for PNG
-by `png`, for JPEG by `jpeg`, for PPM and PGM as in netpbm's ppm(5) and pgm(5), and for BMP and WebP by
-Pillow. Other formats are rejected, even if OpenCV supports them.
+by `png`, for PPM and PGM as in netpbm's ppm(5) and pgm(5), and for JPEG, BMP and WebP by Pillow.
+Other formats are rejected, even if OpenCV supports them.
 """
 
 import io
@@ -20,9 +20,10 @@ from jaxtyping import Int32, Integer, Shaped, UInt8, UInt16
 from PIL.BmpImagePlugin import BmpImageFile
 from PIL.Image import DecompressionBombError
 from PIL.ImageFile import ImageFile
+from PIL.JpegImagePlugin import JpegImageFile
 from PIL.WebPImagePlugin import WebPImageFile
 
-from semraft.data.files import jpeg, png
+from semraft.data.files import png
 from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
@@ -31,6 +32,8 @@ from semraft.storage.paths import user_path
 from semraft.storage.records import read_bytes
 
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")
+JPEG_SIGNATURE = b"\xff\xd8"
+_JPEG_END = b"\xff\xd9"
 MAX_JPEG_PIXELS = 512
 """Maximum number of pixels per byte of a JPEG file. Each 8x8 block needs at least one bit."""
 JPEG_MASK = "is a JPEG file, whose compression changes the labels: export the masks again as PNG files"
@@ -120,12 +123,12 @@ def grid_of(path: Path, data: bytes) -> Grid:
     if pnm_header := _PNM.match(data):
         grid = Grid((int(pnm_header[3]), int(pnm_header[2])), UPRIGHT)
         max_pixels = 8 * len(data)
-    elif data.startswith(jpeg.SIGNATURE):
-        size, exif, _ = jpeg.parse_header(path, data)
-        grid = Grid(size, orientation_in(exif))
+    elif data.startswith(JPEG_SIGNATURE):
+        grid = _parse_header(path, io.BytesIO(data), JpegImageFile)
         max_pixels = MAX_JPEG_PIXELS * len(data)
     elif data.startswith(b"BM") or data[:4] + data[8:12] == b"RIFFWEBP":
-        grid = _parse_header(path, data, BmpImageFile if data.startswith(b"BM") else WebPImageFile)
+        reader = BmpImageFile if data.startswith(b"BM") else WebPImageFile
+        grid = _parse_header(path, io.BytesIO(data), reader)
         max_pixels = MAX_PIXELS  # Run-length coding has no lower size limit.
     else:
         raise DamagedFile(path, f"starts with {data[:8]!r}, so it is not PNG, JPEG, PPM, PGM, BMP or WebP")
@@ -139,15 +142,22 @@ def _png_grid(chunks: png.Chunks) -> Grid:
     return Grid(png.header_of(chunks).size, orientation_in(exif))
 
 
-def _parse_header(path: Path, data: bytes, reader: type[ImageFile]) -> Grid:
+def _parse_header(path: Path, file: io.BytesIO, reader: type[ImageFile]) -> Grid:
     """Read a header with one of Pillow's classes. `Image.open` would apply Pillow's own size limit first."""
     try:
-        image = reader(io.BytesIO(data))
+        image = reader(file)
     except DecompressionBombError as error:  # The class for WebP applies that limit itself.
         raise DamagedFile(path, f"is too large: an image must have 1 to {MAX_PIXELS:,} pixels") from error
     except (SyntaxError, ValueError, OSError, struct.error) as error:
         raise DamagedFile(path, f"cannot be decoded, because it is truncated or corrupt: {error}") from error
     return Grid((image.height, image.width), orientation_in(image.info.get("exif", b"")))
+
+
+def _is_truncated_jpeg(path: Path, data: bytes) -> bool:
+    """Return whether the scans have no end. Any bytes may follow that end, such as a phone's short video."""
+    file = io.BytesIO(data)
+    _parse_header(path, file, JpegImageFile)  # The header may hold a thumbnail with an end marker.
+    return data.rfind(_JPEG_END, file.tell()) < 0
 
 
 def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
@@ -194,7 +204,7 @@ def _decode_stored(
         if (header.depth, header.color_type) == (8, png.RGB):
             return stored_pixels(path, chunks, choose)
     # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
-    if data.startswith(jpeg.SIGNATURE) and jpeg.is_truncated(path, data):
+    if data.startswith(JPEG_SIGNATURE) and _is_truncated_jpeg(path, data):
         raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
     image = decode(path, data, flags)
@@ -214,7 +224,7 @@ def holds_ids(path: Path | str) -> bool:
     path = Path(path)
     with path.open("rb") as file:
         head = file.read(png.HEAD_BYTES)
-    if head.startswith(jpeg.SIGNATURE):
+    if head.startswith(JPEG_SIGNATURE):
         raise DamagedFile(path, JPEG_MASK)
     if (header := png.peek_header(head)) is None:
         raise DamagedFile(path, "is not a PNG file" if head else "is empty (0 bytes)")

@@ -8,9 +8,9 @@ from typing import Literal
 import cv2
 import numpy as np
 
-from semraft.data.files import jpeg, png
+from semraft.data.files import png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
-from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
+from semraft.data.files.pictures import JPEG_SIGNATURE, holds_ids, read_full_depth, read_ids
 from semraft.inference.objects.checks import check_edges
 from semraft.inference.objects.instances import number_values, split_into_parts
 from semraft.inference.objects.readers.class_scores import as_stack, without_batch_axes
@@ -87,7 +87,7 @@ def is_lossy(path: Path) -> bool:
     """Return whether a file is a JPEG image, or a WebP image with lossy compression."""
     data = read_bytes(path)
     if data[:4] + data[8:12] != b"RIFFWEBP":
-        return data.startswith(jpeg.SIGNATURE)
+        return data.startswith(JPEG_SIGNATURE)
     start = 12
     while start < len(data) and data[start : start + 4] != b"VP8L":  # The chunk of a lossless image.
         length = int.from_bytes(data[start + 4 : start + 8], "little")
