@@ -14,7 +14,7 @@ CASES = st.sampled_from([str, str.upper, str.title])
 FORMS = st.fixed_dictionaries(
     {
         "delimiter": st.sampled_from(",;\t"),
-        "encoding": st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252"]),
+        "encoding": st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "cp1252"]),
         "line_end": st.sampled_from(["\n", "\r\n", "\r"]),
         "quoting": st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]),
         "header_case": CASES,

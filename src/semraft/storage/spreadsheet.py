@@ -1,47 +1,39 @@
 """Support for spreadsheets: decoding of text files, and escaping of cells that look like formulas."""
 
-import codecs
 import csv
 import io
 import re
 from collections.abc import Iterable
 from decimal import Decimal
 
+from charset_normalizer import from_bytes
+
 Cell = str | int | float | Decimal
 _FORMULA = re.compile(r"'*[=+\-@\t\r]")
 """Matches text that a spreadsheet would interpret as a formula, even if it is already escaped."""
-_BYTE_ORDER_MARKS = {
-    codecs.BOM_UTF32_LE: "utf-32",  # It begins with the mark of UTF-16, so it has to come first.
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-    codecs.BOM_UTF8: "utf-8-sig",
-}
+_ENCODINGS = ["utf_8", "utf_16", "cp1252"]
 _WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 """Signatures of .xlsx and .ods files, and of .xls files."""
 
 
-def decode_text(content: bytes) -> tuple[str, str]:
-    """Decode UTF-8, UTF-16, UTF-32 or Windows-1252, and return the text and the name of the codec.
+def decode_text(content: bytes) -> str:
+    """Decode UTF-8, Windows-1252, or UTF-16 with its byte-order mark.
 
     Raises:
         ValueError: If the content is not text in any of these encodings.
     """
     if content.startswith(_WORKBOOKS):
         raise ValueError("is a workbook, not a text file: save it as CSV")
-    encodings = [name for mark, name in _BYTE_ORDER_MARKS.items() if content.startswith(mark)][:1]
-    # In UTF-16, every other byte of ASCII text is zero.
-    if not encodings and content.count(0) > len(content) / 8:
-        encodings = ["utf-16-le" if content[1::2].count(0) > content[::2].count(0) else "utf-16-be"]
-    for encoding in encodings or ("utf-8", "cp1252"):
-        try:
-            text = content.decode(encoding)
-        except UnicodeDecodeError:
-            continue
-        if "\0" not in text:
-            return text.replace("\ufeff", "").removesuffix("\x1a"), encoding
-    cause = "contains NUL bytes, so it " if b"\0" in content and not encodings else ""
-    raise ValueError(f"{cause}is not text in UTF-8, UTF-16 or Windows-1252: save it as CSV in UTF-8")
+    # No chunk is rated as prose, because that takes some tables in valid UTF-8 for Windows-1252.
+    match = from_bytes(
+        content, steps=1, chunk_size=0, cp_isolation=_ENCODINGS, preemptive_behaviour=False
+    ).best()
+    if match is None or "\0" in str(match):
+        cause = "contains NUL bytes, so it " if b"\0" in content else ""
+        raise ValueError(
+            f"{cause}is not text in UTF-8, Windows-1252 or UTF-16 with a byte-order mark: save it in UTF-8"
+        )
+    return str(match).replace("\ufeff", "").removesuffix("\x1a")
 
 
 def format_csv(rows: Iterable[Iterable[Cell]], line_end: str = "\n") -> str:

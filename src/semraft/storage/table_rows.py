@@ -129,12 +129,9 @@ def notify_once(message: str) -> None:
 def read_lines(path: Path) -> list[str]:
     """Read the lines of a text file in any common encoding, each with its line ending."""
     try:
-        text, encoding = decode_text(path.read_bytes())
+        return split_lines(decode_text(path.read_bytes()))
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from error
-    if encoding == "cp1252":
-        notify_once(f"{path} is not UTF-8 and is read as Windows-1252")
-    return split_lines(text)
 
 
 def split_lines(text: str) -> list[str]:

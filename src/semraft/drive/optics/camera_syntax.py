@@ -45,7 +45,7 @@ def read_text(path: Path) -> str:
         if re.match(pattern, content):
             raise _unsupported(name)
     try:
-        return decode_text(content)[0]
+        return decode_text(content)
     except ValueError:
         raise ValueError("the file is not text") from None
 

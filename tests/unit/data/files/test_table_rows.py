@@ -60,6 +60,7 @@ def test_harmless_oddities_change_nothing(text, tmp_path):
     [
         (b"PK\x03\x04\0\0", "workbook"),
         (b"\x89PNG\0\0\0", "not text"),
+        ("image1,image2\na,b".encode("utf-16-le"), "byte-order mark"),
         (b"frame1,image2\na,b\n", "image1.*frame1"),
     ],
 )

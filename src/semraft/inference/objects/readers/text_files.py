@@ -43,7 +43,7 @@ def read_user_text(path: Path) -> str:
     with as_damaged(path):
         if path.suffix.lower() in (".xml", ".zip"):
             raise ValueError(NOT_XML)
-        return decode_text(path.read_bytes())[0]
+        return decode_text(path.read_bytes())
 
 
 def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = None) -> DetectionFile:
