@@ -26,6 +26,13 @@ from semraft.data.frames.video import WHOLE, Cut
 from semraft.sample import DamagedFile, Image
 from semraft.system.notices import option
 
+_ORDERED_WORDS = (
+    ("before pre prev previous earlier old", "cur curr current now", "after post next later new"),
+    ("first one start begin source src from", "second two end last target tgt dst to next"),
+    ("a", "b"),
+)
+"""Words that name the frames of a pair, from the earlier to the later ones."""
+
 
 def name_files(paths: Sequence[Path]) -> list[str]:
     """Name files by their stems. A repeated stem gets the suffix `_2`, `_3` and so on."""
@@ -67,13 +74,9 @@ def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> 
     unnumbered = {path for path in images if not re.search(r"\d", path.stem)}
     stereo = any(re.search("left|right", path.stem, re.IGNORECASE) for path in images)
     if not sequences and len(images) == 2 and unnumbered and not stereo:
-        sequences = [[(images[0], images[1])]]
-        numbered = [[(NumberedFrame(0, images[0]), NumberedFrame(1, images[1]))]]
-        first, second = (path.relative_to(folder) for path in images)
-        pair_source.notices.append(
-            f"the names in {folder} do not number the frames, so the flow leads from {first} to {second}: "
-            "pass both files to choose their order"
-        )
+        first, second = _order_by_words(*images) or images
+        sequences = [[(first, second)]]
+        numbered = [[(NumberedFrame(0, first), NumberedFrame(1, second))]]
     pair_source.times_s, pair_source.origins_s, pair_source.timing, unread_lists = time_files(
         numbered, frames_per_s
     )
@@ -115,6 +118,34 @@ def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> 
         [(names[path1], path1, names[path2], path2) for path1, path2 in pairs], pair_source
     )
     return pair_source
+
+
+def require_order(pair_source: FramePairs) -> None:
+    """Raise a ValueError if a folder's only pair has names that do not show which frame comes first."""
+    for path1, path2 in pair_source.files[:1]:
+        are_numbered = all(re.search(r"\d", path.stem) for path in (path1, path2))
+        if not (are_numbered or _order_by_words(path1, path2)):
+            raise ValueError(
+                f"the names of {path1} and {path2} do not show their order: pass both files, the earlier "
+                "one first"
+            )
+
+
+def _order_by_words(path1: Path, path2: Path) -> tuple[Path, Path] | None:
+    """Order two images by the words in which their paths differ, if these are known."""
+    words1, words2 = (_list_words(path.with_suffix("").as_posix()) for path in (path1, path2))
+    for order in _ORDERED_WORDS:
+        ranks1, ranks2 = (
+            {rank for rank, synonyms in enumerate(order) if differing.intersection(synonyms.split())}
+            for differing in (words1 - words2, words2 - words1)
+        )
+        if len(ranks1) == len(ranks2) == 1 and ranks1 != ranks2:
+            return (path1, path2) if min(ranks1) < min(ranks2) else (path2, path1)
+    return None
+
+
+def _list_words(text: str) -> set[str]:
+    return {word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", text)}
 
 
 def _number_files(

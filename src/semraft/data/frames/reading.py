@@ -18,6 +18,7 @@ from semraft.data.frames.image_files import (
     name_files,
     name_frames,
     read_pairs,
+    require_order,
 )
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import MAX_PAIR_S, Timing
@@ -79,7 +80,9 @@ def open_pairs(
         pair_source.pairs = read_pairs([_with_names(pair_source, *inputs)], pair_source)
         return pair_source
     if len(inputs) == 1 and inputs[0].is_dir():
-        return folder_pairs(inputs[0], frames_per_s, cut)
+        pair_source = folder_pairs(inputs[0], frames_per_s, cut)
+        require_order(pair_source)
+        return pair_source
     raise _unknown_inputs("two images", inputs)
 
 

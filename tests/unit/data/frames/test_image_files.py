@@ -1,15 +1,31 @@
 """The pairs of a folder of images."""
 
+import pytest
+
 from semraft.data.files.pictures import write_image
+from semraft.data.frames import frame_pairs, single_frames
 from semraft.data.frames.image_files import folder_pairs
 from tests.unit.data.streets import frame
 
 
-def test_the_order_of_two_images_without_numbers_is_reported(tmp_path):
-    write_image(tmp_path / "before.png", frame(0, 0))
-    write_image(tmp_path / "after.png", frame(0, 1))
-    (notice,) = folder_pairs(tmp_path, None).notices
-    assert "from after.png to before.png" in notice
+@pytest.mark.parametrize(
+    "names",
+    ["before after", "prev next", "previous current", "current next", "PrevFrame CurrFrame", "img_a img_b"],
+)
+def test_words_order_two_images_without_numbers(names, tmp_path):
+    files = tuple(tmp_path / f"{name}.png" for name in names.split())
+    for number, file in enumerate(files):
+        write_image(file, frame(0, number))
+    pairs = frame_pairs([tmp_path])
+    assert (pairs.files, pairs.notices) == ([files], [])
+
+
+def test_two_images_whose_names_show_no_order_must_be_listed(tmp_path):
+    for number, name in enumerate(("street", "bridge")):
+        write_image(tmp_path / f"{name}.png", frame(0, number))
+    with pytest.raises(ValueError, match=r"bridge\.png and .*street\.png .*order"):
+        frame_pairs([tmp_path])
+    assert single_frames([tmp_path]).count == 2
 
 
 def test_a_measurement_that_reverses_the_frame_numbers_is_reported(tmp_path):
