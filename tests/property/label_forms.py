@@ -22,6 +22,7 @@ AMBIGUOUS = {
     "scores like ids": "Scores of few flat levels without a slope, or in 8 bits and weak, are also ids.",
     "unknown classes": "The table, the scale, or the place of void or of the background is not stated.",
     "rival columns": "Two columns have equally explicit titles, and the values of both fit.",
+    "corners or centers": "The columns are called x and y, and no box shows what they mean.",
     "unusable boxes": "The boxes are not in the frame's pixels, or all their scores are too low.",
 }
 """The only forms that may give a message in place of the right objects."""
@@ -400,6 +401,7 @@ def change_units(street, choices):
 
 def box_files(street, choices):
     write, _ = box_forms.FORMS[choices.pick(*box_forms.FORMS)]
+    choices.mark("corners or centers", choices.has("x and y as corners", "x and y as centers"))
     score = choices.pick(0.9, 0.9, 0.1)
     choices.mark("unusable boxes", score < 0.25)
     boxes = change_units(street, choices).tolist()

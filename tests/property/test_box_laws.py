@@ -56,7 +56,7 @@ def test_files(form, tmp_path):
         for name, text in write(rows).items():
             (tmp_path / name).write_text(text)
         with warnings.catch_warnings():
-            warnings.filterwarnings("ignore", ".*(x and y are taken|unusual for traffic)")
+            warnings.filterwarnings("ignore", ".*unusual for traffic")
             source = open_for_video(tmp_path, FRAMES + 1)
         for frame in range(FRAMES):
             assert_same(source.instances(frame, FRAME), [row for row in rows if row[0] == frame], kept)

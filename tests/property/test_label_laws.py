@@ -43,8 +43,7 @@ def try_seed(form, seed):
     labels = form(street, choices)
     with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", SemraftWarning)
-        # These warnings excuse nothing.
-        warnings.filterwarnings("ignore", ".*(masks are resized|columns are not used)")
+        warnings.filterwarnings("ignore", ".*columns are not used")  # This warning excuses nothing.
         objects = deliver(labels.objects, Path(folder), choices.pick)
         try:
             found = to_instances(objects, SIZE, KnownTable(labels.table))

@@ -1,7 +1,7 @@
 """Labels that are stored as masks: the choice of their files, the image of each, and their classes."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -85,9 +85,12 @@ def name_classes(
     if not stated.label_channel:
         _require_one_encoding(folder, sorted(set(masks.files.values())))
     list_of = {} if stated.label_table else find_lists(masks.files.values(), files)
-    lists = {path: read_name_list(folder / path) for path in sorted(set(list_of.values()))}
+    members: dict[Path, list[Path]] = defaultdict(list)
+    for mask, path in list_of.items():
+        members[path].append(folder / mask)
+    lists = {path: read_name_list(folder / path, _read_used_ids(members[path])) for path in sorted(members)}
     if len(set(lists.values())) > 1:
-        _convert_by_own_lists(folder, masks, list_of, lists, stated)
+        _convert_by_own_lists(folder, masks, list_of, members, lists, stated)
         return
     has_val = any(splits[image] == "val" for image in masks.files)  # Otherwise `test` replaces it.
     counted = sorted({mask for image, mask in masks.files.items() if splits[image] != "test" or not has_val})
@@ -106,6 +109,12 @@ def name_classes(
     if stated.label_table:
         _require_fitting_table(classes, count_values(classes, content), unlisted_values(classes, content))
     masks.classes = complete_classes(classes, content, masks.name)
+
+
+def _read_used_ids(masks: Sequence[Path]) -> Iterator[int]:
+    """Yield the ids in some masks, which are read only when the first id is needed."""
+    content = count_labels(with_progress(masks, "counting classes"))
+    yield from np.flatnonzero(content.ids.whole[:IGNORE_LABEL]).tolist()
 
 
 def _require_one_encoding(folder: Path, masks: Sequence[Path]) -> None:
@@ -211,6 +220,7 @@ def _convert_by_own_lists(
     folder: Path,
     masks: LabelSet,
     list_of: Mapping[Path, Path],
+    members: Mapping[Path, Sequence[Path]],
     lists: Mapping[Path, NameList],
     stated: Stated,
 ) -> None:
@@ -218,9 +228,6 @@ def _convert_by_own_lists(
     without_list = [mask for mask in masks.files.values() if mask not in list_of]
     masks.notes += note_on("masks that are left out, because they have no list of names", without_list)
     masks.files = {image: mask for image, mask in masks.files.items() if mask in list_of}
-    members: dict[Path, list[Path]] = defaultdict(list)
-    for mask in masks.files.values():
-        members[list_of[mask]].append(folder / mask)
     tables = {}
     for path in with_progress(lists, "counting classes"):
         content = count_labels(with_progress(members[path], "counting classes"))

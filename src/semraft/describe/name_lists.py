@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.data.labels.class_names import read_class_names
 from semraft.data.labels.class_table import color_text, read_color, read_id
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL
-from semraft.storage.class_names import read_class_names
 from semraft.storage.table_rows import Row, find_header, read_lines, rows_below
 
 FILE_NAMES = (
@@ -46,13 +46,15 @@ def find_lists(masks: Iterable[Path], files: Sequence[Path]) -> dict[Path, Path]
     return {mask: path for mask, path in nearest.items() if path}
 
 
-def read_name_list(path: Path) -> NameList:
+def read_name_list(path: Path, used: Iterable[int] = ()) -> NameList:
     """Read a table with a header, or a text file with a name and optionally a color on each line.
+
+    `used` are the ids in the masks, which decide how an ambiguous text file is read.
 
     Raises:
         ValueError: If a line is invalid, or an id has two names. The message names the line.
     """
-    rows = list(_table_rows(path) if path.suffix.lower() == ".csv" else _text_rows(path))
+    rows = list(_table_rows(path) if path.suffix.lower() == ".csv" else _text_rows(path, used))
     if not rows:
         raise ValueError(f"{path}: names no class: export the labels again, or leave it out with --ignore")
     has_ids = any(row.get("id") for row in rows)
@@ -84,9 +86,9 @@ def _table_rows(path: Path) -> Iterator[Row]:
         yield row._replace(values=row.values | {"name": row.values[title], "id": number})
 
 
-def _text_rows(path: Path) -> Iterator[Row]:
-    entries = read_class_names(path)
-    has_numbers = any(entry.is_numbered for entry in entries)
+def _text_rows(path: Path, used: Iterable[int]) -> Iterator[Row]:
+    entries = read_class_names(path, used)
+    has_numbers = any(entry.is_numbered or entry.number != at for at, entry in enumerate(entries))
     for entry in entries:
         values = {"name": entry.name, "color": entry.color, "id": str(entry.number) if has_numbers else ""}
         yield Row(f"{path} line {entry.line}", values)

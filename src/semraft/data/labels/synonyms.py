@@ -79,6 +79,11 @@ def is_scenery(name: str) -> bool:
     return name.lower().strip("_") in _NO_OBJECTS or common_class(name) not in (*RIGID, IGNORE_LABEL)
 
 
+def is_known(name: str) -> bool:
+    """Return whether a name means one of the common classes, or a region to ignore."""
+    return common_class(name) != IGNORE_LABEL or is_scenery(name)
+
+
 def class_lookup(names: Mapping[int, str]) -> UInt8[np.ndarray, " N"]:
     """Return a table from the class ids of a model to the common class ids, with 255 for unknown names."""
     lookup = np.full(max(names) + 1, IGNORE_LABEL, np.uint8)

@@ -74,20 +74,25 @@ def _has_fringe(levels: np.ndarray) -> bool:
     return False
 
 
-def check_table(counts: IdCounts, table: IdTable, source: str) -> None:
-    """Warn if the ids of class maps contradict the table that the user has stated."""
+def check_table(counts: IdCounts, table: IdTable, source: str, is_first: bool) -> None:
+    """Check that the ids of class maps fit the table that the user has stated.
+
+    Raises:
+        ValueError: The first images of a source show other ids. A later frame may just be unusual.
+    """
     pixels = counts.whole
     void = count_classes(table)
     if pixels[void + 1 : IGNORE_LABEL].any():  # These ids raise an error when they are read.
         return
     things = pixels[[entry.id for entry in LABEL_TABLES[table] if entry.common in THINGS]].sum()
     has_background = all(2 * part[0] > part.sum() for part in (pixels, counts.upper))
-    if shift := find_shift(counts, table, (-1, 0, 1), lead=1):
-        issue = (
-            f"a void class in front seems to shift the ids: if so, pass `ids {'-' if shift > 0 else '+'} 1`"
-        )
-    elif contradiction(counts, table):
-        issue = f"the ids look like {recognize_table(counts)}: if so, state that table"
+    shift = find_shift(counts, table, (-1, 0, 1), lead=1)
+    if shift or contradiction(counts, table):
+        issue = f"the ids look like {recognize_table(counts)}: state that table"
+        if shift:
+            issue = f"a void class in front seems to shift the ids: pass `ids {'-' if shift > 0 else '+'} 1`"
+        if is_first:
+            raise ValueError(f"{option('label_table', table)} does not fit, because {issue}")
     elif has_background and 2 * things < pixels[1:].sum():
         issue = "it makes scenery of most of the labeled pixels: omit it for masks and object numbers"
     elif pixels[void] and shift is None:
@@ -143,6 +148,9 @@ def check_units(samples: Sequence[tuple[list[Detection], Size]]) -> None:
     size = samples[0][1]
     if all(boxes_in_frame(*sample).max() <= MAX_SPECK_PX for sample in samples):
         raise ValueError(f"the boxes are fractions of the frame: multiply them by {size[1]} and {size[0]}")
+    boxes = np.array([box.box for detections, _ in samples for box in detections if box.canvas is None])
+    if len(boxes) and (sides := boxes[:, 2:] - boxes[:, :2]).max() < MAX_METERS and (sides % 1).any():
+        raise ValueError(f"all boxes are smaller than {MAX_METERS} px: give them in pixels, not meters")
     inside = np.concatenate([_fractions_inside(*sample) for sample in samples])
     if (outside := np.mean(inside < 0.7)) > MAX_OUTSIDE_FRAC:
         message = f"{outside:.0%} of the boxes reach far {_describe_outside(size)}"

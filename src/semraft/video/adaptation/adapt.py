@@ -19,6 +19,7 @@ from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
 from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
+from semraft.inference.objects.readers.file_source import require_separate_labels
 from semraft.models.network import FlowNetwork
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.runs.find import resolve_checkpoint, spell_weights
@@ -48,7 +49,6 @@ from semraft.video.adaptation.request import (
     write_request,
 )
 from semraft.video.adaptation.targets import MIN_PAIRS, TABLE, refine_frames, write_tables
-from semraft.video.sequence.jobs.advice import report_shared_labels
 from semraft.video.sequence.jobs.clips import Clip, find_videos, videos_below
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import Intrinsics, convert_camera
@@ -182,7 +182,8 @@ def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> l
     for drive, source in zip(drives, (objects or [""]) * len(drives), strict=False):
         clips += [(Clip([path], options), source) for path in _list_inputs(Path(drive), options.home)]
     for source in dict.fromkeys(objects):
-        report_shared_labels(source, sum(used == source for _, used in clips))
+        inputs = [clip.frames(()) for clip, used in clips if used == source and objects.count(source) == 1]
+        require_separate_labels(source, inputs, options.object_options)
     if (count := sum(clip.frame_pairs.count for clip, _ in clips)) < MIN_PAIRS:
         raise ValueError(
             f"the drives have {count} pairs of consecutive frames, and at least {MIN_PAIRS} are needed to "

@@ -171,11 +171,21 @@ def test_the_gaps_of_every_video_are_reported_and_each_has_its_own_overlay(tmp_p
 
 
 @pytest.mark.extended
-def test_one_table_of_boxes_for_several_videos_is_reported(tmp_path):
+def test_one_table_of_boxes_for_several_videos_is_rejected(tmp_path):
     videos = [write_clip(tmp_path / f"{name}.mp4", [frame(number) for number in range(3)]) for name in "ab"]
-    (tmp_path / "det.txt").write_text("".join(f"{n},1,10,10,20,20,1,-1,-1,-1\n" for n in (1, 2, 3)))
-    with pytest.warns(semraft.SemraftWarning, match="same labels"):
-        semraft.predict_files(Shift(), videos, tmp_path / "out", objects=tmp_path / "det.txt", fast=True)
+    (tmp_path / "labels").mkdir()
+    (tmp_path / "labels/det.txt").write_text("".join(f"{n},1,10,10,20,20,1,-1,-1,-1\n" for n in (1, 2, 3)))
+    for objects in (tmp_path / "labels", tmp_path / "labels/det.txt"):
+        with pytest.raises(ValueError, match=r"same labels to .*a\.mp4 and .*b\.mp4"):
+            semraft.predict_files(Shift(), videos, tmp_path / "out", objects=objects, fast=True)
+    assert not (tmp_path / "out").exists()
+    rows = "".join(
+        f"{name}_00000{n}.png,{left},10,40,30\n" for name, left in (("a", 8), ("b", 16)) for n in (0, 1)
+    )
+    (tmp_path / "named.csv").write_text(f"filename,x1,y1,x2,y2\n{rows}")
+    options = {"objects": tmp_path / "named.csv", "fast": True, "formats": ["objects"]}
+    semraft.predict_files(Shift(), videos, tmp_path / "out", **options)
+    assert [read_table(tmp_path / f"out/{name}_objects.csv")[0]["left"] for name in "ab"] == ["8", "16"]
 
 
 def test_a_rejected_pair_has_no_moving_fraction(tmp_path):

@@ -111,16 +111,14 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
                 frame = _frame_of(cells, columns)
                 source = " ".join(cells[columns[name]] for name in ("video", "image") if name in columns)
                 detections = frames.setdefault(frame, [])
-                track = -1
                 if has_box(cells, columns):
                     box = parse_row(cells, columns)[1]._replace(is_tight=choice.is_own)
                     detections.append(_with_outline(box, row, choice.of_box))
-                    track = box.track
                 if choice.is_own:
                     names[frame] = str(row["name"])
                 if source:
-                    sourced.append(SourcedRow(place, source, frame, track))
-        warning = "; ".join(filter(None, (*choice.notices, check_one_sequence(sourced))))
+                    sourced.append(SourcedRow(place, source, frame))
+        check_one_sequence(sourced)
     if not frames and not choice.is_own:
         return DetectionFile("", {None: []})
     unknown = (title.strip() for title in titles if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
@@ -131,7 +129,7 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
         first_number=0 if choice.is_own else None,
         has_plain_xy=columns.keys() >= {"x", "width"} and not choice.has_proven_corner,
         unused=unused,
-        warning=warning,
+        warning="; ".join(choice.notices),
         frame_names=names if choice.is_own else None,
     )
 

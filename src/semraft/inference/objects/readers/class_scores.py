@@ -96,9 +96,7 @@ def cut_masks(stack: np.ndarray) -> list[np.ndarray]:
     levels = _find_flat_levels(stack, cut)
     lowest = min(levels.values(), default=1)
     are_divided = lowest < 0.5 and stack.max() < 0.5 and find_scale(np.unique([*levels.values()]))
-    if are_divided:
-        warn("objects: the masks seem to be divided, as by 255: pass them as bools or integers")
-    elif lowest <= 0.5:
+    if lowest <= 0.5 and not are_divided:
         warn(f"objects: a mask of {lowest:.2g} is left out as improbable: to keep it, pass `masks > 0`")
     for at, level in levels.items():
         if are_divided or level >= 1:

@@ -1,6 +1,7 @@
 """The choice among columns that may have the same meaning.
 
 A column whose values do not fit that meaning is ignored. Among the others, the more explicit title wins.
+If neither titles nor values decide, the table is rejected.
 """
 
 from collections.abc import Iterator, Sequence
@@ -54,8 +55,10 @@ class Columns:
             if titles and (titles[0] in self.of_box or not _may_describe_images(cells, titles[0])):
                 self._rejected.update((name, title) for title in titles)
         if self._doubts:
-            finding = f"several columns have one meaning, and semraft uses {', '.join(self._doubts)}"
-            self.notices.insert(0, f"{finding}: rename the wrong ones")
+            raise ValueError(
+                f"the columns {', and '.join(self._doubts)} have one meaning, but other values: rename or "
+                "remove the wrong ones"
+            )
 
     def find(self, titles: tuple[str, ...], named: int | None) -> dict[str, int]:
         """Find the columns of a row. The column `named` holds the name of an image, whatever its title."""
@@ -75,7 +78,7 @@ class Columns:
         self._rejected.update((name, title) for title in self._cells if title != taken)
         for rival in rivals:
             if _differ(self._cells[taken], self._cells[rival]):
-                self._doubts.append(f"{taken!r} in place of {rival!r}")
+                self._doubts.append(f"{taken!r} and {rival!r}")
 
     def _choose_numbers(self, name: str) -> None:
         filled = [title for title in rank_titles(name, self._cells) if any(self._cells[title])]
@@ -98,10 +101,14 @@ class Columns:
         self._rejected.update(set(product(COORDINATES, self._cells)) - best.titles.items())
         corners = (option.corner for option in options if "x" not in option.titles)
         self.has_proven_corner = any(_agree(corner, best.corner) for corner in corners)
-        if rival := next((option for option in options[1:] if _are_rivals(best, option)), None):
+        self.has_proven_corner |= any(_is_centroid(best, option) for option in options[1:])
+        of_images = {option.titles[side] for option in options if option.is_like_image for side in SIZES[1]}
+        unfit = set() if best.is_tiny or not best.has_vague_size else of_images - set(best.titles.values())
+        others = (option for option in options[1:] if unfit.isdisjoint(option.titles.values()))
+        if rival := next((option for option in others if _are_rivals(best, option)), None):
             for taken, other in zip(best.titles.values(), rival.titles.values(), strict=True):
                 if taken != other:
-                    self._doubts.append(f"{taken!r} in place of {other!r}")
+                    self._doubts.append(f"{taken!r} and {other!r}")
         return list(best.titles.values())
 
     def _find_corners(self, has_other_box: bool) -> list[str]:
@@ -163,7 +170,8 @@ class _Boxes:
         """Whether the size has titles that also suit the image, or the object in meters."""
         self.is_tiny = self.has_vague_size and size.max(axis=1).min() < MAX_METERS
         self.is_like_image = self.has_vague_size and (size > start).all() and (size == size[:, :1]).all()
-        within_family = sum(map(_may_be_meters, start)), self.is_like_image, self.is_tiny, self.has_vague_size
+        self.starts_in_meters = sum(map(_may_be_meters, start))
+        within_family = self.starts_in_meters, self.is_like_image, self.is_tiny, self.has_vague_size
         self.rank = not self.are_pixels, np.sum(~is_filled), self.family, within_family, size.mean()
 
 
@@ -193,13 +201,39 @@ def _agree(coordinates1: np.ndarray, coordinates2: np.ndarray) -> bool:
     return not (np.abs(coordinates1 - coordinates2) > ROUNDING_PX).any()
 
 
+def _contains(boxes: _Boxes, points: np.ndarray) -> bool:
+    offsets = points - boxes.corner
+    return not ((offsets < -ROUNDING_PX) | (offsets > boxes.size + ROUNDING_PX)).any()
+
+
+def _is_centroid(best: _Boxes, other: _Boxes) -> bool:
+    """Return whether other columns hold a center inside each box, and not at the start of the box."""
+    return "center_x" in other.titles and _contains(best, other.start) and not _agree(other.start, best.start)
+
+
+def _is_other_point(best: _Boxes, other: _Boxes) -> bool:
+    """Return whether other columns start at a keypoint, a centroid or a position in the world."""
+    if other.starts_in_meters > best.starts_in_meters:
+        return True
+    if not _contains(best, other.start):
+        may_be_keypoints = keyword(best.titles.get("left", "")) == "x1" and _contains(other, best.center)
+        return "x" in other.titles and "x" not in best.titles and not may_be_keypoints
+    if "center_x" in best.titles:  # Either point may be the box's, and the other one a centroid.
+        return False
+    has_own_end = set(list(other.titles.values())[2:]).isdisjoint(best.titles.values())
+    return "center_x" in other.titles or not has_own_end or _contains(best, other.start + other.size)
+
+
 def _are_rivals(best: _Boxes, other: _Boxes) -> bool:
     """Return whether other columns give other boxes, although neither titles nor values rule them out."""
     is_mixed = best.family < other.family == MIXED
     if not (_agree(other.start, best.corner) or _agree(other.start, best.center)):
+        if _is_other_point(best, other):
+            return False
         borrows_corner = other.family != best.family and other.titles.get("right") in best.titles.values()
         return bool(other.are_pixels) and not (is_mixed or borrows_corner)
-    is_less_explicit = other.family == best.family and other.has_vague_size > best.has_vague_size
+    is_alike = other.family == best.family or "right" in best.titles
+    is_less_explicit = is_alike and other.has_vague_size > best.has_vague_size
     is_image_size = other.has_vague_size and not (other.size < best.center).any()
     is_plausible = other.are_pixels and not (is_mixed or is_less_explicit or is_image_size or other.is_tiny)
     return bool(is_plausible or best.is_tiny or best.is_like_image) and not _agree(other.size, best.size)

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 import numpy as np
@@ -10,6 +11,7 @@ import yaml
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import IMAGES
+from semraft.data.labels.class_names import read_class_names
 from semraft.inference.objects.checks import paint_checked
 from semraft.inference.objects.detections import (
     MAX_OBJECTS,
@@ -27,7 +29,6 @@ from semraft.inference.objects.readers.json_files import read_json_file
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, find_named_labels
 from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
 from semraft.sample import DamagedFile, spread
-from semraft.storage.class_names import read_class_names
 from semraft.storage.paths import absolute_path, find_in_any_case
 from semraft.storage.table_rows import as_damaged, report_unknown
 from semraft.system.notices import option, warn
@@ -37,6 +38,10 @@ SAMPLED_FRAMES = 8
 """The number of frames, spread over the input, from which the encoding is recognized."""
 MAX_UNGROUPED_FRAC = 0.1
 """labelme's groups join the parts of an object. They are track ids only if nearly every object has one."""
+EDGE_PX = 0.6
+"""A box that a detector has clipped ends this close to the edge of the frame, after rounding."""
+_NUMBERED = ("YOLO", "MOT with", *MOT_TRUTHS)
+"""The starts of the formats whose classes a list names."""
 
 
 class DetectionFiles:
@@ -114,7 +119,7 @@ class DetectionFiles:
                     self.held[name] = wanted
         self.names = LabelNames(list(self.files), are_rows, first_number, own_tables=own_tables)
         require_ordered(tally["reversed"], total := self.found_classes.total())
-        self.are_centers = bool(xy_boxes) and _are_centers(np.array(xy_boxes), frames.size, options, files[0])
+        self.are_centers = bool(xy_boxes) and _are_centers(np.array(xy_boxes), frames.size, options)
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
@@ -129,9 +134,15 @@ class DetectionFiles:
         """Return the name of each class number in a list."""
         if path.suffix.lower() == ".yaml":
             return _read_yaml_classes(path)
-        frames = (frame for file in files for frame in self._read(file).frames.values())
+        contents = (content for content in map(self._read, files) if content.format.startswith(_NUMBERED))
+        if (first := next(contents, None)) is None:
+            return {}
+        frames = (frame for content in chain([first], contents) for frame in content.frames.values())
+        cells = (detection.number or detection.name for frame in frames for detection in frame)
+        used = map(int, filter(str.isdecimal, cells))
+        is_from_1 = first.format in MOT_TRUTHS  # These numbers are not the positions in a plain list.
         with as_damaged(path):
-            entries = read_class_names(path, (detection.name for frame in frames for detection in frame))
+            entries = read_class_names(path, () if is_from_1 else used, first.format.startswith("YOLO"))
         if not entries:
             warn(f"{path} names no class, so the classes stay numbers: write one name in each line")
         self.has_numbered_list = any(entry.is_numbered for entry in entries)
@@ -251,18 +262,26 @@ def _centered(boxes: np.ndarray) -> np.ndarray:
     return np.asarray(boxes - np.tile(boxes[:, 2:] - boxes[:, :2], 2) / 2)
 
 
-def _are_centers(boxes: np.ndarray, size: Size | None, options: ObjectOptions, file: Path) -> bool:
-    """Decide whether the columns x and y are centers, and report the reading unless it is stated."""
+def _are_centers(boxes: np.ndarray, size: Size | None, options: ObjectOptions) -> bool:
+    """Decide whether the columns x and y are centers, or raise a ValueError if they may also be corners."""
     if options.objects_format in ("corners", "centers"):
         return options.objects_format == "centers"
     moved = _centered(boxes)
     # Only the right reading gives whole pixels, or boxes that a detector has clipped at the frame's edge.
-    are_centers = abs(moved - moved.round()).max() < 0.01 < abs(boxes - boxes.round()).max()
-    if size is not None and moved.min() > -0.6 and (beyond := moved[:, 2:] - size[1::-1]).max() < 0.6:
-        are_centers |= np.sum(beyond > -0.6) >= 2
-    other = "corners" if are_centers else "centers"
-    warn(
-        f"{file}: x and y are taken for the {'centers' if are_centers else 'top left corners'} of the boxes. "
-        f"Are they the {other}? Then pass {option('objects_format', other)}"
+    if abs(moved - moved.round()).max() < 0.01 < abs(boxes - boxes.round()).max():
+        return True
+    if size is not None and _are_clipped(moved, size) != _are_clipped(boxes, size):
+        return _are_clipped(moved, size)
+    raise ValueError(
+        "x and y may be the top left corners or the centers of the boxes: pass "
+        f"{option('objects_format', 'corners')} or {option('objects_format', 'centers')}, or rename the "
+        "columns to left and top, or to x_center and y_center"
     )
-    return bool(are_centers)
+
+
+def _are_clipped(boxes: np.ndarray, size: Size) -> bool:
+    """Return whether all boxes (N, 4) lie in the frame, and end at its edge in at least two places."""
+    margins = np.hstack([boxes[:, :2], size[1::-1] - boxes[:, 2:]])
+    # The box of a stationary object recurs, and may end at the edge by chance.
+    at_edge = {(side, *boxes[row]) for row, side in np.argwhere(margins < EDGE_PX).tolist()}
+    return bool(margins.min() > -EDGE_PX) and len(at_edge) >= 2

@@ -24,7 +24,6 @@ from semraft.inference.objects.instances import (
 from semraft.inference.objects.readers.class_numbers import describe_class_numbers
 from semraft.inference.objects.readers.masks import (
     COLOR,
-    SOFT_NOTICE,
     VOC_VOID,
     Blending,
     fill_from_nearest,
@@ -120,9 +119,7 @@ def recognize_values(
         if pixels > MIN_BACKGROUND_FRAC * counts.total() and np.mean(border == commonest) > MIN_BORDER_FRAC:
             background = commonest
             notes.append(f"background {spell_value(background)}")
-            if stated == "instances":
-                warn(f"{name}: {commonest} surrounds the objects, so it is read as the background")
-            elif len(counts) == 2 and 0 in counts and commonest > 0:
+            if stated != "instances" and len(counts) == 2 and 0 in counts and commonest > 0:
                 warn(
                     f"{name}: {pixels / counts.total():.0%} of the mask is set, so it is read as inverted. "
                     f"If the objects do fill the frame, pass {way_to_state('mask')}"
@@ -133,6 +130,8 @@ def recognize_values(
         shapes = {_void_shape(image, value, background) for image in images}
         is_void = stated == "classes" or value == VOC_VOID or bool(shapes - {None})
         void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
+        if "outline" in shapes and value in (255, VOC_VOID):  # Pascal VOC's masks always have it.
+            continue
         warn(
             f"{name}: {spell_value(value)} looks like pixels to ignore, so it is read as the background. "
             "If it is an object, give it another number"
@@ -219,8 +218,6 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     array, proven, _ = cut_score_map(array, table.meaning)
     table.keep_meaning(proven)
     values, is_soft = to_values(array, "none" if table.stated else "levels")
-    if is_soft and array.dtype.kind != "f":
-        warn(SOFT_NOTICE)
     if not (is_soft or array.dtype == bool) and (decode := table.find_decoder([values])):
         return decode(values)
     if table.stated:
@@ -249,12 +246,13 @@ def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
         return True
     if number_parts(shown).max() == 1:
         return False
-    is_mask = (dtype.itemsize == 1 or top > 1) and _has_distant_parts(Instances(shown.astype(np.int32)))
+    if _has_distant_parts(Instances(shown.astype(np.int32))):
+        return True
     warn(
-        f"{name}: the parts with the number {top} are {'several objects' if is_mask else 'one object'}. "
-        "A mask of bools, or of 0 and 255 in 8 bits, always has an object for each part"
+        f"{name}: the parts with the number {top} are close together, so they are one object. A mask of "
+        "bools, or of 0 and 255 in 8 bits, always has an object for each part"
     )
-    return is_mask
+    return False
 
 
 def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Reader:

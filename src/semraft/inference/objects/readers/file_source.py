@@ -1,10 +1,12 @@
 """Objects from the user's files. All files are matched and checked before the first prediction."""
 
 import hashlib
+import warnings
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
+from itertools import chain
 from pathlib import Path
 
 import numpy as np
@@ -77,11 +79,7 @@ class MaskFiles:
         file = self.files[names[0]]
         if self.reader is None:
             return paint([self._one_object(self.files[name]) for name in names], size)
-        instances = self.reader(file)
-        resized = resize_checked(instances, size, str(file))
-        if instances.ids.shape != size[:2]:
-            height, width = instances.ids.shape
-            warn(f"{file} is {width}x{height}, so the masks are resized to the frames, {size[1]}x{size[0]}")
+        resized = resize_checked(self.reader(file), size, str(file))
         wanted = [is_wanted(name, self._wanted) for name in resized.classes or ()]
         return resized.select(np.array(wanted) if wanted else None)
 
@@ -160,7 +158,9 @@ class FileSource:
         if path.is_file() and is_single:
             for name in self.files.images:
                 if isinstance(frame := frames.used[0], Path) and frame.stem not in name:
-                    warn(f"{path} lists only the image {name}, but its objects are used for {frame.name}")
+                    raise ValueError(
+                        f"lists only the image {name}: pass the labels of {frame.name}, or correct that name"
+                    )
             return Match({frames.used[0]: list(names.names)}, "")
         if path.is_file() and path.suffix.lower() in MASK_SUFFIXES:
             raise ValueError("is one image, but there are several pairs: pass a folder")
@@ -180,7 +180,11 @@ class FileSource:
                 f"{next(iter(missing), 'none')}. Name them after the frames, give each row a `frame`, "
                 f"or pass {option('objects_start')}"
             )
-        if len(missing) > (len(labels) if names.are_rows else 0) and not names.own_tables:
+        is_sparse = len(missing) > (len(labels) if names.are_rows else 0) and not names.own_tables
+        if is_sparse and isinstance(self.files, DetectionFiles) and self.files.yolo:
+            # YOLO writes no file for a frame without detections, so only an early end is notable.
+            is_sparse = labels.keys().isdisjoint(frames.used[len(frames.used) // 2 :])
+        if is_sparse:
             warn(
                 f"{path} has no labels for {len(missing)} of {len(frames.used)} frames, such as frame "
                 f"{missing[0]}: they are assumed to have no objects"
@@ -217,6 +221,41 @@ class FileSource:
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
+
+
+def require_separate_labels(objects: str, inputs: Sequence[InputFrames], options: ObjectOptions) -> None:
+    """Raise a ValueError if two inputs would get the same labels, as from rows with only a frame number."""
+    if len(inputs) < 2 or objects in ("", "detect", "decoder"):
+        return
+    users: dict[str, Path] = {}
+    for frames, names in _match_inputs(Path(objects), inputs, options):
+        drive = frames.video or frames.drive_of(frames.all[0])
+        for name in names:
+            if users.setdefault(name, drive) != drive:
+                raise ValueError(
+                    f"{option('objects')} {objects} would give the same labels to {users[name]} and {drive}: "
+                    "pass a folder with a file or a subfolder named after each input, or one input at a time"
+                )
+
+
+def _match_inputs(
+    path: Path, inputs: Sequence[InputFrames], options: ObjectOptions
+) -> list[tuple[InputFrames, list[str]]]:
+    """Return the names of the labels of each input. Other faults are reported when that input is opened."""
+    matches = []
+    with suppress(ValueError, OSError), warnings.catch_warnings(action="ignore"):
+        folder, listed = list_label_files(path, inputs[0], options.objects_format)
+        if listed[0].suffix.lower() in MASK_SUFFIXES:
+            labels = MaskFiles(folder, listed, options, KnownTable()).names
+        else:
+            labels = DetectionFiles(folder, listed, options, replace(inputs[0], used=[])).names
+        for frames in inputs:
+            named = [name for name in labels.names if frames.video and frames.video.stem in name]
+            with suppress(ValueError):
+                candidates = labels._replace(names=named or labels.names)
+                match = match_frames(frames, candidates, options.objects_start, options.objects_step)
+                matches.append((frames, list(chain(*match.labels.values()))))
+    return matches
 
 
 def _digest(files: MaskFiles | DetectionFiles, labels: dict[FrameKey, list[str]], options: object) -> str:

@@ -13,7 +13,7 @@ from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_va
 from semraft.inference.objects.readers.matching import InputFrames
 from semraft.inference.objects.readers.text_files import NOT_XML
 from semraft.storage.output_folder import RECORD, written_before
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 
 INSTANCES_FOLDER = "instances"
 """The folder in which `semraft label` writes the instance images."""
@@ -93,11 +93,6 @@ def _sort_outputs(files: Sequence[Path]) -> dict[str, list[Path]]:
 def _choose_outputs(by_format: dict[str, list[Path]]) -> list[Path]:
     if not by_format:
         raise ValueError(f"holds outputs without objects: add `objects` to their {option('formats')}")
-    if "objects" in by_format and len(by_format) > 1:
-        warn(
-            f"{by_format['objects'][0]} is read, and not the masks beside it: to use those, pass "
-            f"{option('objects_format', 'mask')}"
-        )
     return next(iter(by_format.values()))
 
 

@@ -18,7 +18,6 @@ from semraft.inference.objects.readers.nesting import fills_box, has_void, holds
 from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map, interpret_floats
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
-from semraft.system.notices import warn
 
 COLOR = 1 << 24
 """The offset that marks a packed RGB color. Gray pixels keep their level, also in color images."""
@@ -30,7 +29,6 @@ MIN_FLAT_FRAC = 0.5
 """In a soft mask, at least this fraction of the pixels has almost exactly the color of a region."""
 MIN_BLENDED_FRAC = 0.15
 """Edges are soft if this fraction of their pixels has a value that fills no area anywhere."""
-SOFT_NOTICE = "objects: the values are blended along the edges, so they are read as a soft mask, not as ids"
 Blending = Literal["none", "levels", "any"]
 """What may have been blended: nothing, the gray levels or colors of a mask, or also small object numbers."""
 _SQUARE = np.ones((3, 3), np.uint8)
@@ -119,7 +117,6 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
     if blending != "none" and has_void(values, (255, 65535, VOC_VOID)):
         blending = "none"
     if blending != "none" and has_8_bits and holds_8_bit_scores(values):
-        warn(SOFT_NOTICE)
         return 255 * (values > 127), True
     has_levels = top in range(64, 256) if has_8_bits else pixels.dtype == np.uint16 and top >= 60000
     # In 16 bits, most blended values have a single pixel, which looks like a tiny object.

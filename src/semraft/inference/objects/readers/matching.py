@@ -7,7 +7,7 @@ the numbers start, so all frames are matched at once.
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
@@ -17,7 +17,12 @@ from semraft.data.frames.folders import LABEL_WORDS
 from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.readers.label_files import LabelFiles
-from semraft.inference.objects.readers.numbering import describe_ambiguity, label_numbers
+from semraft.inference.objects.readers.numbering import (
+    label_numbers,
+    require_clear_gaps,
+    require_no_step,
+    require_within_input,
+)
 from semraft.storage.paths import absolute_path
 from semraft.system.notices import join_some, option, warn
 
@@ -118,7 +123,7 @@ def match_frames(
     sequences = [] if labels.are_exact and not is_stated else _sequences(frames, labels)
     match = None
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
-        match = _match_numbers(sequences[0], list(groups), labels, start, step)
+        match = _match_numbers(sequences[0], list(groups), labels, start, step, paths)
     if match is None:
         frame_labels = _match_names(paths, groups, labels.are_exact)
         # A sequence that has a folder of labels to itself may be numbered differently there.
@@ -136,7 +141,7 @@ def match_frames(
                 len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
             )
             if has_label_folder and (
-                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step)
+                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step, paths)
             ):
                 is_numbered = True
                 skipped |= number_match.skipped
@@ -153,8 +158,8 @@ def match_frames(
     chosen = {
         frame: [name for group in match.labels.get(frame, ()) for name in groups[group]] for frame in paths
     }
-    if names := next(filter(None, match.labels.values()), None):
-        _warn_of_other_drive(frames.video, sequences, names[0])
+    if start is None and (names := next(filter(None, match.labels.values()), None)):
+        _reject_other_drive(frames.video, sequences, names[0])
     return match._replace(labels={frame: names for frame, names in chosen.items() if names})
 
 
@@ -198,7 +203,7 @@ def _match_named_rows(
                     return {}
                 frame_labels[frame] = [rows[name]]
     if frame_labels and frames.video is None:  # Only a video's frames carry the name of their drive.
-        _warn_of_other_drive(None, _sequences(frames, labels), min(frame_labels.values())[0])
+        _reject_other_drive(None, _sequences(frames, labels), min(frame_labels.values())[0])
     return frame_labels
 
 
@@ -207,8 +212,8 @@ def _match_names(paths: dict[FrameKey, str], names: Iterable[str], exact: bool) 
     return {frame: [file.as_posix()[:-4]] for frame, path in paths.items() if (file := files.of(path))}
 
 
-def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:
-    """Warn if a label is named after another drive. That may still be a copy of this one.
+def _reject_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:
+    """Raise a ValueError if a label is named after another drive.
 
     Another drive is a video or a folder of frames beside this one, or has its name with other numbers.
     """
@@ -234,10 +239,11 @@ def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: 
             pattern = rf"\d{{{len(drive)}}}(?=/)"
         if (name_match := find_name(pattern)) and name_match[0] not in folders:
             others.append((drive, name_match[0]))
-    for drive, name in others[:1]:
-        warn(
-            f"{drive} gets labels such as {label}, which are named after {name}: if they show "
-            "another drive, give this one labels of its own, or process it without labels"
+    if others:
+        drive, name = others[0]
+        raise ValueError(
+            f"labels such as {label} are named after {name}, and not after {drive}: pass labels of its own. "
+            f"If both show the same frames, state the number of the first as {option('objects_start')}"
         )
 
 
@@ -320,7 +326,12 @@ def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
 
 
 def _match_numbers(
-    sequence: _Sequence, names: list[str], labels: LabelNames, start: int | None, step: int | None
+    sequence: _Sequence,
+    names: list[str],
+    labels: LabelNames,
+    start: int | None,
+    step: int | None,
+    used: Container[FrameKey],
 ) -> Match | None:
     """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence."""
     for folder in reversed(sequence.folders):
@@ -364,15 +375,16 @@ def _match_numbers(
     for name, parts in pieces.items():
         by_number[int(parts[column])].append(name)
     first = labels.first_number
+    has_own_names = False
     if remainders and not sequence.digits and length == 3:
         # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
         widths = {len(parts[column]) for parts in pieces.values() if parts[column][0] == "0"}
+        has_own_names = widths == {6}
         first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
     frames = all_frames = sorted(sequence.frames)
     # The rows of a table may count from 1 although the images count from 0.
     has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
     counts_present = labels.are_rows and max(by_number) <= len(all_frames) <= all_frames[-1] - all_frames[0]
-    ambiguity = ""
     if step and (step > 1 or counts_present):
         # Ultralytics keeps the last frame of each group, and other tools the first.
         is_last = first == 1 and not labels.are_rows and start is None
@@ -381,26 +393,22 @@ def _match_numbers(
         how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
     else:
         numbers = label_numbers(frames, set(by_number), first, start, has_names)
-        ambiguity = describe_ambiguity(frames, numbers, set(by_number)) if labels.are_rows else ""
+        if labels.are_rows:
+            require_clear_gaps(frames, numbers, set(by_number), start)
         how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
     frame_labels = {
         sequence.frames[frame]: by_number.get(number, [])
         for frame, number in zip(frames, numbers, strict=True)
     }
-    count, reach = len(frames), sum(number <= max(by_number) for number in numbers)
-    counts_frames = labels.are_rows or not sequence.digits
-    if ambiguity:
-        warn(ambiguity)
-    elif max(by_number) > numbers[-1] and (not sequence.digits or frames != all_frames):
-        warn(
-            f"the objects are numbered up to {max(by_number)}, but the input has only {count} frames"
-            f"{' at this step' * (frames != all_frames)}: check that they were made for it, at its frame rate"
-        )
-    elif step is None and counts_frames and count > 5 and 1 < reach <= (count + 1) // 2:
-        warn(
-            f"the labels end after {reach} of {count} frames. If their numbers skip frames, as with "
-            f"vid_stride, they lie on the wrong frames: pass {option('objects_step', round(count / reach))}"
-        )
+    if start is None and (not sequence.digits or frames != all_frames):
+        require_within_input(numbers, max(by_number))
+    reach = sum(number <= max(by_number) for number in numbers)
+    last_used = max((at for at, frame in enumerate(frames) if sequence.frames[frame] in used), default=0)
+    ends_with_range = reach - last_used in (1, 2)
+    has_stated_gaps = start is not None and frames[-1] - frames[0] >= len(frames)
+    is_settled = step is not None or ends_with_range or has_own_names or has_stated_gaps
+    if (labels.are_rows or not sequence.digits) and not is_settled:
+        require_no_step(len(frames), reach)
     return Match(frame_labels, how, frozenset(sequence.frames.values()) - frame_labels.keys())
 
 

@@ -1,6 +1,11 @@
 """The numbers that labels give to the frames of a sequence, whose names may count differently."""
 
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
+
+USUAL_STEPS = (*range(2, 11), 15, 20, 25, 30, 60)
+"""The numbers of frames from one label to the next that users choose to save time."""
+MIN_LABELED_FRAC = 0.9
+"""With a step, the labels reach at least this far into the input, whose end may have no objects."""
 
 
 def label_numbers(
@@ -31,10 +36,12 @@ def label_numbers(
                 f"the labels are numbered from {min(labels)} to {max(labels)}, which does not show "
                 f"whether the first of {len(frames)} frames is 0 or 1: pass that as {option('objects_start')}"
             )
-        if has_names and first is None and start != frames[0]:
-            warn(
-                f"the labels are numbered from {start} and the frames from {frames[0]}, so they are matched "
-                f"in order. If equal numbers belong together, pass {option('objects_start')} {frames[0]}"
+        is_exact = (min(labels), max(labels)) == (start, start + places[-1])
+        if has_names and first is None and frames[0] > 1 and not (is_exact or labels.isdisjoint(frames)):
+            raise ValueError(
+                f"the labels are numbered from {min(labels)} and the frames from {frames[0]}: pass "
+                f"{option('objects_start', start)} to match them in order, or "
+                f"{option('objects_start', frames[0])} if equal numbers belong together"
             )
     return [place + start for place in places]
 
@@ -48,19 +55,39 @@ def _counts_absent_frames(frames: list[int], last_label: int) -> bool:
     return last_label > len(frames) and abs(last_label - span) <= interval
 
 
-def describe_ambiguity(frames: list[int], numbers: list[int], rows: set[int]) -> str:
-    """Return a warning if a table may count images with gaps in their names in another way, or else ""."""
+def require_clear_gaps(frames: list[int], numbers: list[int], rows: set[int], start: int | None) -> None:
+    """Raise a ValueError if a table may count images with gaps in their names in another way."""
     count = len(frames)
     if frames[-1] - frames[0] < count or rows <= set(numbers):
-        return ""
-    if max(rows) <= count:
-        return (
-            "the names of the images skip numbers, and the table is assumed to count these too. If it "
-            f"counts only the {count} images that are present, pass {option('objects_step', 1)}"
+        return
+    if max(rows) <= count and start is None:
+        raise ValueError(
+            f"the names of the images skip numbers: pass {option('objects_step', 1)} if the table counts "
+            f"only the {count} present images, or {option('objects_start', numbers[0])} if it counts all"
         )
-    if numbers[-1] - numbers[0] < count:
-        return (
-            f"the table is numbered up to {max(rows)}, and is matched in order to {count} images whose "
-            "names skip numbers. If it counts these too, name each row's image in a column `filename`"
+    if max(rows) > count and numbers[-1] - numbers[0] < count:
+        raise ValueError(
+            f"the table is numbered up to {max(rows)}, which fits neither the count nor the names of the "
+            f"{count} images: name each row's image in a column `filename`"
         )
-    return ""
+
+
+def require_within_input(numbers: list[int], last_label: int) -> None:
+    """Raise a ValueError if labels go on after the last frame, by more than decoders differ in counting."""
+    if last_label - numbers[-1] > max(2, len(numbers) // 100):
+        raise ValueError(
+            f"the labels are numbered up to {last_label}, but the last frame is {numbers[-1]}: use labels "
+            f"that were made for this input at its frame rate, or pass {option('objects_start', numbers[0])} "
+            "if it was only cut short"
+        )
+
+
+def require_no_step(count: int, reach: int) -> None:
+    """Raise a ValueError if labels that end after `reach` of `count` frames may count every Nth frame."""
+    steps = [step for step in USUAL_STEPS if MIN_LABELED_FRAC * (count // step) <= reach <= -(-count // step)]
+    if steps and count > 5 and reach > 1:
+        step = min(steps, key=lambda step: abs(step * reach - count))
+        raise ValueError(
+            f"the labels end after {reach} of {count} frames: pass {option('objects_step', step)} if they "
+            f"skip frames, as with vid_stride, or {option('objects_step', 1)} if they do not"
+        )

@@ -107,7 +107,7 @@ class KnownTable:
         if self.stated and not (guess.by_color or counts.stated):
             void = SourceClass(count_classes(self.stated), "void", (0, 0, 0), IGNORE_LABEL)
             guess = guess._replace(classes=(*guess.classes, void))
-            check_table(counts.ids, self.stated, name or "objects")
+            check_table(counts.ids, self.stated, name or "objects", is_first=self._classes is None)
         self._classes = guess
         return guess
 

@@ -52,6 +52,7 @@ def find_scaled_ids(image: np.ndarray) -> ScaledIds | None:
         is_possible = len(levels) <= MAX_SCALED_IDS
     else:
         is_proven, is_possible = _judge_layout(ids, levels, scale)
+        is_possible |= bool(np.mean(ids > 0) > 0.5)  # Scores leave most of a frame at their lowest level.
         if flat is not image and len(levels) > 1 and np.isclose(levels[-1], 1):
             is_proven &= not _may_be_soft_mask(image, flat, float(levels[0]))
     return ScaledIds(ids, bool(scale), is_proven, is_proven or is_possible)

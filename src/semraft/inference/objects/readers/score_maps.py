@@ -65,8 +65,7 @@ def interpret_floats(array: np.ndarray, known: Meaning) -> ScoreMap:
     if scores.min() < -MAX_OVERSHOOT and np.mean(scores < 0) > np.mean(scores == 0):
         return ScoreMap(scores > 0, "logits")
     if scores.min() < -MAX_OVERSHOOT or scores.max() >= 1 + MAX_OVERSHOOT:
-        notice = "the values are cut at 0, as logits are. If they are ids, pass them as integers"
-        return ScoreMap(scores > 0, notice=notice)
+        raise ValueError("the values may be ids or scores: pass ids as integers, and scores as `array > 0`")
     return _cut_probabilities(scores, scaled, known)
 
 

@@ -21,7 +21,6 @@ from semraft.inference.objects.readers.public_labels import (
     KnownTable,
     Reader,
     decode_classes,
-    has_background,
     labels_scenery,
 )
 from semraft.sample import IGNORE_LABEL
@@ -29,7 +28,6 @@ from semraft.system import notices
 from semraft.system.notices import option, warn
 
 _decode_foreground = Encoding("classes on a background of 0", are_classes=True).decode
-_decode_first_class = Encoding("class 0 on a background of 1", background=1, are_classes=True).decode
 
 
 def decode_scores(stack: np.ndarray, table: KnownTable) -> Instances | None:
@@ -73,7 +71,9 @@ def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | Non
     if table.stated and abs(count_classes(table.stated) - layers) == 1:
         return table.of_scores.get(layers) or _place_void(images, layers, table.stated, table.of_scores)
     if table.stated and not fits_stated:
-        warn(f"{option('label_table', table.stated)} does not have {layers} classes, as the scores do")
+        raise ValueError(
+            f"the scores have {layers} classes, unlike {option('label_table', table.stated)}: {_remedy()}"
+        )
     decode = table.of_scores.get(layers)
     if decode in (None, _decode_foreground):  # A road that fills the frame looks like a background.
         decode = KnownTable(table.stated).find_decoder(images) or (decode if is_complete else None)
@@ -82,9 +82,8 @@ def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | Non
     if decode is not None:
         table.of_scores[layers] = decode
     elif is_complete and not is_binary:
-        if layers == 2 and all(has_background(1 - image) for image in images):
-            warn("objects: class 1 fills most of the frame, so it is taken for the background: put it first")
-            return _decode_first_class
+        if layers == 2:
+            raise ValueError("class 0 does not look like the background: pass only the scores of the objects")
         raise ValueError(f"holds the scores of {layers} classes of no known table: {_remedy()}")
     elif all(scores.are_logits and scores.is_mostly_empty for scores in sample):
         warn(f"objects: most of the {layers} masks are empty. If these are class scores, {_remedy()}")

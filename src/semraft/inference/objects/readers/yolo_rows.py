@@ -12,7 +12,7 @@ import numpy as np
 from semraft.inference.objects.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
 from semraft.inference.objects.readers.box_columns import NUMBER
 from semraft.inference.objects.readers.box_rows import parse_score, parse_whole
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 
 MIN_AGREEMENT = 0.75
 """Rows are poses only if this fraction of their points lies in the box of their first four values."""
@@ -69,13 +69,19 @@ def infer_layout(cells: Sequence[Sequence[str]], stated: str) -> YoloLayout:
         fits = are_crossed and votes[best] >= MIN_AGREEMENT * len(rows)
         keypoint_values = best if fits or stated == "yolo-pose" else 0
         if are_crossed and not keypoint_values:
-            warn(f"YOLO's polygons cross themselves: for poses, pass {option('objects_format', 'yolo-pose')}")
+            raise ValueError(
+                f"as polygons, the rows cross themselves: pass {option('objects_format', 'yolo-pose')} for "
+                f"poses, or {option('objects_format', 'yolo-polygons')}"
+            )
     rows = [row for row in (_without_keypoints(row, keypoint_values) for row in rows) if len(row) > 4]
     tracked = [row for row in rows if row[-1] > 1 and row[-1].is_integer()]
     if not tracked and all(row[-1] in (0, 1) and not _may_end_in_a_corner(row, stated) for row in rows):
         tracked = rows
     if usual == 6 and all(row[-1] % 1 and not _may_end_in_a_corner(row, stated) for row in rows):
-        warn("YOLO's rows are read as triangles: if they are boxes, remove the columns after the score")
+        raise ValueError(
+            f"the rows may be triangles or boxes: pass {option('objects_format', 'yolo-polygons')}, or "
+            "remove the columns after the score"
+        )
     parities = Counter(len(row) % 2 for row in tracked).most_common(1)
     has_polygons = sum(len(row) > 6 for row in rows) > len(cells) / 2
     return YoloLayout(keypoint_values, has_polygons, parities[0][0] if parities else None)

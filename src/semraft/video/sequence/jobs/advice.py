@@ -1,12 +1,14 @@
 """The notices about a call's options, which appear once however many videos it has."""
 
 from collections.abc import Sequence
-from pathlib import Path
 
 from semraft.config.label_models import warn_of_unused
+from semraft.inference.objects import InputFrames
+from semraft.inference.objects.readers.file_source import require_separate_labels
 from semraft.inference.settings import Settings
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.lengths import read_length
 from semraft.video.sequence.scheduling.recordings import Recording
 
 TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
@@ -14,7 +16,7 @@ TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
 
 
 def advise(recordings: Sequence[Recording], options: JobOptions, settings: Settings) -> None:
-    """Name the options that would give a better result, and those that are probably a mistake."""
+    """Name the options that would give a better result, and reject labels that several videos would share."""
     is_one_pair = len(recordings[0].paths) == 2 and not recordings[0].name
     is_drive = settings.finish == "rigid" and not (options.independent or is_one_pair)
     shows_traffic = options.overlay is not None or not TRAFFIC_FORMATS.isdisjoint(options.formats)
@@ -24,13 +26,14 @@ def advise(recordings: Sequence[Recording], options: JobOptions, settings: Setti
     if options.formats and options.out is None:
         warn(f"{option('formats')} writes no files without {option('out')}")
     warn_of_unused(options.object_options, options.objects, is_tracked=not options.independent)
-    report_shared_labels(options.objects, len(recordings))
+    if options.objects and len(recordings) > 1:
+        inputs = [_list_frames(recording, options) for recording in recordings]
+        require_separate_labels(options.objects, inputs, options.object_options)
 
 
-def report_shared_labels(objects: str, inputs: int) -> None:
-    """Warn if one file labels several inputs. Rows that have only a frame number fit every video."""
-    if inputs > 1 and Path(objects).is_file():
-        warn(
-            f"all {inputs} inputs get the same labels from {objects}, unless that file names their frames: "
-            f"pass each input with its own {option('objects')}"
-        )
+def _list_frames(recording: Recording, options: JobOptions) -> InputFrames:
+    lengths = (read_length(path, options.track) for path in recording.paths)
+    count = sum(length.frames for length in lengths if length)
+    first, _, every = options.cut
+    used = range(first, count, max(every, 1))[: recording.pairs]
+    return InputFrames.of_video(recording.paths[0], max(count, 1), None, used)

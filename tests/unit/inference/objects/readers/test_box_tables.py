@@ -58,6 +58,7 @@ def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
         (f"{CORNERS}\n0,10,20,30,40,1\n0,10,20,30,40,1,1", "line 2: has 6 cells"),
         (f"video,{CORNERS}\n" + lines("{},{},10,20,30,40", ["a0", "a1", "b0"]), "line 4: both a and b"),
         (f"clip,{CORNERS},id\n" + lines("{},{},10,20,30,40,7", ["a0", "b0", "a1"]), "line 3: both a and b"),
+        (f"clip,{CORNERS}\n" + lines("{},{},10,20,30,40", ["a0", "b0", "a1"]), "line 3: both a and b"),
         (f'{CORNERS}\n0,"1,020",20.5,"1,280",40', "line 2.*ambiguous"),
     ],
     ids=[
@@ -66,6 +67,7 @@ def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
         "uneven rows",
         "two videos",
         "two cameras",
+        "two cameras without ids",
         "thousands",
     ],
 )
@@ -77,8 +79,6 @@ def test_a_row_that_would_be_misread_is_rejected(text, cause, tmp_path):
 @pytest.mark.parametrize(
     ("titles", "cells", "doubt"),
     [
-        (",clip", ",{id}", "two sequences"),
-        (",id,sequence", ",{id},{id}", "two sequences"),
         (",conf", ",1,3,0.9", "after 'conf'"),
         ("", ",0.9", "after 'y2'"),
     ],
@@ -123,19 +123,24 @@ def test_a_single_pair_gets_only_the_boxes_of_its_image(stems, file, tmp_path):
         assert source.instances(image, FRAME).boxes.tolist() == [box]
 
 
-@pytest.mark.parametrize(("title", "cell", "named"), [("time", "0.{id}", "time"), ("file", "b.png", "a.png")])
-def test_boxes_that_may_belong_to_other_frames_are_reported(title, cell, named, tmp_path):
-    write(tmp_path, "boxes.csv", f"{title},left,top,w,h\n" + lines(cell + ",{},{},{},{}", SIZED))
-    with pytest.warns(SemraftWarning, match=named):
-        open_objects(tmp_path / "boxes.csv", InputFrames.of_images([tmp_path / "a.png"], SIZE))
+def test_boxes_that_may_belong_to_other_frames_are_reported(tmp_path):
+    frames = InputFrames.of_images([tmp_path / "a.png"], SIZE)
+    write(tmp_path, "boxes.csv", "time,left,top,w,h\n" + lines("0.{id},{},{},{},{}", SIZED))
+    with pytest.warns(SemraftWarning, match="time"):
+        open_objects(tmp_path / "boxes.csv", frames)
+    write(tmp_path, "boxes.csv", "file,left,top,w,h\n" + lines("b.png,{},{},{},{}", SIZED))
+    with pytest.raises(ValueError, match=r"image b.*a\.png"):
+        open_objects(tmp_path / "boxes.csv", frames)
 
 
-def test_the_labels_of_another_video_are_reported(tmp_path):
+def test_the_labels_of_another_video_are_rejected_unless_their_start_is_stated(tmp_path):
     write(tmp_path, "labels/north.txt", MOT)
     (tmp_path / "north.mp4").touch()
     assert_two_cars(open_for_video(tmp_path / "labels", name=tmp_path / "north.mp4").instances(0, FRAME))
-    with pytest.warns(SemraftWarning, match=r"south\.mp4.*north\.mp4"):
+    with pytest.raises(ValueError, match=r"north\.mp4.*south\.mp4.*objects_start"):
         open_for_video(tmp_path / "labels", name=tmp_path / "south.mp4")
+    source = open_for_video(tmp_path / "labels", name=tmp_path / "south.mp4", objects_start=1)
+    assert_two_cars(source.instances(0, FRAME))
 
 
 def test_a_choice_of_classes_among_masks_without_classes_is_reported(tmp_path):

@@ -237,6 +237,11 @@ def test_a_numbered_list_keeps_its_numbers_beside_the_truth_of_mot(tmp_path):
     assert open_for_video(path).instances(0, FRAME).classes == ("bus", "car")
 
 
+def test_a_list_that_no_file_needs_may_be_ambiguous(tmp_path):
+    write(tmp_path, "classes.txt", "Streets\ncar\nbus")
+    assert_two_cars(open_for_video(write(tmp_path, "a.json", coco("bbox", SIZED))).instances(0, FRAME))
+
+
 def read_two_classes(folder, name, content):
     (folder / "0.txt").write_text("0 0.2 0.5 0.1 0.2\n1 0.6 0.5 0.1 0.2\n", "utf-8")
     (folder / name).write_bytes(content)
@@ -254,6 +259,12 @@ def read_two_classes(folder, name, content):
         ("classes.txt", b"person\r\r\ncar\r\r\n"),
         ("classes.txt", b"0: person\n1: car\n"),
         ("classes.txt", b"5: bus\n1: car\n0: person\n"),
+        ("classes.txt", b"person\ncar\n\ntruck\n"),
+        ("classes.txt", b"\nperson\n  \ncar\n"),
+        ("classes.txt", b"person;red\ncar;blue\n"),
+        ("classes.txt", b"1,person\n2,car\n"),
+        ("classes.txt", b"1. person\n2. car\n3. truck\n"),
+        ("classes.txt", b"label\nperson\ncar\n"),
     ],
 )
 def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
@@ -265,12 +276,6 @@ def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
     [
         ("classes.txt", b"", "no class", ("0", "1")),
         ("classes.txt", b"person\n", "class 1", ("person", "1")),
-        ("classes.txt", b"person\ncar\n\ntruck\n", "line 3", ("person", "car")),
-        ("classes.txt", b"\nperson\n  \ncar\n", "line 1.*skipped", ("person", "car")),
-        ("classes.txt", b"person;red\ncar;blue\n", "second column", ("person;red", "car;blue")),
-        ("classes.txt", b"1,person\n2,car\n", "has no name", ("0", "person")),
-        ("classes.txt", b"label\nperson\ncar\n", "header.*Class 0 is 'person'", ("person", "car")),
-        ("classes.txt", b"name\ndate\n", "title.*Class 0 is 'name'", ("name", "date")),
         ("data.yaml", b"names: []", "names", ("0", "1")),
         ("data.yaml", b"names:\n\t0: person", "line 2", ("0", "1")),
     ],

@@ -1,5 +1,7 @@
 """Exact ids are never merged, erased or split."""
 
+from contextlib import nullcontext
+
 import cv2
 import numpy as np
 import pytest
@@ -65,12 +67,19 @@ def test_an_object_may_have_the_number_of_void(number):
 
 
 @pytest.mark.parametrize("number", [255, -1])
-@pytest.mark.parametrize("where", [OUTLINE, np.s_[85:], np.s_[:, :8], CARS == 0], ids=range(4))
+@pytest.mark.parametrize("where", [np.s_[85:], np.s_[:, :8]], ids=range(2))
 def test_void_is_background_with_a_notice(number, where):
     ids = CARS.astype(np.int32)
     ids[where] = number
     with pytest.warns(SemraftWarning, match=f"{number} .*background"):
         assert_two_cars(to_instances(ids, SIZE), 0.99)
+
+
+@pytest.mark.parametrize(
+    ("number", "where"), [(255, OUTLINE), (255, CARS == 0), (-1, CARS == 0)], ids=range(3)
+)
+def test_the_usual_outline_and_background_need_no_notice(number, where):
+    assert_two_cars(to_instances(np.where(where, number, CARS.astype(np.int32)), SIZE), 0.99)
 
 
 @pytest.mark.parametrize(("step", "void"), [(1, np.uint8(255)), (40, np.uint8(255)), (1, np.uint16(65535))])
@@ -82,10 +91,10 @@ def test_objects_that_touch_inside_a_void_outline_are_not_scores(step, void, tmp
     outlined = np.where(is_edge, void, ids)
     cv2.imwrite(str(tmp_path / "0.png"), outlined)
     for objects in (outlined, tmp_path / "0.png"):
-        with pytest.warns(SemraftWarning, match=f"{void} .*background"):
+        with nullcontext() if void == 255 else pytest.warns(SemraftWarning, match="65535 .*background"):
             assert_same_objects(to_instances(objects, SIZE), ids)
     if step == 1 and void == 255:
-        with pytest.warns(SemraftWarning, match="background"), pytest.warns(match="integers"):
+        with pytest.warns(SemraftWarning, match="integers"):
             assert_same_objects(to_instances(outlined / 255, SIZE), ids)
 
 
@@ -96,20 +105,18 @@ def test_a_region_that_mots_ignores_is_background():
         assert_two_cars(to_instances(ids, SIZE))
 
 
-@pytest.mark.parametrize(
-    ("dtype", "is_hidden", "count"), [(np.int32, False, 1), (np.uint8, True, 1), (np.uint8, False, 2)]
-)
-def test_the_only_number_is_1(dtype, is_hidden, count):
-    ids = (CARS == 1 if is_hidden else CARS > 0).astype(dtype)
-    ids[:, 114:118] *= not is_hidden
+@pytest.mark.parametrize("dtype", [np.uint8, np.int64])
+def test_the_only_number_is_1(dtype):
+    assert_two_cars(to_instances((CARS > 0).astype(dtype), SIZE))
+    hidden = (CARS == 1).astype(dtype)
+    hidden[:, 114:118] = 0
     with pytest.warns(SemraftWarning, match="the number 1"):
-        assert to_instances(ids, SIZE).count == count
+        assert to_instances(hidden, SIZE).count == 1
 
 
 @pytest.mark.parametrize("mask", [soft(WHITE), jpeg(WHITE)])
 def test_a_soft_mask_is_no_set_of_ids(mask):
-    with pytest.warns(SemraftWarning, match="soft mask"):
-        assert_two_cars(to_instances(mask, SIZE), 0.8)
+    assert_two_cars(to_instances(mask, SIZE), 0.8)
 
 
 @pytest.mark.extended

@@ -11,7 +11,7 @@ import pytest
 import torch
 
 from semraft import SemraftWarning
-from semraft.inference.objects import Tracker, to_instances, to_instances_per_pair
+from semraft.inference.objects import InputFrames, Tracker, open_objects, to_instances, to_instances_per_pair
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.objects.traffic import follow_source
 from semraft.sample import FlowSample
@@ -126,32 +126,47 @@ def test_only_a_shared_id_is_given_up(tmp_path):
         assert_two_cars(to_instances(np.column_stack([BOXES, [4, 4]]), SIZE))
 
 
-def test_plain_x_and_y_are_reported_and_can_be_stated(tmp_path):
+def test_plain_x_and_y_are_rejected_and_can_be_stated(tmp_path):
     rows = [[x + w / 2, y + h / 2, w, h] for x, y, w, h in SIZED]
     files = {"a.csv": "frame,x,y,w,h\n" + lines("0,{},{},{},{}", rows)}
-    with pytest.warns(SemraftWarning, match="top left corners.*objects_format='centers'"):
-        assert read(tmp_path, files).boxes[0, 0] == rows[0][0]
+    with pytest.raises(ValueError, match=r"'corners'.*'centers'"):
+        read(tmp_path, files)
+    assert read(tmp_path, files, objects_format="corners").boxes[0, 0] == rows[0][0]
     assert_two_cars(read(tmp_path, files, objects_format="centers"))
 
 
-def test_centers_are_recognized_from_boxes_that_end_at_the_edge(tmp_path):
-    files = {"a.csv": "frame,x,y,w,h\n0,149.9,40.3,20.2,10\n0,50.3,90.7,12,10.6"}
-    with pytest.warns(SemraftWarning, match="the centers of"):
-        assert read(tmp_path, files).boxes.tolist() == [[140, 35, 160, 45], [44, 85, 56, 96]]
+@pytest.mark.parametrize("starts", [("149.9,40.3", "50.3,90.7"), ("139.8,35.3", "44.3,85.4")])
+def test_centers_and_corners_are_recognized_from_boxes_that_end_at_the_edge(starts, tmp_path):
+    files = {"a.csv": "frame,x,y,w,h\n0,{},20.2,10\n0,{},12,10.6".format(*starts)}
+    assert read(tmp_path, files).boxes.tolist() == [[140, 35, 160, 45], [44, 85, 56, 96]]
 
 
 @pytest.mark.parametrize(("name", "first", "labeled"), [("clip_{}", 1, [2, 5, 8]), ("{}", 0, [0, 3, 6])])
 def test_a_stride_is_noticed_and_can_be_stated(name, first, labeled, tmp_path):
     for number, at in enumerate(labeled, first):
         cv2.imwrite(str(tmp_path / f"{name.format(number)}.png"), frame(at)[2].astype(np.uint8))
-    with pytest.warns(SemraftWarning) as notices:
+    with pytest.raises(ValueError, match=r"objects_step=3.*objects_step=1"):
         open_for_video(tmp_path, 9)
-    assert "objects_step=3" in str(notices[0].message)
+    with pytest.warns(SemraftWarning, match="no labels for 5 of 8"):
+        assert list(open_for_video(tmp_path, 9, objects_step=1).labels) == [0, 1, 2]
     source, tracker = open_for_video(tmp_path, 9, objects_step=3), Tracker()
     for at in range(8):
         image, _, true = frame(at)
         found = track_map(follow_source(source, tracker, at, image))
         assert np.mean(found != true * (at >= labeled[0])) <= 0.1 * np.mean(true > 0) * (at not in labeled)
+
+
+@pytest.mark.parametrize("labeled", [3, 30])
+def test_a_table_that_covers_the_selected_frames_needs_no_step(labeled, tmp_path):
+    write(tmp_path, "a.csv", "frame,x1,y1,x2,y2\n" + "".join(f"{n},96,40,136,64\n" for n in range(labeled)))
+    frames = InputFrames.of_video(tmp_path / "clip.mp4", 258 if labeled == 3 else 350, SIZE, range(2))
+    source = open_objects(tmp_path / "a.csv", frames)
+    assert source.instances(1, FRAME).boxes.tolist() == [BOXES[0].tolist()]
+    source.digest_all_labels()
+
+
+def test_yolo_needs_no_file_for_a_frame_without_detections(tmp_path):
+    assert_two_cars(read(tmp_path, {f"clip_{number}.txt": TRACKED for number in (1, 2, 7)}, 9))
 
 
 def test_class_0_in_column_7_is_no_score_even_if_a_track_changes_its_class(tmp_path):

@@ -96,8 +96,7 @@ def test_an_inverted_mask_is_reported_and_can_be_overruled(tmp_path):
 
 
 def test_a_mask_of_another_resolution_is_resized(tmp_path):
-    with pytest.warns(SemraftWarning, match="80x48"):
-        assert_two_cars(read(tmp_path, WHITE[::2, ::2]))
+    assert_two_cars(read(tmp_path, WHITE[::2, ::2]))
 
 
 def test_unknown_classes_are_chosen_by_number(tmp_path):
@@ -156,8 +155,7 @@ def test_the_blocks_of_an_enlarged_rim_are_not_objects():
     predicted[9:15, 10:16] = 255
     predicted[9, 10], predicted[14, 10], predicted[15, 11:16] = 54, 72, 1
     image = predicted.repeat(4, axis=0).repeat(4, axis=1)
-    with pytest.warns(UserWarning, match="soft mask"):
-        objects = to_instances(image, SIZE)
+    objects = to_instances(image, SIZE)
     assert np.array_equal(objects.ids, image == 255)
 
 

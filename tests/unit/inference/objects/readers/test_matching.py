@@ -63,17 +63,22 @@ def test_a_video_takes_only_its_own_labels(pattern):
         of_video([*others[2], *named(pattern.format("side"), range(5))])
 
 
-def test_labels_beyond_the_video_are_reported():
-    with pytest.warns(SemraftWarning, match="up to 8"):
+def test_labels_beyond_the_video_are_rejected_unless_their_start_is_stated():
+    with pytest.raises(ValueError, match=r"up to 8.*objects_start=0"):
         of_video(named("{}", range(9)))
+    assert of_video(named("{}", range(9)), start=0) == of_video(named("{}", range(6))) == list("0123")
 
 
 @pytest.mark.parametrize(
     ("frames", "labels"), [(range(4), range(1, 5)), (range(1, 5), range(4)), (range(70, 110, 10), range(4))]
 )
 def test_images_and_labels_that_count_differently_are_matched_in_order(frames, labels):
-    with pytest.warns(SemraftWarning, match="objects_start"):
-        assert of_images(named("{:05d}", frames), named("{:05d}", labels)) == named("{:05d}", labels)
+    assert of_images(named("{:05d}", frames), named("{:05d}", labels)) == named("{:05d}", labels)
+
+
+def test_labels_that_may_count_from_the_first_image_or_repeat_its_number_are_rejected():
+    with pytest.raises(ValueError, match=r"objects_start=0.*objects_start=5"):
+        of_images(named("{}", range(5, 15)), named("{}", range(8)))
 
 
 def test_each_sequence_has_its_own_start():
@@ -143,16 +148,17 @@ def test_every_fifth_image_gets_its_own_rows(frames, rows, first, expected):
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 2, 5, 6, 7), range(0, 12, 2)])
-def test_rows_that_may_count_only_the_present_images_are_reported(numbers):
+def test_rows_that_may_count_only_the_present_images_are_rejected(numbers):
     frames = InputFrames.of_images(map(Path, named("/data/{}.png", numbers)), None)
     rows = LabelNames(named("gt/{}", range(1, 7)), are_rows=True, first_number=1)
-    with pytest.warns(SemraftWarning, match="objects_step=1"):
+    with pytest.raises(ValueError, match="objects_step=1"):
         match_frames(frames, rows)
     assert list(match_frames(frames, rows, step=1).labels.values()) == [[row] for row in rows.names]
+    assert match_frames(frames, rows, start=1).labels[frames.all[2]] == [f"gt/{numbers[2] + 1}"]
 
 
-def test_rows_that_fit_neither_the_count_nor_the_names_of_images_are_reported():
-    with pytest.warns(SemraftWarning, match="up to 99.*filename"):
+def test_rows_that_fit_neither_the_count_nor_the_names_of_images_are_rejected():
+    with pytest.raises(ValueError, match=r"up to 99.*filename"):
         of_images(named("{}", range(0, 30, 5)), named("gt/{}", range(100)), are_rows=True)
 
 
@@ -172,12 +178,12 @@ def test_the_name_of_a_drive_is_not_the_tag_of_an_export(drives):
 
 
 @pytest.mark.parametrize("pattern", ["seq{}", "{:04d}", "2024050{}-front"])
-def test_labels_of_a_drive_with_another_number_are_reported(pattern):
+def test_labels_of_a_drive_with_another_number_are_rejected(pattern):
     other, own = named(pattern, (1, 3))
     labels = named(f"{other}/{{:06d}}", range(5))
-    with pytest.warns(SemraftWarning, match=f"named after {other}"):
+    with pytest.raises(ValueError, match=f"named after {other}"):
         of_images(named(f"{own}/img/{{:06d}}", range(5)), labels)
-    with pytest.warns(SemraftWarning, match=f"named after {other}"):
+    with pytest.raises(ValueError, match=f"named after {other}"):
         of_video(labels, f"{own}.mp4")
 
 
@@ -197,11 +203,11 @@ def test_a_sequence_without_labels_does_not_get_those_of_another(labeled, other)
     assert of_images([*others, *own], own) == [None] * 4 + own
 
 
-def test_labels_of_the_folder_beside_the_frames_are_reported(tmp_path):
+def test_labels_of_the_folder_beside_the_frames_are_rejected(tmp_path):
     (tmp_path / "day").mkdir()
     (tmp_path / "day/0.png").touch()
     frames = InputFrames.of_images([tmp_path / f"night/{k}.png" for k in range(3)], None)
-    with pytest.warns(SemraftWarning, match="named after day"):
+    with pytest.raises(ValueError, match="named after day"):
         match_frames(frames, LabelNames(named("day/{}", range(3))))
 
 
@@ -209,5 +215,5 @@ def test_a_video_whose_name_begins_that_of_another(tmp_path):
     own, others = (named(f"{name}_{{}}", range(1, 6)) for name in ("city", "city_night"))
     (tmp_path / "city_night.mp4").touch()
     assert of_video([*others, *own], tmp_path / "city.mp4") == own[:4]
-    with pytest.warns(SemraftWarning, match="named after city_night"):
+    with pytest.raises(ValueError, match="named after city_night"):
         of_video(others, tmp_path / "city.mp4")

@@ -14,7 +14,7 @@ from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_
 from tests.unit.inference.objects.readers import segmenter_outputs
 from tests.unit.inference.objects.readers.segmenter_outputs import TRAIN_IDS, to_logits
 
-pytestmark = pytest.mark.filterwarnings("error", "ignore:.*(masks are resized|most of the frame)")
+pytestmark = pytest.mark.filterwarnings("error", "ignore:.*most of the frame")
 convert = segmenter_outputs.convert
 
 
@@ -38,10 +38,14 @@ def test_a_class_map_may_end_in_void(convert):
     assert_two_cars(convert(classes, KnownTable("train-ids")))
 
 
-@pytest.mark.parametrize(("ids", "remedy"), [(TRAIN_IDS + 1, "ids - 1"), (CARS, "omit it")])
-def test_ids_that_contradict_their_table_are_reported(ids, remedy, convert):
-    with pytest.warns(SemraftWarning, match=f"label_table.*{remedy}"):
-        convert(ids, KnownTable("train-ids"))
+def test_ids_that_contradict_their_table_are_rejected_or_reported(convert):
+    table = KnownTable("train-ids")
+    with pytest.raises(ValueError, match=r"label_table.*ids - 1"):
+        convert(TRAIN_IDS + 1, table)
+    with pytest.warns(SemraftWarning, match="label_table.*omit it"):
+        convert(CARS, table)
+    with pytest.warns(SemraftWarning, match="label_table.*ids - 1"):  # One odd frame stops no stream.
+        convert(TRAIN_IDS + 1, table)
 
 
 def test_a_near_truck_may_hide_most_of_the_background(convert):
@@ -55,7 +59,6 @@ SCALED = {
     "resized mask": cv2.resize((CARS > 0) / 255, None, fx=2, fy=2),
     "half precision": np.float16(CARS / 255),
     "divided by the maximum": CARS / 2,
-    "masks": np.stack([CARS == 1, CARS == 2]) / 255,
 }
 
 
@@ -63,6 +66,15 @@ SCALED = {
 def test_scaled_labels_keep_their_objects(kind, convert):
     with pytest.warns(SemraftWarning, match="integers"):
         assert_two_cars(convert(SCALED[kind]))
+
+
+def test_scaled_masks_keep_their_objects(convert):
+    assert_two_cars(convert(np.stack([CARS == 1, CARS == 2]) / 255))
+
+
+def test_values_that_may_be_ids_or_scores_are_rejected(convert, rng):
+    with pytest.raises(ValueError, match=r"integers.*array > 0"):
+        convert(rng.uniform(0.1, 3, SIZE) * (CARS > 0))
 
 
 def test_interpolated_ids_are_restored_and_reported(convert):
@@ -105,8 +117,8 @@ def test_further_columns_change_no_box_or_class(titles, cells, tmp_path):
 
 
 @pytest.mark.parametrize(("titles", "cells"), [("width,height", "18,15"), ("score,conf", "0.9,0.1")])
-def test_rival_columns_are_reported(titles, cells, tmp_path):
-    with pytest.warns(SemraftWarning, match=f"'{titles.split(',')[0]}' in place of"):
+def test_rival_columns_are_rejected(titles, cells, tmp_path):
+    with pytest.raises(ValueError, match=f"'{titles.split(',')[0]}' and .*rename"):
         read_row(tmp_path, f"left,top,w,h,{titles}", f"96,40,40,24,{cells}")
 
 
@@ -175,14 +187,27 @@ def test_a_detectors_weak_candidates_are_no_loss(tmp_path):
     [
         ("1,4,96,40,40,24,87,-1,-1,-1", "for the class"),
         ("1,-1,96,40,40,24,3,-1,-1,-1", "for the score"),
-        ("0 0.5 0.5 0.1 0.1 0.1 0.4 0.4 0.1 0.6 0.2 0.7 0.3", "yolo-pose"),
-        ("0 0.5 0.5 0.2 0.3 0.9 0.4", "triangles"),
     ],
 )
 def test_unproven_columns_without_titles_are_reported(row, doubt, tmp_path):
     (tmp_path / "0.txt").write_text(row, "utf-8")
     with pytest.warns(SemraftWarning, match=doubt):
         to_instances(tmp_path / "0.txt", SIZE)
+
+
+@pytest.mark.parametrize(
+    "row", ["0 0.5 0.5 0.1 0.1 0.1 0.4 0.4 0.1 0.6 0.2 0.7 0.3", "0 0.5 0.5 0.2 0.3 0.9 0.4"]
+)
+def test_odd_polygons_must_be_stated(row, tmp_path):
+    (tmp_path / "0.txt").write_text(row, "utf-8")
+    with pytest.raises(ValueError, match="yolo-polygons"):
+        open_for_video(tmp_path)
+    assert open_for_video(tmp_path, objects_format="yolo-polygons").instances(0, FRAME).count == 1
+
+
+def test_a_table_of_sizes_in_meters_is_rejected(tmp_path):
+    with pytest.raises(ValueError, match="meters"):
+        read_row(tmp_path, "left,top,w,h", "96,40,1.8,2.5")
 
 
 def test_a_single_blended_corner_is_reported(convert):

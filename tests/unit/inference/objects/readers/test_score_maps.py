@@ -45,8 +45,7 @@ def test_scores_give_the_objects_of_their_cut_without_a_warning(kind, convert):
 
 
 def test_a_pooled_mask_in_8_bits_is_a_mask(convert):
-    with pytest.warns(SemraftWarning, match="soft mask"):
-        found = convert(np.uint8(255 * POOLED))
+    found = convert(np.uint8(255 * POOLED))
     np.testing.assert_array_equal(found.ids, convert(POOLED > 0.5).ids)
 
 
@@ -85,6 +84,8 @@ def test_a_stated_format_makes_ids_of_fractions(tmp_path):
     assert_two_cars(found)
 
 
-def test_the_second_of_two_classes_may_be_the_background(convert):
-    with pytest.warns(SemraftWarning, match="class 1"):
-        assert_two_cars(convert(segmenter_outputs.to_logits(CARS == 0, 2)))
+def test_the_second_of_two_classes_is_not_taken_for_the_background(convert):
+    logits = segmenter_outputs.to_logits(CARS == 0, 2)
+    with pytest.raises(ValueError, match="class 0"):
+        convert(logits)
+    assert_two_cars(convert(logits[0]))

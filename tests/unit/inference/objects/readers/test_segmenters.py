@@ -180,7 +180,7 @@ def test_a_stated_table_needs_no_car(convert):
 def test_a_stated_table_that_does_not_fit_is_reported(convert):
     with pytest.raises(ValueError, match="113"):
         convert(TRAIN_IDS + 100, KnownTable("train-ids"))
-    with pytest.warns(SemraftWarning, match="30 classes"):
+    with pytest.raises(ValueError, match="30 classes"):
         convert(to_logits(TRAIN_IDS, 30), KnownTable("train-ids"))
     with pytest.warns(SemraftWarning, match="not applied"):
         assert_two_cars(convert(0.9 * (CARS > 0), KnownTable("train-ids")))

@@ -40,17 +40,27 @@ def test_further_columns_leave_a_complete_table_as_it_is(further, tmp_path):
 @pytest.mark.parametrize(
     ("box", "titles", "cells"),
     [
-        ("left,top,width,height", "x1,y1,x2,y2", "25,50,55,58"),
+        ("bb_left,bb_top,bb_width,bb_height", "x1,y1,x2,y2", "25,50,55,58"),
         ("x,y,w,h", "cx,cy", "33.2,50.4"),
         ("x1,y1,w,h", "cx,cy", "33.2,50.4"),
-        ("bb_left,bb_top,bb_width,bb_height", "xmin,ymin,xmax,ymax", "20,30,50,50"),
     ],
 )
-def test_the_first_of_two_families_gives_the_box_and_both_are_named(box, titles, cells, tmp_path):
-    with pytest.warns(SemraftWarning) as caught:
-        found = read_lines(tmp_path, [f"{titles},{box}", f"{cells},20,30,40,36"])
+def test_points_inside_a_box_leave_it_as_it_is(box, titles, cells, tmp_path):
+    found = read_lines(tmp_path, [f"{titles},{box}", f"{cells},20,30,40,36"])
     assert found.boxes.tolist() == [[20, 30, 60, 66]]
-    assert f"'{box.split(',')[0]}' in place of '{titles.split(',')[0]}'" in str(caught[0].message)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("bb_left,bb_top,bb_width,bb_height,xmin,ymin,xmax,ymax", "20,30,40,36,20,30,50,50"),
+        ("x,y,w,h,x1,y1,x2,y2", "20,30,40,36,25,50,55,58"),
+        ("x,y,w,h,center_x,center_y", "20,30,40,36,24,35"),
+    ],
+)
+def test_two_families_that_give_other_boxes_are_rejected(lines, tmp_path):
+    with pytest.raises(ValueError, match=f"'{lines[0].split(',')[2 * ('bb' in lines[0])]}'.*rename"):
+        read_lines(tmp_path, lines)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +118,7 @@ def test_four_corners_alone_are_an_oriented_box(lines, tmp_path):
 
 
 def test_the_size_of_the_image_does_not_replace_fractions(tmp_path):
-    with pytest.raises(ValueError, match="fractions"), pytest.warns(match="'w' in place of 'width'"):
+    with pytest.raises(ValueError, match=r"'w' and 'width'"):
         read_lines(tmp_path, ["x_center,y_center,w,h,width,height", "0.5,0.6,0.2,0.2,160,96"])
 
 
@@ -170,10 +180,10 @@ def test_all_ranges_share_a_digest_that_covers_only_the_drives_of_the_input(tmp_
     assert digest not in digest_ranges()
 
 
-def test_the_table_of_a_neighboring_drive_is_reported(tmp_path):
+def test_the_table_of_a_neighboring_drive_is_rejected(tmp_path):
     write_table(tmp_path / "tables" / "west_objects.csv", "person")
     write_ids(OutputFolder(tmp_path / "west").claim("000000.png"), CARS)
-    with pytest.warns(SemraftWarning, match="named after west"):
+    with pytest.raises(ValueError, match="named after west"):
         read_classes(tmp_path / "tables", tmp_path / "east")
 
 
@@ -186,6 +196,5 @@ def test_an_output_folder_gives_its_table_or_else_its_masks(tmp_path):
     write_ids(out.claim("clip_000000_moving.png"), CARS)
     assert open_for_video(tmp_path).instances(0, FRAME).count == 2
     write_table(out.claim("clip_objects.csv"), "truck", "clip_000000")
-    with pytest.warns(SemraftWarning, match="objects_format"):
-        assert open_for_video(tmp_path).instances(0, FRAME).classes == ("truck",)
+    assert open_for_video(tmp_path).instances(0, FRAME).classes == ("truck",)
     assert open_for_video(tmp_path, objects_format="mask").instances(0, FRAME).count == 2
