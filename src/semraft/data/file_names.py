@@ -18,10 +18,14 @@ from semraft.sample import Item
 
 MIN_UNNUMBERED = 20
 """A folder with this many files outside any series is a collection of freely named images."""
+MAX_UNINDEXED = 8
+"""A file is compared with up to this many frames directly."""
 _SPLIT_PREFIX = re.compile(
     r"(?<![a-z])(train|val|valid|validation|test|default)(?=annot|label|mask|seg|gt|image|img)"
 )
 """A split that is joined to the next word, as in CamVid's folder `trainannot`."""
+_MEMBER = re.compile(r"(?<=[^\W\d_])[012](?!\d)|(\d+)")
+"""Matches each number, and captures it unless it may count the members of a pair, as in `img1`."""
 
 
 def files_in(folder: Path) -> list[Path]:
@@ -108,6 +112,31 @@ def numbers(text: str) -> tuple[int, ...]:
     return tuple(int(digits) for digits in re.findall(r"\d+", text))
 
 
+class _WordIndex:
+    """Finds a file's frame among the frames of many clips, without comparing it with each of them."""
+
+    def __init__(self, frames: list[Path]) -> None:
+        self._frames = frames
+        self._by_word: dict[tuple[str, int], list[Path]] = defaultdict(list)
+        for frame in frames:
+            for word in _occurrences(frame):
+                self._by_word[word].append(frame)
+
+    def find_closest(self, path: Path) -> list[Path]:
+        """Collect the frames with the file's rarest words, until no other frame can share as many words."""
+        groups = sorted(filter(None, map(self._by_word.get, _occurrences(path))), key=len)
+        shared: dict[Path, int] = {}
+        for count, group in enumerate(groups, 1):
+            shared |= {frame: (words(path) & words(frame)).total() for frame in group}
+            if max(shared.values()) > len(groups) - count:
+                return list(shared)
+        return self._frames
+
+
+def _occurrences(path: Path) -> list[tuple[str, int]]:
+    return [(word, repeat) for word, count in words(path).items() for repeat in range(count)]
+
+
 class FrameNames:
     """Finds the frame that a ground-truth file belongs to.
 
@@ -127,11 +156,17 @@ class FrameNames:
         self.common: Counter[str] = (
             reduce(and_, map(words, frames), words(frames[0])) if frames else Counter()
         )
+        self._indexes: dict[int, _WordIndex] = {}
+        self._values: dict[tuple[str, int], set[int]] = defaultdict(set)
+        for frame in frames:
+            for place, number in enumerate(numbers(frame.stem)):
+                self._values[mask_numbers(frame.stem), place].add(number)
         for frame in frames:
             stem_numbers = numbers(frame.stem)
             self.whole[stem_numbers].append(frame)
             for part in _parts(stem_numbers):
-                self.parts[part].append(frame)
+                if not self._is_member(part, frame):
+                    self.parts[part].append(frame)
             self.beside[frame.parent].append(frame)
             self.by_name[_name_parts(frame)].append(frame)
             path_numbers = numbers(frame.as_posix())
@@ -141,8 +176,33 @@ class FrameNames:
             ):
                 self.by_folder[part].append(frame)
 
+    def _count_values(self, frame: Path) -> list[int]:
+        """Count the values that each number in a frame's name has among the frames that are named alike."""
+        return [len(self._values[mask_numbers(frame.stem), at]) for at in range(len(numbers(frame.stem)))]
+
+    def _is_member(self, part: tuple[int, ...], frame: Path) -> bool:
+        """Return whether a number only distinguishes the frames of a pair, as the 1 of `7_img1` does."""
+        counts = self._count_values(frame)
+        places = [at for at, number in enumerate(numbers(frame.stem)) if (number,) == part]
+        captured = _MEMBER.findall(frame.stem)
+        return bool(places) and all(not captured[at] and counts[at] <= 2 < max(counts) for at in places)
+
+    def _rate_place(self, path: Path, frame: Path) -> tuple[int, int]:
+        """Rate where a file's only number lies in a frame's name. The number that varies most counts."""
+        if len(numbers(path.stem)) != 1 or len(numbers(frame.stem)) == 1:
+            return 0, 0
+        places = enumerate(zip(numbers(frame.stem), self._count_values(frame), strict=True))
+        return max(
+            ((count, -at) for at, (number, count) in places if (number,) == numbers(path.stem)),
+            default=(0, 0),
+        )
+
     def candidates(self, path: Path) -> list[Path]:
         """Return all frames that have the same numbers as a file."""
+        return [frame for group in self._find_groups(path) for frame in group]
+
+    def _find_groups(self, path: Path) -> list[list[Path]]:
+        """Return the lists that hold the candidates, without copying a long one."""
         stem_numbers = numbers(path.stem)
         if not stem_numbers:
             beside = self.beside.get(path.parent, [])
@@ -150,12 +210,21 @@ class FrameNames:
             named = self._named_like(path)
             # Labelme writes a folder for each image.
             if len(beside) == 1 and (not named or path.stem == "label"):
-                return beside
+                return [beside]
             if len(named) == 1:
-                return named
-            return sorted(set(named).intersection(near)) or named or near
+                return [named]
+            both = {frame for frame in near if named and _name_parts(frame) == _name_parts(named[0])}
+            return [sorted(both) or named or near]
         matches = self.whole.get(stem_numbers) or self.parts.get(stem_numbers)
-        return matches or [frame for part in _parts(stem_numbers) for frame in self.whole.get(part, ())]
+        return [matches] if matches else [self.whole.get(part, []) for part in _parts(stem_numbers)]
+
+    def _shortlist(self, path: Path, group: list[Path]) -> list[Path]:
+        """Return a few frames of a group, among which are those that share the most words with a file."""
+        if len(group) <= MAX_UNINDEXED:
+            return group
+        if id(group) not in self._indexes:  # The index holds the group, so no other list can get its id.
+            self._indexes[id(group)] = _WordIndex(group)
+        return self._indexes[id(group)].find_closest(path)
 
     def _named_like(self, path: Path) -> list[Path]:
         """Return the frames whose name is the longest part of a file's, as `bridge` is of `bridge_mask`."""
@@ -175,17 +244,21 @@ class FrameNames:
         named = []
         if numbers(path.stem):
             # A name that is only a number recurs in every sequence, so the folders must decide.
-            named = [frame for frame in self._named_like(path) if not frame.stem.isdigit()]
+            named = [
+                frame for frame in self._shortlist(path, self._named_like(path)) if not frame.stem.isdigit()
+            ]
             named = [frame for frame in named if added_to_name(path, frame) is not None]
+        others = (frame for group in self._find_groups(path) for frame in self._shortlist(path, group))
         scores = {
             frame: (
                 spelled_folders(path, frame),
                 self._count_shared(path, frame),
                 _mirrors(path, frame),
                 frame.stem == path.stem,
+                self._rate_place(path, frame),
                 frame.stem in path.stem,
             )
-            for frame in named or self.candidates(path)
+            for frame in named or others
         }
         top = max(scores.values(), default=None)
         best = [frame for frame, score in scores.items() if score == top]

@@ -1,5 +1,7 @@
 """Ground truth stays in its scene, although all scenes number their frames alike."""
 
+import cProfile
+import pstats
 from pathlib import Path
 
 import numpy as np
@@ -86,3 +88,28 @@ def test_the_number_of_a_scene_is_not_that_of_a_frame(image, mask):
     owners = {Path(mask.format(*key)): [Path(image.format(*key))] for key in keys}
     (family,), _ = families_of(dict.fromkeys(owners, Kind("labels", "")), [one for (one,) in owners.values()])
     assert family.files == owners
+
+
+@pytest.mark.parametrize("numbers", [range(5), range(1, 6), range(12), (0, 2, 3)], ids=str)
+@pytest.mark.parametrize("name", ["{}_img{}.png", "{}_{}.png", "frame{1}_{0}.png"])
+def test_pairs_with_unpadded_numbers_get_their_own_flow(name, numbers):
+    frames = [Path("images", name.format(number, member)) for number in numbers for member in (1, 2)]
+    expected = {Path(f"flow/{number}.flo"): Path("images", name.format(number, 1)) for number in numbers}
+    (family,), _ = families_of(dict.fromkeys(expected, Kind("flow", "")), frames)
+    assert family.files == {flow: [image] for flow, image in expected.items()}
+
+
+def test_the_flow_of_a_deleted_pair_gets_no_first_frame_of_another():
+    frames = [Path(f"images/{number}_img{member}.png") for number in (0, 2, 3) for member in (1, 2)]
+    assert families_of({Path("flow/1.flo"): Kind("flow", "")}, frames) == ([], [Path("flow/1.flo")])
+
+
+@pytest.mark.parametrize("layout", [*LAYOUTS, "{kind}/{scene}/frame_{k}.png", "{kind}/{scene}_{k}.png"])
+def test_the_work_grows_linearly_with_the_clips(layout):
+    def count_calls(numbers):
+        clips = {f"clip{number}": 2 for number in numbers}
+        with cProfile.Profile() as profile:
+            assert_own_frames(layout, clips, clips)
+        return pstats.Stats(profile).total_calls
+
+    assert count_calls(range(200, 240)) < 5 * count_calls(range(100, 110))
