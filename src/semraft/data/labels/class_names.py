@@ -197,7 +197,8 @@ def _read_plain(lines: Sequence[ListEntry], counts_from_0: bool) -> list[_Readin
     if names and (is_underlined or is_count or (_TITLE.search(first.text) and not _TITLE.search(names[0]))):
         choices = [(below, True)]
     elif has_word:
-        choices = [(below, True), (list(lines), not any(map(is_known, names)))]
+        is_unlike = all(name[0].isupper() != first.text[0].isupper() for name in names)
+        choices = [(below, True), (list(lines), not (is_unlike or any(map(is_known, names))))]
     elif is_known(first.text) or first.text.lower() in _PLACEHOLDERS:
         choices = [(list(lines), True)]
     else:
