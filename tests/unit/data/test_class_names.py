@@ -70,6 +70,7 @@ def test_plain_names_count_from_0(names, read):
         ("background\n1 car", {0: "background", 1: "car"}),
         ("7: road\n26: car", {7: "road", 26: "car"}),
         ("7 road\n26 car", {7: "road", 26: "car"}),
+        ("class_name\ncone\nbarrel", {0: "cone", 1: "barrel"}),
         ("1 cone\n2 barrel", {1: "cone", 2: "barrel"}),
         ("1: car\n2: bus", {1: "car", 2: "bus"}),
         ("0: car\n5: bus\nvan", {0: "car", 5: "bus", 6: "van"}),
@@ -102,6 +103,7 @@ def test_a_clear_title_and_a_second_column_are_left_out(text, read):
     [
         ('car\n"big\nbus"', "line 2.*quotation"),
         ("Streets\ncar", "'Streets' or 'car'.*line 1 is a title"),
+        ("My detector\nCar", "line 1 is a title"),
         ("name\ndate\ntotal", "line 1 is a title"),
         ("1. car\n2. bus", "count the lines"),
         ("30 zone\n50 limit", "belong to the names"),

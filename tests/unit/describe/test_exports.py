@@ -70,6 +70,19 @@ def test_a_list_names_the_classes_of_freely_named_masks(tmp_path, file, header, 
     assert [entry.common for entry in semraft.open_dataset("files", tmp_path).classes] == [None, 10, None]
 
 
+def test_a_list_keeps_the_numbers_in_its_names(tmp_path):
+    write(tmp_path / "class_names.txt", "road", "2 wheeler", "3 wheeler")
+    for k, stem in enumerate(STEMS):
+        save(tmp_path / f"images/{stem}.png", frame(0, k))
+        save(tmp_path / f"masks/{stem}.png", MASK)
+    describe(tmp_path)
+    assert [entry.name for entry in semraft.open_dataset("files", tmp_path).classes] == [
+        "road",
+        "2 wheeler",
+        "3 wheeler",
+    ]
+
+
 @pytest.mark.parametrize("value", [1, 255])
 def test_roboflows_binary_masks_are_labels_and_its_copies_share_a_split(tmp_path, value):
     write(tmp_path / "train/_classes.csv", "Pixel Value, Class", "0, unlabeled", "1, crack")

@@ -26,7 +26,10 @@ _NUMBERED_LINE = re.compile(
 """A line such as `2: car`. Without a mark, its number may also belong to the name, as in `50 km/h`."""
 _LOOSE_NUMBER = re.compile(r"\W*(\d+)[\W_]+(.+)|(.+?)[\W_]+(\d+)\W*")
 """A number that is attached to a name in any other way, as in `2-car` or `car = 2`."""
-_TITLE = re.compile(r"(?<![a-z])(classes|labels|categories|names)(?![a-z])|:$", re.IGNORECASE)
+_TITLE = re.compile(
+    r"(?<![a-z])(classes|labels|categories|names)(?![a-z])|^(class|category|label(?=.))[\W_]*(name)?$|:$",
+    re.IGNORECASE,
+)
 _TITLE_WORD = re.compile(r"(?<![a-z])(class|label|category|name|list|id)(?![a-z])", re.IGNORECASE)
 """A word that suits a title, but also the name of a class."""
 _PLACEHOLDERS = ("n/a", "none", "bg", "???")
@@ -230,6 +233,7 @@ def _styles(text: str) -> set[str]:
         "count": text.isdigit(),
         "mark": not re.match(r"\w", text),
         "sentence": len(text.split()) > 3,
+        "heading": text[0].isupper() and len(text.split()) > 1,
     }
     return {style for style, applies in styles.items() if applies}
 
