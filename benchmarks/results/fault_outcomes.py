@@ -7,8 +7,8 @@ COURSES, whose strengths are sampled too. Two of three groups fine-tune the incl
 start from scratch. A run with a fault has truly broken if it had to stop, or if it ends with 1.5 times the
 validation error of the group's sound run. Below 1.1 times, the fault was harmless.
 
-A group takes about a minute of one core. Finished runs are not repeated. The command prints a row per run and
-the counts.
+A group takes about half a minute of one core. Finished runs are not repeated. The command prints a row per
+run and the counts.
 """
 
 import math
@@ -21,8 +21,8 @@ import tyro
 from benchmarks.results.faults import drawn, outcome_of, planted, train_once
 
 from semraft.config import RunConfig, changed, with_terms
-from semraft.results.analysis.run_outcomes import BROKEN_KINDS
 from semraft.results.analysis.runs import is_finished, load_without_pairs
+from semraft.runs.outcome import BROKEN, DOUBTFUL, KINDS
 
 WITHOUT_FAULT = ("sound", "overfitting")
 COURSES = (*WITHOUT_FAULT, "high-rate", "heavy-term", "late-rate")
@@ -79,7 +79,7 @@ def final_error(folder: Path) -> float:
 
 
 def main(options: Options) -> None:
-    counts = Counter[tuple[str, bool]]()
+    counts = Counter[tuple[str, str]]()
     print("| run | error, relative to the sound run | truth | outcome |\n| --- | --- | --- | --- |")
     for number in range(options.first, options.first + options.groups):
         for course in COURSES:
@@ -90,11 +90,12 @@ def main(options: Options) -> None:
             harm = "broken" if times >= BROKEN_TIMES else "harmed" if times >= HARMLESS_TIMES else "harmless"
             truth = course if course in WITHOUT_FAULT else harm
             kind = outcome_of(run)
-            counts[truth, kind in BROKEN_KINDS] += 1
+            counts[truth, kind] += 1
             print(f"| {run.name} | {times:.2f} | {truth} | {kind} |")
-    print("\n| truth | runs | reported as broken |\n| --- | --- | --- |")
+    print("\n| truth | runs | reported as broken | reported as doubtful |\n| --- | --- | --- | --- |")
     for truth in (*WITHOUT_FAULT, "harmless", "harmed", "broken"):
-        print(f"| {truth} | {counts[truth, False] + counts[truth, True]} | {counts[truth, True]} |")
+        sums = (str(sum(counts[truth, kind] for kind in kinds)) for kinds in (KINDS, BROKEN, DOUBTFUL))
+        print(f"| {truth} | {' | '.join(sums)} |")
 
 
 if __name__ == "__main__":

@@ -32,12 +32,12 @@ from benchmarks.results.fault_data import Layout, data_root
 from semraft.config import ModelConfig, RunConfig, load_config, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.distributed import TrainingStopped
-from semraft.results.analysis.broken_runs import find_break, read_error_curves
-from semraft.results.analysis.runs import load_without_pairs
 from semraft.results.diagnosis.ranking import ranked_causes
 from semraft.results.diagnosis.record import Record, read_record
 from semraft.results.diagnosis.verdict import judge
 from semraft.runs.directory import HEALTH, VERDICT
+from semraft.runs.evidence import read_evidence
+from semraft.runs.outcome import find_outcome
 from semraft.runs.schema import StepLine
 from semraft.storage.records import read_lines
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
@@ -321,10 +321,8 @@ def as_trained(record: Record) -> Record:
 
 
 def outcome_of(folder: Path) -> str:
-    """Return the outcome that a study would give a run."""
-    run = load_without_pairs(folder)
-    run_break = find_break(run, read_error_curves(run))
-    return run_break.kind if run_break else "sound"
+    """Return the outcome of a stored run."""
+    return find_outcome(read_evidence(folder)).kind
 
 
 def judged(run: Path, fault: Fault) -> dict[str, Any]:

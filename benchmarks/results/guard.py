@@ -42,7 +42,7 @@ class Simulation(NamedTuple):
     rise: float = 0.0
 
     def draw(self, rng: np.random.Generator) -> Record:
-        """Return the record of one such run, with two validation sets."""
+        """Return the record of one such run, with two validation sets and the fixed training pairs."""
         config = changed(EMPTY.config, validate_every=STEPS // self.validations)
         validated = np.arange(0, STEPS + 1, config.validate_every)
         validation = {
@@ -52,7 +52,9 @@ class Simulation(NamedTuple):
         logged = np.arange(1, LINES + 1) * (STEPS // LINES)
         values = {"epe_px": self._errors(logged, 0.1, rng), "true_length_px": np.full(LINES, 5.0)}
         pulse = Series(steps=logged, values=values)
-        return replace(term(BIASED_V1)(rng), config=config, pulse=pulse, validation=validation)
+        fixed_pairs = Series(steps=validated, values={"epe": self._errors(validated, self.noise, rng)})
+        biased = term(BIASED_V1)(rng)
+        return replace(biased, config=config, pulse=pulse, validation=validation, fixed_pairs=fixed_pairs)
 
     def _errors(self, steps: np.ndarray, spread: float, rng: np.random.Generator) -> np.ndarray:
         harm = self.rise * (steps - ONSET).clip(0) / (STEPS - ONSET)
@@ -75,6 +77,7 @@ def record_at(record: Record, step: int) -> Record:
         pulse=record.pulse.between(0, step),
         health=record.health.between(0, step),
         validation={split: series.between(0, step - 1) for split, series in record.validation.items()},
+        fixed_pairs=record.fixed_pairs.between(0, step - 1),
     )
 
 

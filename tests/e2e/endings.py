@@ -97,7 +97,7 @@ def not_finite_scaled(patch: Patch) -> None:
 
 def gone_back(patch: Patch) -> None:
     """Repeat `not_finite` in a run that rolls back to a healthy checkpoint."""
-    sign = Finding(name="spike", first_step=3, evidence="it jumped")
+    sign = Finding(name="learning-rate", first_step=3, evidence="it jumped")
     fine = Verdict(state="fine", first_step=None, causes=(), symptoms=())
     worse = Verdict(state="worse", first_step=3, causes=(sign,), symptoms=(sign,))
     patch.setattr(monitor, "judge", lambda record, stopped=False: worse if stopped else fine)

@@ -41,7 +41,7 @@ def test_the_study_the_report_and_the_diagnosis_name_an_idle_loss(capsys):
     assert "weighted: loss term 'class-weight' never acts" in before
     assert "--skip-loss-warmup" in before
     assert "weighted-seed0: loss term" not in later
-    assert 'class-weight never acted in "weighted"' in summary_at()
+    assert "no verdict: loss never acted" in summary_at()
     assert summary_at().count("after step 508") == 1
     assert any("never acts" in note for note in diagnose(RUN).notes)
     summary = json.loads(Path("st/summary.json").read_text("utf-8"))

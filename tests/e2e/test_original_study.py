@@ -159,7 +159,7 @@ def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
         "as-it-was": "as-it-was-base",
     }
     assert summary["missing"] == []
-    assert summary["verdict"]["variants"][0]["control"] == "v1-no-labels"
+    assert summary["verdict"]["results"][0]["control"] == "v1-no-labels"
     assert {entry["step"] for entry in summary["by_step"]} == {1, 2}
     assert len(list((toy / "study" / "initial" / "runs").iterdir())) == 1
     page = (toy / "study" / "report.html").read_text("utf-8")
@@ -176,10 +176,10 @@ def test_the_initial_score_equals_the_first_validation_of_a_run(toy):
 def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     summary = read(toy / "overfit" / "summary.json")
     (start,) = [mean for mean in summary["initial"]["means"] if mean["split"] == "viper-train"]
-    first_sentence = summary["verdict"]["headline"].split(". ")[0]
-    assert first_sentence.startswith("The training error")
+    first_sentence = next(text for text in summary["verdict"]["headline"].split(". ") if "px" in text)
+    assert first_sentence.startswith("On viper-train")
     assert f"{start['metrics']['epe']:.3f} px" in first_sentence
-    assert "too few seeds" not in summary["verdict"]["answer"]
+    assert "too few seeds" not in summary["verdict"]["headline"]
     assert "only 2 training pairs" in summary["setup"]
     record = read(toy / "overfit" / "runs" / "base-seed0" / "environment.json")
     assert not [warning for warning in record["warnings"] if "viper-train" in warning]
@@ -208,7 +208,7 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
     means = {mean["variant"]: mean["metrics"] for mean in summary["means"] if mean["split"] == "viper-val"}
     assert {"miou_pct", "temporal_consistency_pct"} <= means["temporal"].keys()
     assert 0 <= means["warp-predicted"]["covered_f1_pct"] <= 100
-    controls = {result["variant"]: result["control"] for result in summary["verdict"]["variants"]}
+    controls = {result["variant"]: result["control"] for result in summary["verdict"]["results"]}
     assert controls["segmentation"] == controls["warp-flow"] == "base"
     assert controls["warp-predicted"] is None
     compared = {(entry["variant"], entry["against"], entry["metric"]) for entry in summary["comparisons"]}

@@ -8,6 +8,7 @@ import json
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+from typing import Literal
 
 import numpy as np
 
@@ -33,9 +34,24 @@ DESIGNS = (
     (("base", "v1", "v1-plain", "census"), {"v1": "census"}),
 )
 """The variants of a study, and the references that are not the base."""
-BREAKS = ("early collapse", "late divergence", "non-finite loss", "non-finite flow", "stop")
-COURSES = (*BREAKS, "lucky", "overfitting", "interruption", "missing")
-"""The courses beside `sound`. A collapse or a divergence may be interrupted too."""
+HALTS = ("non-finite loss", "non-finite flow", "stop")
+DIVERGENCES = ("early collapse", "late divergence", "explosion")
+COURSES = (
+    *HALTS,
+    *DIVERGENCES,
+    "no learning",
+    "overfitting",
+    "memorizing",
+    "lucky",
+    "interruption",
+    "missing",
+)
+"""The courses beside `sound`. A collapse may be interrupted too."""
+PAST_ZERO_FLOW = ("early collapse", "explosion", "memorizing")
+"""The courses whose validation error rises to that of zero flow or above."""
+BATCH_NOISE = 0.94
+"""The standard deviation of the logarithm of a real run's batch errors."""
+Release = Literal["present", "without fixed pairs", "without zero flow"]
 SCENES = [f"scene{number}" for number in range(8)]
 VALIDATIONS, LINES = 4, 32
 START_PX, ZERO_FLOW_PX = 3.0, 7.0
@@ -48,14 +64,16 @@ class DrawnRun:
     course: str
     progress: float
     """The fraction of its steps that the run has trained."""
+    truth: Literal["sound", "doubtful", "broken"]
+    """What the run's records can show."""
 
     @property
     def is_broken(self) -> bool:
-        return self.course in BREAKS
+        return self.truth == "broken"
 
     @property
     def is_whole(self) -> bool:
-        return self.progress == 1 and not self.is_broken
+        return self.progress == 1 and self.truth == "sound"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,7 +88,7 @@ class DrawnStudy:
     is_folder: bool
     """Whether the runs are compared as a folder, where unfinished ones count with their last validation."""
     logs_batches: bool
-    logs_zero_flow: bool
+    release: Release
     keeps_pair_scores: bool
 
     def runs_of(self, *variants: str) -> list[DrawnRun]:
@@ -90,18 +108,37 @@ def draw_study(rng: np.random.Generator) -> DrawnStudy:
         affected = seeds if rng.random() < 0.3 else rng.choice(seeds, rng.integers(1, 3)).tolist()
         courses |= {(name, seed): course for seed in affected}
     is_folder = rng.random() < 0.15
+    steps = int(rng.choice([32, 640, 96_000]))
+    release = rng.choice(["present", "without fixed pairs", "without zero flow"], p=[0.7, 0.2, 0.1])
+    if release == "without zero flow" and "no learning" in courses.values():
+        release = "without fixed pairs"
     return DrawnStudy(
         levels=levels,
         against={} if is_folder else against,
         seeds=seeds,
         splits=("kitti", "sintel")[: 1 + (rng.random() < 0.2)],
-        steps=int(rng.choice([32, 640, 96_000])),
-        runs=[DrawnRun(*run, course, _draw_progress(course, rng)) for run, course in courses.items()],
+        steps=steps,
+        runs=[
+            DrawnRun(*run, course, _draw_progress(course, rng), _truth_of(course, release, steps))
+            for run, course in courses.items()
+        ],
         is_folder=is_folder,
         logs_batches=rng.random() < 0.7,
-        logs_zero_flow=rng.random() < 0.7,
+        release=release,
         keeps_pair_scores=rng.random() < 0.15,
     )
+
+
+def _truth_of(course: str, release: Release, steps: int) -> str:
+    if course in HALTS or (course in DIVERGENCES and release == "present"):
+        return "broken"
+    if course == "no learning":
+        return "doubtful" if steps == 32 else "broken"
+    if release == "present":
+        return "doubtful" if course == "memorizing" else "sound"
+    if course in PAST_ZERO_FLOW and release == "without fixed pairs":
+        return "broken"
+    return "doubtful" if course in (*DIVERGENCES, "overfitting", "memorizing") else "sound"
 
 
 def _draw_progress(course: str, rng: np.random.Generator) -> float:
@@ -141,18 +178,20 @@ def _draw_errors(
     findings = {"term-biased": 0.0} if run.variant == "v1" and rng.random() < 0.3 else {}
     match run.course:
         case "early collapse":
-            training = np.full_like(time, ZERO_FLOW_PX * rng.uniform(0.97, 1.3))
-            validation = np.where(time > 0, training[0], START_PX)
+            training = validation = np.where(time > 0, ZERO_FLOW_PX * rng.uniform(0.97, 1.3), START_PX)
             names = ("oversized-updates", "term-too-heavy", "worse-than-start")
             findings |= {name: 0.0 for name in names if rng.random() < 0.5}
-        case "late divergence":
+        case "no learning":
+            training = validation = np.full_like(time, ZERO_FLOW_PX * rng.choice([1, 1.15, 3, 20]))
+        case "late divergence" | "explosion":
             onset = rng.uniform(0.4, 0.7)
-            growth = 1 + rng.uniform(1.5, 10) * ((time - onset) / (1 - onset)).clip(0)
+            rise = rng.uniform(0.6, 1.3) if run.course == "late divergence" else rng.uniform(5, 10)
+            growth = 1 + rise * ((time - onset) / (1 - onset)).clip(0)
             training, validation = training * growth, validation * growth
             findings |= {"worsening": onset} if rng.random() < 0.5 else {}
-        case "overfitting":
+        case "overfitting" | "memorizing":
             training = training * rng.uniform(0.1, 0.3) ** time
-            validation = validation * rng.uniform(1.3, 3) ** time
+            validation = validation * (rng.uniform(1.6, 2.3) if run.course == "overfitting" else 6) ** time
             findings |= {"validation-worsening": 0.5, "worse-than-start": 0.5} if rng.random() < 0.7 else {}
         case "non-finite flow":
             validation = np.where(time > rng.uniform(0.3, 0.9), np.nan, validation)
@@ -169,9 +208,10 @@ def _write_run(
     training, validation, findings = _draw_errors(study, run, rng)
     last_line, line_steps = round(run.progress * LINES), study.steps // LINES
     folder.mkdir(parents=True)
-    training = training * rng.lognormal(0, rng.uniform(0.03, 0.15), LINES + 1)
+    fixed = training * rng.lognormal(0, 0.03, LINES + 1)
+    training = training * rng.lognormal(0, BATCH_NOISE, LINES + 1)
     motions = rng.lognormal(0, 0.5, LINES + 1)
-    pulses, lines, rows = [], [], []
+    pulses, lines, rows, fixed_lines = [], [], [], []
     for at in range(1, last_line + 1):
         step = at * line_steps
         pulses.append(
@@ -179,11 +219,13 @@ def _write_run(
         )
         if not study.logs_batches or at == last_line:
             lines.append({"step": step, "split": "train", "epe": training[at]})
-    for at in range(0, last_line + 1, LINES // VALIDATIONS):
+    every = LINES // VALIDATIONS
+    for at in range(every if run.course == "no learning" else 0, last_line + 1, every):
         step = at * line_steps
+        fixed_lines.append({"step": step, "epe": fixed[at], "zero_flow_epe": ZERO_FLOW_PX})
         errors = validation[at] * (scene_factors if at else np.ones(len(SCENES)))
         scores = {"valid": 8000, "epe": errors.mean(), "non_finite": 9 * int(np.isnan(validation[at]))}
-        scores |= {"zero_flow_epe": ZERO_FLOW_PX} if study.logs_zero_flow else {}
+        scores |= {"zero_flow_epe": ZERO_FLOW_PX} if study.release != "without zero flow" else {}
         lines += [json_ready({"step": step, "split": split, **scores}) for split in study.splits]
         rows = [
             {"split": split, "id": scene, "scene": scene, "valid": 1000, "epe": error}
@@ -199,6 +241,7 @@ def _write_run(
         "metrics.jsonl": list(map(json.dumps, lines)),
         "per_sample.csv": [",".join(rows[0]), *(",".join(map(str, row.values())) for row in rows)],
         "pulse.jsonl": list(map(json.dumps, pulses)) if study.logs_batches else [],
+        "fixed_pairs.jsonl": list(map(json.dumps, fixed_lines)) if study.release == "present" else [],
         "verdict.json": [json.dumps(_verdict(run, findings, study.steps))],
     }
     for name, texts in files.items():

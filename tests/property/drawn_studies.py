@@ -44,15 +44,14 @@ class Drawn:
     splits: tuple[str, ...]
     errors: dict[tuple[str, str], dict[str, float]] = field(default_factory=dict)
     accidents: dict[tuple[str, int], str] = field(default_factory=dict)
-    logs_training: bool = False
 
     def finished_seeds(self, variant: str) -> set[int]:
         seeds = self.study.seeds if variant in self.variants else ()
         return {seed for seed in seeds if self.accidents.get((variant, seed)) not in UNFINISHED}
 
     def broken_seeds(self, variant: str) -> set[int]:
-        """Return the seeds that broke. If the flow is frozen, only a diagnosis shows that."""
-        kinds = DIAGNOSES if self.study.variants[variant].model.has_frozen_flow else BREAKS
+        """Return the seeds that broke. If the flow is frozen, only a loss that is not finite shows that."""
+        kinds = ("diverged",) if self.study.variants[variant].model.has_frozen_flow else BREAKS
         return {seed for (name, seed), what in self.accidents.items() if name == variant and what in kinds}
 
     @property
@@ -103,7 +102,6 @@ def draw_outcome(study: Study, variants: list[str], rng: np.random.Generator) ->
         variant = str(rng.choice(variants))
         seeds = study.seeds if accident.startswith("all ") else [int(rng.choice(study.seeds))]
         drawn.accidents |= {(variant, seed): accident.removeprefix("all ") for seed in seeds}
-    drawn.logs_training = "overfitted" in drawn.accidents.values() or rng.random() < 0.5
     if not any(map(drawn.finished_seeds, (study.base, *study.against.values()))):
         return draw_outcome(study, variants, rng)  # Without any reference, a study has no report.
     return drawn
@@ -126,15 +124,15 @@ def write_outcome(drawn: Drawn, folder: Path, rng: np.random.Generator) -> None:
             curve[0] = {split: dict.fromkeys(own, INITIAL_ERROR) for split, own in errors.items()}
         if job.steps and drawn.accidents:  # Otherwise, another validation would only take time.
             curve[drawn.middle_step] = scale(errors, EARLIER_TIMES)
-        training = {1: 2.0, drawn.middle_step: 1.0} if job.steps else {}
+        training = {0: 2.0, drawn.middle_step: 1.0} if job.steps else {}
         if job.steps and accident not in UNFINISHED:
             rise = rng.uniform(2, 8)
             factors = {"exploded": 30, "worsened": rise, "overfitted": rise, "not finite": np.nan}
             curve[job.steps] = scale(errors, factors.get(accident, 1))
             late_error = factors[accident] if accident in ("exploded", "worsened") else 0.9
-            training |= dict.fromkeys((drawn.middle_step + 1, job.steps), late_error)
+            training[job.steps] = late_error
         verdict = diagnose(accident, drawn.middle_step + 1)
-        write_run(job.run, config, curve, verdict, rng, training if drawn.logs_training else None)
+        write_run(job.run, config, curve, verdict, rng, training)
 
 
 def scale(errors: dict[str, dict[str, float]], factor: float) -> dict[str, dict[str, float]]:
@@ -162,11 +160,9 @@ def write_run(
     draw = {"ids": SCENES, "fingerprint": "f0"}
     environment["data"]["validation"] = {split: draw for errors in curve.values() for split in errors}
     environment["data"]["left_out"] = []
-    # The total loss rises in every run, as it does with a term whose weight ramps up.
-    lines = [
-        {"step": step, "split": "train", "epe": error, "total_loss": error + step}
-        for step, error in (training or {}).items()
-    ]
+    fixed = [json.dumps({"step": step, "epe": error}) + "\n" for step, error in (training or {}).items()]
+    (run / "fixed_pairs.jsonl").write_text("".join(fixed), "utf-8")
+    lines = []
     rows = []
     for step, errors in curve.items():
         rows = [row for split, means in errors.items() for row in draw_rows(split, means, rng)]

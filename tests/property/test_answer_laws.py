@@ -15,14 +15,14 @@ import numpy as np
 import pytest
 
 from semraft.results.analysis.initial import scored_starts
-from semraft.results.analysis.summary import broken_unfinished_runs, summarize_study
+from semraft.results.analysis.summary import summarize_study, unfinished_runs
 from semraft.results.report.report import write_page
 from semraft.results.report.short_summary import short_summary
 from semraft.results.report.terminal import final_table
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.study import START
 from tests.manual import GUIDE, commands_in_table
-from tests.property.drawn_studies import DIAGNOSES, SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
+from tests.property.drawn_studies import SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
 
 pytestmark = pytest.mark.extended
 
@@ -58,9 +58,9 @@ def read_changes(answer, drawn):
     """Return the words that follow each stated (state, validation set, variant, reference)."""
     stated = {}
     for sentence, splits in sentences_of(answer, drawn):
-        pattern = rf"{NAMES} (?:is|are) (better|worse) than {NAME}([^;]*)"
+        pattern = rf"{NAMES} (?:is|are) (better|worse) than (?:its control )?{NAME}(.*)"
         for names, state, other, rest in re.findall(pattern, sentence):
-            first, has_cost, cost = rest.partition("with no")[0].partition("but worse")
+            first, has_cost, cost = re.split(", ", rest)[0].partition("but worse")
             for split, variant in product(splits, re.findall(NAME, names)):
                 stated[state, split, variant, other] = first
                 if has_cost:
@@ -90,14 +90,15 @@ def check_changes(answer, drawn, summary):
         if drawn.study.metric in drawn.metrics("better", *pair):
             assert ("better", *pair) in stated, f"omitted gain: {pair}"
     for sentence, splits in sentences_of(answer, drawn):
-        for names, other in re.findall(rf"{NAMES} shows? no significant difference from {NAME}", sentence):
+        pattern = rf"{NAMES} shows no significant difference from (?:its control )?{NAME}"
+        for names, other in re.findall(pattern, sentence):
             for state, split, variant in product(("better", "worse"), splits, re.findall(NAME, names)):
                 assert (state, split, variant, other) not in stated, f"contradiction: {sentence}"
                 paired = drawn.finished_seeds(variant) & drawn.finished_seeds(other)
                 broken = drawn.broken_seeds(variant) | drawn.broken_seeds(other)
                 assert not paired & broken, f"hidden break: {sentence}"
                 assert not drawn.has_idle_loss(variant), f"idle loss without effect: {sentence}"
-    assert not (stated and "Nothing is compared" in answer), "contradiction: something is compared"
+    assert not (stated and "no comparison" in answer), "contradiction: something is compared"
 
 
 def check_labels(answer, drawn, summary):
@@ -106,8 +107,7 @@ def check_labels(answer, drawn, summary):
     for sentence, splits in sentences_of(answer, drawn):
         if not re.search(rf"{CREDIT}|labels do harm|labels trade|no effect of the labels", sentence):
             continue
-        # A claim that names no variant before its evidence is read as a claim about all of them.
-        variants = re.findall(NAME, sentence.partition(":")[0]) or filter(drawn.uses_labels, drawn.variants)
+        variants = re.findall(NAME, sentence)[:1]
         for split, variant in product(splits, variants):
             assert variant in controls, f"claim without a control: {sentence}"
             assert not drawn.has_idle_loss(variant), f"claim on an idle loss: {sentence}"
@@ -132,11 +132,12 @@ def check_breaks(answer, drawn, summary):
     assert {(entry["variant"], entry["seed"]) for entry in summary["broken"]} == expected
     sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
     counts = {}
-    while match := re.match(rf"(?:(\d+) of \d+ seeds|The only seed) of (?:each of )?{NAMES}", sentences[0]):
+    pattern = rf"(?:(\d+) of \d+ seeds|The only seed) of (?:each of )?{NAMES}"
+    while sentences and (match := re.match(pattern, sentences[0])):
         sentence = sentences.pop(0)
         for name in re.findall(NAME, match[2]):
             counts[name] = int(match[1] or 1)
-            if any(drawn.accidents[name, seed] in DIAGNOSES for seed in drawn.broken_seeds(name)):
+            if any(drawn.accidents[name, seed] == "diverged" for seed in drawn.broken_seeds(name)):
                 assert f"step {drawn.middle_step + 1} " in sentence, f"false step: {sentence}"
     assert counts == {name: len(drawn.broken_seeds(name)) for name, _ in expected}
     if not expected or not summary["before_break"]["results"]:
@@ -166,8 +167,11 @@ def check_compared(drawn, summary):
 
 
 def check_accidents(answer, drawn, summary):
-    remarks = dict.fromkeys(UNFINISHED, "left out") | {"not finite": "not finite"}
-    expected = [(name, remarks[what]) for (name, _), what in drawn.accidents.items() if what in remarks]
+    remarks = dict.fromkeys(UNFINISHED, "left out") | {"not finite": "diverged"}
+    accidents = [(name, what) for (name, _), what in drawn.accidents.items() if what in remarks]
+    expected = [
+        (name, remarks[what]) for name, what in accidents if what in UNFINISHED or drawn.broken_seeds(name)
+    ]
     compared = [result["variant"] for result in summary["verdict"]["results"]]
     expected += [(name, "never acted") for name in compared if drawn.has_idle_loss(name)]
     sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
@@ -181,7 +185,7 @@ def check_accidents(answer, drawn, summary):
 
 
 def check_tables(drawn, summary, short, page):
-    entries = [*summary["verdict"]["results"], *summary.get("further", ()), *summary["controls"]]
+    entries = [*summary["verdict"]["results"], *summary["further"], *summary["controls"]]
     rows = {(entry["split"], entry["variant"], entry["against"]): entry for entry in entries}
     on_page = dict(re.findall(r'(?s)<table class="text changes">.*?>on ([\w-]+)<(.*?)</table>', page))
     in_terminal = dict(re.findall(r"(?s)\non ([\w-]+) +against(.*?\n)(?=\n)", short))
@@ -205,9 +209,7 @@ def check_outcome(drawn, folder, rng):
         check_outcome(draw_outcome(start, list(start.variants), rng), folder / START, rng)
     write_outcome(drawn, folder, rng)
     runs, numbers = summarize_study(folder)
-    write_page(
-        runs, numbers, folder / "report.html", scored_starts(folder), broken_unfinished_runs(folder, numbers)
-    )
+    write_page(runs, numbers, folder / "report.html", scored_starts(folder), unfinished_runs(folder, numbers))
     page = (folder / "report.html").read_text("utf-8")
     summary = json.loads((folder / "summary.json").read_text("utf-8"))
     short = short_summary(runs, numbers)
@@ -215,10 +217,8 @@ def check_outcome(drawn, folder, rng):
     answer = summary["verdict"]["headline"]
     for shown in (short, final_table(runs, numbers), re.search(r'<p class="answer.*', page)[0]):
         assert answer in plain(shown)
-    for text in (answer, summary["verdict"]["answer"]):
-        check_changes(check_breaks(text, drawn, summary), drawn, summary)
-        check_labels(text, drawn, summary)
-    check_labels(summary["verdict"]["text"], drawn, summary)
+    check_changes(check_breaks(answer, drawn, summary), drawn, summary)
+    check_labels(answer, drawn, summary)
     check_accidents(answer, drawn, summary)
     check_tables(drawn, summary, short, page)
     if not drawn.accidents:

@@ -13,14 +13,15 @@ import numpy as np
 import pytest
 
 from semraft.results.analysis import statistics
+from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import NewScores, choose_runs, compare_on
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import (
     NothingToCompare,
-    broken_unfinished_runs,
     compare,
     summarize_study,
+    unfinished_runs,
 )
 from semraft.results.report import report
 from semraft.results.report.page import render_html
@@ -28,9 +29,17 @@ from semraft.results.report.short_summary import short_summary
 from semraft.results.report.table_files import TABLE_FORMATS
 from semraft.results.report.terminal import final_table
 from semraft.runs.find import find_compared_runs
+from semraft.runs.outcome import AMBIGUITY
 from semraft.studies import scoring
 from tests.property import read_forms
-from tests.property.drawn_courses import CONTROLS, DrawnStudy, draw_study, write_plan, write_study
+from tests.property.drawn_courses import (
+    CONTROLS,
+    DIVERGENCES,
+    DrawnStudy,
+    draw_study,
+    write_plan,
+    write_study,
+)
 from tests.property.read_forms import Form, plain
 
 pytestmark = pytest.mark.extended
@@ -46,7 +55,7 @@ def summarize(study: DrawnStudy, folder):
         runs = [load_run(path) for path in find_compared_runs([folder / "runs"])]
         return runs, [], compare(runs, {}, runs[0].name.partition("-seed")[0])
     runs, numbers = summarize_study(folder, store=False)
-    return runs, broken_unfinished_runs(folder, numbers), json.loads(json.dumps(numbers, allow_nan=False))
+    return runs, unfinished_runs(folder, numbers), json.loads(json.dumps(numbers, allow_nan=False))
 
 
 def check_named_runs(study: DrawnStudy, text: str) -> None:
@@ -72,7 +81,7 @@ def lacks_runs(study: DrawnStudy, *variants: str) -> bool:
 def check_form(study: DrawnStudy, form: Form, numbers) -> None:
     """Check one form against the drawn runs, and against the records that it displays."""
     check_named_runs(study, form.text)
-    for sentence in (numbers["verdict"]["headline"], *warning_texts((), numbers)):
+    for sentence in (*answer_lines(numbers), *warning_texts((), numbers)):
         assert plain(sentence) in form.text
     in_percent = any(shown.size.endswith("%") for shown in form.differences.values())
     records = read_forms.read_json(numbers, "", in_percent)
@@ -117,15 +126,22 @@ def check_credit(study: DrawnStudy, numbers) -> set[str]:
         name = test["variant"]
         rivals = {"base", CONTROLS[name], study.against.get(name, "base")}
         wins = [differences.get((test["split"], name, other)) for other in rivals]
-        is_sound = not any(run.is_broken for run in study.runs_of(name, *rivals))
+        is_sound = all(run.truth == "sound" for run in study.runs_of(name, *rivals))
         deserves_credit = is_sound and all(win and win.verdict == "better" for win in wins)
         assert (test["claim"] == "better") == deserves_credit
         credited |= {name} if deserves_credit else set()
-    for form in ("headline", "answer", "text"):
-        is_replaced = form == "headline" and numbers["step"]
-        assert bool(re.search(CREDIT, numbers["verdict"][form])) <= bool(credited)
-        assert is_replaced or not credited or re.search(CREDIT, numbers["verdict"][form])
+    assert bool(re.search(CREDIT, numbers["verdict"]["headline"])) == bool(credited)
     return credited
+
+
+def check_kinds(study: DrawnStudy, numbers) -> None:
+    """Check that a divergence is called one, and that a stored run's rise is called ambiguous."""
+    kinds = {(entry["variant"], entry["seed"]): entry["kind"] for entry in numbers["run_outcomes"]}
+    risen = [run for run in study.runs if run.course in (*DIVERGENCES, "overfitting", "memorizing")]
+    if study.release == "present":
+        for run in risen:
+            assert (kinds[run.variant, run.seed] == "diverged") == (run.course in DIVERGENCES)
+    assert (AMBIGUITY in numbers["verdict"]["headline"]) == (bool(risen) and study.release != "present")
 
 
 def check_report(study: DrawnStudy, runs, numbers) -> None:
@@ -194,7 +210,7 @@ def check_renaming(study: DrawnStudy, folder, numbers, rng) -> None:
 
 def check_refusal(study: DrawnStudy, message: str) -> None:
     assert not any(run.progress == 1 for run in study.runs_of("base"))
-    assert set(re.findall(r'"(.*?)"', message)) == {run.variant for run in study.runs if run.is_broken}
+    assert set(re.findall(r'"(.*?)"', message)) == {run.variant for run in study.runs if run.truth != "sound"}
 
 
 def check_study(seed: int, folder, pages: list[str], counts: Counter) -> None:
@@ -213,6 +229,7 @@ def check_study(seed: int, folder, pages: list[str], counts: Counter) -> None:
     counts["studies"] += 1
     expected = {(run.variant, run.seed) for run in study.runs if run.is_broken}
     assert {(entry["variant"], entry["seed"]) for entry in numbers["broken"]} == expected
+    check_kinds(study, numbers)
     check_report(study, runs, numbers)
     check_comparisons(study, numbers)
     credited = check_credit(study, numbers)

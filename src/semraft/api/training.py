@@ -34,6 +34,7 @@ from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
+from semraft.training.failure import require_success
 from semraft.training.records.initial_weights import has_started_from
 from semraft.training.records.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 
@@ -114,6 +115,7 @@ def train(
         if resumption != "finished":
             train_run = altered_training.train if config.altered else loop.train
             train_run(config, run, resumption == "continue", max_minutes)
+    require_success(run)
     return run
 
 

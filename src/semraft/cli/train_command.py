@@ -105,6 +105,7 @@ def train(arguments: Sequence[str]) -> None:
         if is_main:
             kept = ", ".join(path.name for path in kept_checkpoints(run)) or "none"
             print(f"{run} has finished its {config.optim.steps} steps; its remaining checkpoints: {kept}")
+            _require_success(run)
         return
     resume = resumption == "continue"
     # The time limit is not part of the configuration, because stopping and resuming does not change a run.
@@ -124,6 +125,13 @@ def train(arguments: Sequence[str]) -> None:
         from semraft.training.progress.score_lines import summary_lines
 
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
+        _require_success(run)
+
+
+def _require_success(run: Path) -> None:
+    from semraft.training.failure import require_success  # It imports torch.
+
+    require_success(run)
 
 
 def _resumed_config(run: Path, words: Sequence[str]) -> RunConfig:

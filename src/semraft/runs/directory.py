@@ -29,6 +29,8 @@ PER_SAMPLE = "per_sample.csv"
 SKIPPED = "skipped.jsonl"
 HEALTH = "health.jsonl"
 PULSE = "pulse.jsonl"
+FIXED_PAIRS = "fixed_pairs.jsonl"
+"""The file with the error on the fixed training pairs at each validation."""
 VERDICT = "verdict.json"
 TIMES = "times.json"
 ROLLBACKS = "rollbacks.jsonl"
@@ -65,7 +67,8 @@ def clear_records(run: Path) -> None:
 
 
 def _records_of(run: Path) -> list[Path]:
-    names = (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, TIMES, WEIGHTS, ENVIRONMENT, UNTRAINED)
+    logs = (METRICS, PER_SAMPLE, FIXED_PAIRS, SKIPPED, HEALTH, PULSE)
+    names = (*logs, VERDICT, TIMES, WEIGHTS, ENVIRONMENT, UNTRAINED)
     return [*(run / name for name in names if (run / name).exists()), *run.glob(CURVES)]
 
 

@@ -9,6 +9,7 @@ from semraft.runs.checkpoints import LAST, kept_checkpoints
 from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
 from semraft.runs.study_layout import STUDY
 from semraft.storage.paths import PathName, absolute_path, expand_home
+from semraft.storage.records import DamagedFile
 from semraft.storage.shipped import hugging_face, shipped_names
 from semraft.storage.shipped.public import find_downloadable
 from semraft.system.notices import warn
@@ -98,11 +99,12 @@ def resolve_checkpoint(path: Path) -> Path:
     The last checkpoint is the one that the run's final validation and the study reports refer to.
 
     Raises:
-        ValueError: If the path is a folder without a checkpoint.
+        ValueError: If the path is a folder without a checkpoint, or belongs to a run that has failed.
     """
     if not path.is_dir():
         return path
     if (last := path / CHECKPOINTS / "last.pt").is_file():
+        _refuse_failed_run(path)
         return last
     if kept := kept_checkpoints(path):
         raise ValueError(f"{last} does not exist: pass a checkpoint that the run has kept, such as {kept[0]}")
@@ -113,6 +115,7 @@ def resolve_checkpoint(path: Path) -> Path:
     if is_run(path):
         raise ValueError(f"{path} has no checkpoint yet: {last} does not exist")
     if (path / "last.pt").is_file():
+        _refuse_failed_run(absolute_path(path).parent)
         return path / "last.pt"
     if file := hugging_face.file_in(path):
         return file
@@ -125,6 +128,16 @@ def resolve_checkpoint(path: Path) -> Path:
             f"{path} is not a run and has no {hugging_face.FILES[0]}: pass a weights file"
         ) from error
     raise ValueError(f"{path} is a study or a folder of runs: pass one of its runs, such as {example}")
+
+
+def _refuse_failed_run(run: Path) -> None:
+    from semraft.runs.evidence import describe_failure  # NumPy would slow down `semraft --help`.
+
+    failure = ""
+    with suppress(DamagedFile):  # The weights do not depend on the records, and a report names the file.
+        failure = describe_failure(run) if is_run(run) else ""
+    if failure:
+        raise ValueError(failure)
 
 
 def own_weights_file(weights: str) -> Path | None:

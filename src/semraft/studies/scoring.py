@@ -10,7 +10,7 @@ from semraft.evaluation.evaluate import Evaluation, logged_metrics
 from semraft.evaluation.score_files import describe_evaluations
 from semraft.evaluation.score_table import remarks_on_runs
 from semraft.models.custom_weights import names_plugin_network
-from semraft.results.analysis.break_wording import describe_broken
+from semraft.results.analysis.answer import answer_lines, describe_runs
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import (
     ChosenRuns,
@@ -23,7 +23,7 @@ from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run
 from semraft.results.report.score_grids import difference_grids, score_grids
 from semraft.results.report.tables import Row, tables
-from semraft.results.report.text_layout import wrap
+from semraft.results.report.text_layout import wrap_each
 from semraft.runs.find import holds_runs, is_built_in_name
 from semraft.system.notices import warn
 
@@ -68,7 +68,7 @@ class ComparedRuns(NamedTuple):
         blocks = [grid.to_text() for grid in (*means, *difference_grids(self.numbers, table.split))]
         lines = remarks_on_runs(self.evaluations, names)
         lines += [f"! {text}" for text in warning_texts(self.runs, self.numbers)]
-        lines.append(wrap(self.numbers["verdict"]["headline"], "Answer: "))
+        lines.append(wrap_each(answer_lines(self.numbers), "Answer: "))
         return "\n\n".join([*blocks, "\n".join(lines)])
 
 
@@ -111,8 +111,8 @@ def compare_evaluations(chosen: ChosenRuns, evaluations: dict[str, Evaluation]) 
 
 
 def warn_of_runs(chosen: ChosenRuns) -> None:
-    """Warn of the runs that broke or are left out, for a caller who gets only the evaluations."""
-    for sentence in describe_broken(chosen.breakdown, {}):
+    """Warn of the runs that are not sound or are left out, for a caller who gets only the evaluations."""
+    for sentence in describe_runs(list(chosen.breakdown.run_outcomes.values()), {}):
         warn(sentence)
     if chosen.unfinished:
         warn(f"Failed or unfinished runs, which are left out: {', '.join(chosen.unfinished)}.")

@@ -44,6 +44,7 @@ from semraft.training.checks.plugin_checks import try_plugin_parts, try_validati
 from semraft.training.checks.validation_pairs import separate_validation
 from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.decoded_fields import for_training, for_validation
+from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.monitor.backlog import Backlog
@@ -150,6 +151,7 @@ class _Prepared:
     config: RunConfig
     state: TrainingState
     validation: Validation
+    fixed_pairs: FixedPairs
     source: Generator[TrainingBatch, None, None]
     first: TrainingBatch | None
     is_asked: Callable[[], bool]
@@ -243,6 +245,7 @@ def _prepare(
         config=config,
         state=state,
         validation=validation,
+        fixed_pairs=FixedPairs(config=config, datasets=training, weights=weights, seed=seed),
         source=source,
         first=first,
         is_asked=is_asked,
@@ -317,6 +320,7 @@ def _begin(
         source=prepared.source,
         upcoming=prepared.first,
         validation=prepared.validation,
+        fixed_pairs=prepared.fixed_pairs,
         tracker=tracker,
         monitor=monitor,
         progress=held.enter_context(progress),

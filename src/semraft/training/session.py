@@ -27,6 +27,7 @@ from semraft.system.progress_bar import print_result
 from semraft.system.quoting import shell_command
 from semraft.system.stop_requests import catching_stop_signals, interruptible_wait
 from semraft.training.checks.gradient_checks import describe_failed_step
+from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.backlog import postponed
 from semraft.training.monitor.monitor import Monitor, is_judged
@@ -58,6 +59,7 @@ class Session:
     upcoming: TrainingBatch | Exception | None
     """The next batch, None after the last one, or the error if it cannot be read."""
     validation: Validation
+    fixed_pairs: FixedPairs
     tracker: directory.Tracker | None
     """The metric files. None in all processes except the main one."""
     monitor: Monitor
@@ -103,6 +105,8 @@ class Session:
         if step == 0:
             is_due = bool(config.model.weights and config.validate_start and self.validation)
         with by_all(self.processes):  # All processes read the records before the main one changes them.
+            if step == 0 and config.model.weights and not is_due:
+                self._score_fixed_pairs()
             is_due = is_due and not has_finished(self.run, step)
         if not is_due:
             return
@@ -215,6 +219,7 @@ class Session:
                 self._end_if_asked,
             )
         with by_all(self.processes):
+            self._score_fixed_pairs()
             if self.tracker is not None:
                 frozen = _frozen_parts(config)
                 with_table = not self._skips(directory.PER_SAMPLE)
@@ -228,6 +233,11 @@ class Session:
             if self.clearml is not None:
                 self.clearml.add_flow_images(state.step)
         state.model.train()
+
+    def _score_fixed_pairs(self) -> None:
+        step = self.state.step
+        if self.tracker is not None and (scores := self.fixed_pairs.score(self.state.scored)):
+            directory.append_line(self.run / directory.FIXED_PAIRS, {"step": step, **scores})
 
     def _save_validated(self, score: float) -> None:
         state = self.state

@@ -59,7 +59,14 @@ class TrainingCheckpoint(Checkpoint, total=False):
     pulses: list[dict[str, Tensor]]
 
 
-RECORDS = (directory.METRICS, directory.HEALTH, directory.PULSE, directory.SKIPPED, directory.WEIGHTS)
+RECORDS = (
+    directory.METRICS,
+    directory.HEALTH,
+    directory.PULSE,
+    directory.FIXED_PAIRS,
+    directory.SKIPPED,
+    directory.WEIGHTS,
+)
 """The files that are truncated to the checkpoint's step when a run is resumed."""
 UNREADABLE = (DamagedFile, OSError)
 """The errors that `load_checkpoint` raises for a corrupt or unreadable file."""

@@ -50,7 +50,7 @@ def test_seeds_with_different_micro_batches_are_one_variant(tmp_path):
     (study / "study.json").write_text(json.dumps(described | {"protocol": {"optim.micro_batch": 1}}))
     _, summary = summarize_study(study)
     assert summary["variants"] == {"base": [0, 1], "other": [0, 1]}
-    assert "micro_batch" not in summary["verdict"]["text"]
+    assert "micro_batch" not in summary["verdict"]["headline"]
 
 
 @pytest.mark.parametrize(("only", "skipped"), [([], ["other"]), (["--only", "*"], [])])

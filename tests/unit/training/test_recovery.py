@@ -1,7 +1,6 @@
 """Stopping or rolling back after a verdict, and the checkpoints that are kept for a rollback."""
 
 import json
-import re
 import shutil
 from collections.abc import Iterable
 from dataclasses import asdict, replace
@@ -34,9 +33,9 @@ Wish = Literal["go-on", "stop", "lower-rate", "drop-term"]
 def monitor_of(run: Path, state: TrainingState, wish: Wish, first_step: int | None = None) -> Monitor:
     """Return the monitor of a run that has been unhealthy since a given step."""
     monitor = monitored.monitor_of(run, state, replace(CONFIG, when_worse=wish))
-    if first_step is not None:  # Only short runs act on symptoms.
+    if first_step is not None:  # Only short runs act on such causes.
         monitor.config = replace(monitor.config, optim=replace(CONFIG.optim, steps=100))
-        cause = Finding(name="spike", first_step=first_step, evidence="it jumped")
+        cause = Finding(name="swapped-flow", first_step=first_step, evidence="it jumped")
         monitor.verdict = Verdict(state="worse", first_step=first_step, causes=(cause,), symptoms=(cause,))
     return monitor
 
@@ -59,7 +58,7 @@ def test_a_healthy_run_continues(run: Path, state: TrainingState) -> None:
 
 
 @pytest.mark.usefixtures("as_command")
-def test_a_rise_that_has_not_lasted_is_only_printed(
+def test_a_rise_of_the_batches_errors_is_only_printed(
     run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monitor = monitor_of(run, state, "stop")
@@ -69,15 +68,13 @@ def test_a_rise_that_has_not_lasted_is_only_printed(
         directory.append_line(run / "pulse.jsonl", line)
     monitor.judge()
     assert not goes_back(monitor, state)
-    said = capsys.readouterr().err.splitlines()
-    (of_spike,) = [number for number, line in enumerate(said) if line.startswith("! spike since step 62")]
-    assert re.match("! --when-worse stop .*spike only .*lasting rise", said[of_spike + 1])
+    assert "! spike since step 62" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("as_command")
 def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> None:
     state.step = 30
-    reason = "stopped at step 30 because of --when-worse stop: spike since step 25: it jumped"
+    reason = "stopped at step 30 because of --when-worse stop: swapped-flow since step 25: it jumped"
     with pytest.raises(TrainingStopped, match=reason):
         goes_back(monitor_of(run, state, "stop", 25), state)
     assert state_of(run) == "stopped"
@@ -163,7 +160,7 @@ def test_it_gives_up_where_nothing_helps(run: Path, state: TrainingState) -> Non
     checkpoints(run, ("sound-000010",))
     for _ in range(3):
         assert goes_back(monitor_of(run, state, "lower-rate", 25), state)
-    with pytest.raises(TrainingStopped, match="after 3 rollbacks: spike since step 25"):
+    with pytest.raises(TrainingStopped, match="after 3 rollbacks: swapped-flow since step 25"):
         goes_back(monitor_of(run, state, "lower-rate", 25), state)
     assert kept(run) == ["last", "sound-000010"]
 

@@ -20,12 +20,10 @@ from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import (
-    Health,
     Run,
     broken_losses,
     describe_dead_terms,
     have_same_truth,
-    health_of,
 )
 from semraft.results.analysis.variants import covers_same_pixels, variants
 from semraft.runs.data_records import validation_record
@@ -123,7 +121,7 @@ def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
     elif (before := numbers.get("before_break")) and before["results"]:
         command = f"`semraft report --step {before['step']}`"
         yield Caveat(
-            "warning", f"The tables show the end of training. {command} shows the runs before they broke."
+            "warning", f"The tables show the end of training. {command} shows the runs before they got worse."
         )
 
 
@@ -147,9 +145,16 @@ def _reference_caveats(numbers: Summary) -> Iterable[Caveat]:
 
 
 def _outcome_caveats(numbers: Summary) -> Iterable[Caveat]:
-    if broken := list(filter(is_broken, numbers.get("run_outcomes", ()))):
+    if broken := list(filter(is_broken, numbers["run_outcomes"])):
         names = ", ".join(f"{outcome['run']} ({outcome['kind']})" for outcome in broken)
         yield Caveat("warning", f"Runs that broke: {names}.")
+    by_cause: dict[str, list[str]] = {}
+    for outcome in numbers["run_outcomes"]:
+        if cause := outcome["cause"]:
+            by_cause.setdefault(cause["name"], []).append(outcome["run"])
+    for name, runs in by_cause.items():
+        text = f"the diagnosis has a finding, likely cause: {name} (see `semraft diagnose`)."
+        yield Caveat("warning", f"{join_some(runs, MAX_NAMED)}: {text}")
 
 
 def _start_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -170,15 +175,6 @@ def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
         yield Caveat("warning", f"{text}, so the overall EPE decides there.")
 
 
-def _describe_health(health: Health) -> str:
-    since = "" if health.first_step is None else f" since step {health.first_step}"
-    causes = {cause.name for cause in health.causes}
-    if health.state == "worse" and causes and causes <= {"worse than start", "validation worsening"}:
-        return f"a validation error has been higher{since}"  # Successful overfitting looks like this too.
-    likely = f", likely cause: {health.causes[0].name}" if health.causes else ""
-    return f"the run {'has' if health.state == 'diverged' else 'is'} {health.state}{since}{likely}"
-
-
 def _about_one(run: Run) -> Iterable[str]:
     if run.last_step < (run.result_step or run.steps):
         yield f"stopped or still running at step {run.last_step} of {run.steps}."
@@ -187,8 +183,6 @@ def _about_one(run: Run) -> Iterable[str]:
             f"extended from {entry['after_step']} to {entry['steps']} steps on {entry['started'][:10]}: the "
             f"learning rate rose again after step {entry['after_step']}."
         )
-    if run.verdict and (health := health_of(run)).state != "healthy":
-        yield f"{_describe_health(health)} (see `semraft diagnose`)."
     yield from (f"a loss term trains nothing: {text}." for text in describe_dead_terms(run))
     yield from (f"{text}." for text in run.verdict.get("rollbacks", []))
     if not run.splits:

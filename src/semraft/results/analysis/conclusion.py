@@ -11,7 +11,6 @@ from typing import cast
 import numpy as np
 
 from semraft.metrics import OBJECTS, metric_name, split_metric_name
-from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.paired_effects import rounded
 from semraft.results.analysis.records import (
     Basis,
@@ -159,38 +158,6 @@ def format_interval(comparison: Change) -> str:
     if interval is None:
         return ""
     return f"{format_change(comparison, interval['low'])} to {format_change(comparison, interval['high'])}"
-
-
-def describe_relation(outcome: str, subject: str, reference: str, plural: bool = False) -> str:
-    """State one of OUTCOMES as a clause, as in "v1 is better than base"."""
-    is_, shows, differs = ("are", "show", "differ") if plural else ("is", "shows", "differs")
-    match outcome:
-        case "better" | "worse":
-            return f"{subject} {is_} {outcome} than {reference}"
-        case "not-significant":
-            return f"{subject} {shows} no significant difference from {reference}"
-        case "one-scene":
-            return f"{subject} {differs} from {reference} only because of one scene"
-        case "too-few-seeds" | "too-few-scenes":
-            return f"there are {OUTCOMES[outcome]} to compare {subject} with {reference}"
-        case "broken-runs":
-            return f"broken runs prevent a verdict on {subject} against {reference}"
-        case _:
-            return f"there is no verdict on {subject} against {reference}"
-
-
-def describe_evidence(comparison: Comparison) -> str:
-    """Give the figures of a comparison, and explain what prevents a verdict."""
-    metric, scenes = comparison["metric"], comparison["scenes"]
-    before, after = comparison["means"]
-    details = [f"from {format_value(metric, before)} to {with_unit(metric, after)}"]
-    if interval := comparison["interval"]:
-        basis = {"corrected": "corrected ", "without-best-scene": "without that scene, "}
-        level = f"{100 * interval['confidence']:.4g} %"
-        details.append(f"{basis.get(interval['basis'], '')}{level} interval {format_interval(comparison)}")
-    counts = [counted(comparison["seeds"], "seed"), *([counted(scenes["count"], "scene")] if scenes else [])]
-    change = f"{metric_label(metric)} {format_change(comparison, comparison['difference'])}"
-    return f"{change} ({'; '.join([*details, ', '.join(counts)])}). {explain_undecided(comparison)}".rstrip()
 
 
 def explain_undecided(comparison: Comparison) -> str:

@@ -41,7 +41,8 @@ def without_later_records(run: Run, step: int) -> Run:
         split: {at: row for at, row in rows.items() if at <= step} for split, rows in run.logged.items()
     }
     skipped = [entry for entry in run.skipped if entry.get("step", 0) <= step]
-    return replace(run, logged=logged, skipped=skipped, verdict=run.verdict and _verdict_at(run, step))
+    verdict = run.verdict and _verdict_at(run, step)
+    return replace(run, logged=logged, skipped=skipped, verdict=verdict, _end_step=step)
 
 
 def _without_later_plugins(run: Run, step: int) -> Run:

@@ -11,8 +11,8 @@ from typing import Any
 from semraft.config.architectures import architecture_of
 from semraft.config.per_dataset import parse_mixture
 from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words, quoted
+from semraft.results.analysis.joint_tests import JointTest
 from semraft.results.analysis.metric_names import metric_label
-from semraft.results.analysis.outcome import Outcome
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import differences
 from semraft.runs.schema import TRAIN_SUFFIX
@@ -39,21 +39,24 @@ def default_question(about: str, references: Mapping[str, str]) -> str:
     return f"Is {subject} better than {bases.pop() if len(bases) == 1 else 'its reference'}?"
 
 
-def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str, outcomes: Sequence[Outcome]) -> str:
+def describe_setup(
+    groups: Mapping[str, Sequence[Run]], metric: str, outcomes: Sequence[JointTest], titles: Mapping[str, str]
+) -> str:
     """Describe what the runs share, how the variants differ, which metric decides, and what is scored."""
     runs = [run for group in groups.values() for run in group]
+    datasets = _DATASETS | {split.removesuffix("-val"): title for split, title in titles.items()}
     varying = differences(runs)
     shared = {field: value for field, value in runs[0].config.items() if field not in varying}
     words = ["Each run" if len(runs) > 1 else "The run", _describe_start(runs, shared)]
     if steps := shared.get("optim.steps"):
         words.append(f"for {counted(steps, 'step')}")
     if mixture := shared.get("data.train"):
-        words.append(f"on {list_words([_DATASETS.get(name, name) for name, _ in parse_mixture(mixture)])}")
+        words.append(f"on {list_words([datasets.get(name, name) for name, _ in parse_mixture(mixture)])}")
     text = " ".join(words)
     if limits := list(_describe_supervision(runs[0], shared)):
         text += f", with {list_words(limits)}"
     sets = {split: run for run in runs for split in run.splits}
-    named = [f"{split} ({_describe_split(run, split)})" for split, run in sets.items()]
+    named = [f"{split} ({_describe_split(run, split, datasets)})" for split, run in sets.items()]
     which = (
         "scores" if all(run.is_flow_frozen for run in runs) else "endpoint error (EPE) and the other scores"
     )
@@ -67,7 +70,7 @@ def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str, outcomes: S
     return f"{text}; the {len(groups)} variants {differ}{decides}.{scores}"
 
 
-def _describe_deciding(metric: str, outcomes: Sequence[Outcome]) -> str:
+def _describe_deciding(metric: str, outcomes: Sequence[JointTest]) -> str:
     """Name the metric that decided, which is the overall EPE wherever the chosen metric is missing."""
     deciding = {outcome.deciding["metric"] for outcome in outcomes}
     if metric not in deciding:
@@ -76,12 +79,12 @@ def _describe_deciding(metric: str, outcomes: Sequence[Outcome]) -> str:
     return f"the deciding metric is {metric_label(metric)}{fallback}"
 
 
-def _describe_split(run: Run, split: str) -> str:
+def _describe_split(run: Run, split: str, datasets: Mapping[str, str]) -> str:
     """Explain the name of a validation set, as in "48 held-out pairs of synthetic driving scenes"."""
     name = split.removesuffix("-val").removesuffix(TRAIN_SUFFIX)
     kind = "training pair" if split.endswith(TRAIN_SUFFIX) else "validation pair"
     pairs = len(run.validation(split).get("ids", ()))
-    return f"{counted(pairs, kind) if pairs else kind + 's'} of {_DATASETS.get(name, name)}"
+    return f"{counted(pairs, kind) if pairs else kind + 's'} of {datasets.get(name, name)}"
 
 
 def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:

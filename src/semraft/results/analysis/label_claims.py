@@ -4,10 +4,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from semraft.results.analysis.conclusion import OUTCOMES, quoted
 from semraft.results.analysis.controls import changes_labels, find_control
-from semraft.results.analysis.further_outcomes import compare_pairs
-from semraft.results.analysis.outcome import Outcome
+from semraft.results.analysis.further_tests import compare_pairs
+from semraft.results.analysis.joint_tests import JointTest
 from semraft.results.analysis.records import Claim, ControlResult, Reason
 from semraft.results.analysis.variants import Counted
 from semraft.results.analysis.wording import describe_control, describe_difference, terms_of
@@ -16,7 +15,7 @@ Obstacle = Reason | Literal["no-base"]
 """What keeps the test against a control from showing anything about the labels."""
 
 NO_CREDIT: dict[Obstacle | None, str] = {
-    "broken-runs": "because of broken runs",
+    "broken-runs": "because not all runs are sound",
     "no-base": "without a comparison with its reference and the base",
 }
 """The words for the obstacles that need not lie in the control."""
@@ -40,8 +39,8 @@ class Pairing(NamedTuple):
 class ControlTest:
     """A variant's outcomes against its control, its reference and the base, on one validation set."""
 
-    against_others: tuple[Outcome, ...]
-    against_control: Outcome
+    against_others: tuple[JointTest, ...]
+    against_control: JointTest
     control_does: str
     lacks_base: bool
     """Whether `against_others` lacks the reference or the base."""
@@ -91,23 +90,23 @@ class ControlTest:
         return "better" if len(self.gains) == len(test.changes) else "partly better"
 
     def describe_claim(self) -> str:
-        """State the claim as a clause."""
+        """State the claim as the last clause of its row."""
         test = self.against_control
         match self.claim:
             case "better":
-                return "the labels help"
+                return "so the labels help"
             case "partly better":
-                return f"the labels help {test.places(self.gains)}"
+                return f"so the labels help {test.places(self.gains)}"
             case "trade" if self.gains:
-                return f"the gain {test.places(self.gains)} comes from the labels"
+                return f"so the gain {test.places(self.gains)} comes from the labels"
             case "trade":
-                return "the labels trade one error for another"
+                return "so the labels trade one error for another"
             case "no gain":
-                return "the labels get no credit, because beating the control is not enough"
+                return "but that alone earns the labels no credit"
             case "worse":
-                return "the labels do harm"
+                return "so the labels do harm"
             case "undecided":
-                return "no effect of the labels is shown"
+                return "so no effect of the labels is shown"
 
     def to_json(self) -> ControlResult:
         """Return the test's entry in the summary: the comparison in the deciding metric, and the outcome."""
@@ -143,7 +142,7 @@ def pair_with_controls(references: Mapping[str, str], counted: Counted, base: st
 
 
 def compare_with_controls(
-    outcomes: Sequence[Outcome],
+    outcomes: Sequence[JointTest],
     pairings: Mapping[str, Pairing],
     counted: Counted,
     split: str,
@@ -165,29 +164,20 @@ def compare_with_controls(
 
 
 def describe_labels(
-    outcome: Outcome, pairing: Pairing, tests: Sequence[ControlTest], lacks_variants: bool
-) -> str:
-    """State what a variant's outcome shows about labels. Return "" if there is nothing to add to it.
-
-    `lacks_variants` is set if a planned variant has no scores, because that one may be the control.
-    """
-    subject = f"{quoted(outcome.variant)} on {outcome.split}"
-    no_credit = f"A gain of {subject} cannot be credited to the labels"
-    if pairing.changes_labels and pairing.control is None:
-        return (
-            f"{no_credit}: no {'finished ' if lacks_variants else ''}variant repeats it without any labels."
-        )
-    if not pairing.needs_test:
-        return ""
-    test = next(
-        (test for test in tests if any(candidate is outcome for candidate in test.against_others)), None
-    )
-    if test is None:
-        return f"{no_credit}: it cannot be compared with its control {quoted(str(pairing.control))}."
-    comparison = test.against_control
-    if test.obstacle in NO_CREDIT:
-        return f"{no_credit} {NO_CREDIT[test.obstacle]}."
-    if test.obstacle:
-        lack = OUTCOMES[test.obstacle]
-        return f"{no_credit}: its control {quoted(comparison.against)} does not test them ({lack})."
-    return f"For {subject}, {test.describe_claim()}: {comparison.statement}. The control {test.control_does}."
+    results: Sequence[JointTest], pairings: Mapping[str, Pairing], tests: Sequence[ControlTest]
+) -> dict[tuple[str, str, str], str]:
+    """Return the clause on labels with which a row ends, by its variant, its reference and its set."""
+    by_variant = {(test.against_control.variant, test.against_control.split): test for test in tests}
+    endings = {}
+    for result in results:
+        pairing, test = pairings[result.variant], by_variant.get((result.variant, result.split))
+        needs_control = pairing.needs_test or (pairing.changes_labels and pairing.control is None)
+        if needs_control and result.metrics("better") and not (test and test.is_conclusive):
+            cause = NO_CREDIT.get(test.obstacle if test else None, "without a tested control")
+            endings[result.variant, result.against, result.split] = (
+                f"but the gain cannot be credited to the labels {cause}"
+            )
+    for (variant, split), test in by_variant.items():
+        if test.is_conclusive:
+            endings[variant, test.against_control.against, split] = test.describe_claim()
+    return endings

@@ -36,7 +36,7 @@ def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
             "seeds": len(rows),
             "metrics": {metric: sum(scores) / len(scores) for metric, scores in values.items()},
             "spread": {m: float(np.std(scores, ddof=1)) for m, scores in values.items() if len(scores) > 1},
-            **describe_backing(outcomes, max(run.final(split)[0] for run in runs)),
+            **describe_backing(outcomes, split, max(run.final(split)[0] for run in runs)),
             "best_in": [],
         }
 

@@ -1,11 +1,13 @@
 """Names of metrics in plain English, and the check of a study's deciding metric."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from semraft.config.class_names import ALL_THINGS, find_written_name, parse_class_weights
 from semraft.metrics import (
     ALL,
+    COVERED_F1,
     METRICS,
+    MIOU,
     NATIVE_PREFIX,
     OBJECTS,
     display_name,
@@ -14,7 +16,7 @@ from semraft.metrics import (
     split_metric_name,
 )
 from semraft.results.analysis.variants import is_compared
-from semraft.runs.scores import PHOTOMETRIC
+from semraft.runs.scores import EPE, PHOTOMETRIC
 
 _METRIC_LABELS = {
     "epe": "EPE",
@@ -143,3 +145,9 @@ def require_deciding_metric(metric: str, where: str) -> None:
             f"{where}: {metric!r} cannot decide a comparison. Use one of "
             f"{', '.join(filter(is_compared, METRICS))}, optionally with a region, as in epe_moving"
         )
+
+
+def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | None:
+    """Return the deciding metric, or else the most important metric that a validation set has."""
+    preferred = (deciding, EPE, MIOU, COVERED_F1, PHOTOMETRIC)
+    return next((name for name in preferred if metrics.get(name) is not None), None)

@@ -3,28 +3,31 @@
 It uses the same runs, references and deciding metric as the report. Nothing is written.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.config.run import read_settings
-from semraft.results.analysis.answer_forms import name_missing
-from semraft.results.analysis.break_wording import describe_broken
+from semraft.results.analysis.answer import describe_runs
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
-from semraft.results.analysis.caveats import Caveat, store_caveats
+from semraft.results.analysis.caveats import Caveat
 from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.inputs import with_common_weights
-from semraft.results.analysis.records import Summary
+from semraft.results.analysis.records import RunOutcome, Summary
+from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run, add_conditions, is_finished, load_run
 from semraft.results.analysis.study_file import STUDY, read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection, default_metric, select_runs
-from semraft.results.analysis.summary import compare
+from semraft.results.analysis.summary import compare, conclude
 from semraft.results.analysis.variants import variants
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import find_compared_runs
+from semraft.runs.outcome import is_at_zero_flow
+from semraft.runs.scores import EPE, zero_flow_name
 from semraft.system.notices import join_some
 
 MAX_NAMED = 10
@@ -89,7 +92,7 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
             f"{place}: no run has finished ({join_some(selection.missing, MAX_NAMED)}): finish them, or pass "
             "the folder of one run to score its last checkpoint"
         )
-        broken = " ".join(describe_broken(selection.breakdown, {}))
+        broken = " ".join(describe_runs(list(selection.breakdown.run_outcomes.values()), {}))
         raise ValueError(f"{lack}. {broken}" if broken else lack)
     return ChosenRuns(
         runs=[run for run in runs if run.path in checkpoints],
@@ -100,7 +103,7 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
         step=selection.step,
         unfinished=selection.missing,
         without_checkpoint=without_checkpoint,
-        breakdown=replace(selection.breakdown, step=None, outcomes=None, worse_validations=[]),
+        breakdown=replace(selection.breakdown, step=None, tests=(), worse_validations=[]),
     )
 
 
@@ -157,12 +160,24 @@ def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores])
     against = {name: chosen.against.get(name, chosen.base) for name in names if name != chosen.base}
     base = chosen.base if chosen.base in names else names[0]
     runs = [_with_scores(run, split, scores[run.path]) for run in chosen.runs]
-    numbers = compare(runs, {}, base, against, chosen.metric, step=chosen.step, breakdown=chosen.breakdown)
-    name_missing(numbers, chosen.unfinished)
+    rescored = {run.path: _with_doubt(chosen.breakdown.run_outcomes[run.path], run, split) for run in runs}
+    breakdown = replace(chosen.breakdown, run_outcomes=chosen.breakdown.run_outcomes | rescored)
+    numbers = compare(runs, {}, base, against, chosen.metric, step=chosen.step, breakdown=breakdown)
+    numbers["missing"] = list(chosen.unfinished)
     numbers["initial"]["missing"] = []  # The initial weights were not asked for.
     removed = [Caveat("warning", describe_removed(chosen))] if chosen.without_checkpoint else []
-    store_caveats(runs, numbers, *removed)
+    conclude(runs, numbers, *removed)
     return RescoredRuns(runs, numbers)
+
+
+def _with_doubt(outcome: RunOutcome, run: Run, split: str) -> RunOutcome:
+    """Keep a run that does not beat zero flow on the other data from counting as sound there."""
+    scores = run.final(split)[1]
+    is_lost = is_at_zero_flow(scores.get(EPE, math.nan), scores.get(zero_flow_name(EPE), math.nan))
+    if is_broken(outcome) or run.is_flow_frozen or not is_lost:
+        return outcome
+    reason = f"its error is no better than zero flow's on {split}"
+    return outcome | {"kind": "unlearned", "splits": [split], "reason": reason}
 
 
 def _with_scores(run: Run, split: str, scores: NewScores) -> Run:

@@ -56,7 +56,7 @@ def compare_variant(
     outcomes = [outcome for run in pairs[0] for outcome in run._variant_outcomes or ()]
     step = max(run.final(split)[0] for run in pairs[0])
     broken_runs = [outcome["run"] for outcome in find_broken_by(outcomes, step)]
-    backing = describe_backing(outcomes, step)
+    backing = describe_backing(outcomes, split, step)
     for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
         yield {

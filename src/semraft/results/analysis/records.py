@@ -6,6 +6,8 @@ None, and a difference is always the variant minus its reference.
 
 from typing import Any, Literal, NotRequired, TypedDict
 
+from semraft.runs.outcome import Kind
+
 State = Literal["better", "worse", "undecided", "trade"]
 """The result of a test. Only several metrics together can be a `trade`."""
 
@@ -30,10 +32,7 @@ Direction = Literal["better", "worse", "no different", "trade"]
 Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
 """What an interval covers. See `conclusion.deciding_interval`."""
 
-BreakKind = Literal["diverged", "stopped", "worse", "suspected", "collapsed", "recovered"]
-"""What went wrong in a run. `broken_runs.py` has the definitions."""
-
-RunKind = BreakKind | Literal["sound", "unfinished", "missing"]
+RunKind = Kind | Literal["unfinished", "missing"]
 """The outcome of a planned run. A `missing` run has not begun, or its folder is gone."""
 
 
@@ -43,7 +42,7 @@ class Backing(TypedDict, total=False):
     run_outcomes: dict[str, list[RunKind]]
     """The outcomes of all planned runs of each variant, in the order of the summary's `run_outcomes`."""
     remark: str
-    """Which of these runs broke or are missing. It is empty if all are sound and counted."""
+    """Which of these runs are not sound or are missing. It is empty if all are sound and counted."""
 
 
 class Ends(TypedDict):
@@ -189,24 +188,19 @@ class JointDecision(Decision, Backing):
     """The change in each of these metrics, with the deciding metric first."""
     weighted: NotRequired[list[Change]]
     """The changes on further classes that `class-weight` names. They do not affect the state."""
+    text: str
+    """The sentence of this row in the answer."""
 
 
 class Result(Subject, JointDecision):
-    """The verdict on one variant and validation set. A summary fills in the last four fields."""
+    """The verdict on one variant and validation set."""
 
     metric: str
     difference: float
-    text: str
-    evidence: str
-    """The figures, which are a part of `text`."""
-    elsewhere: str
-    """The side effects in other metrics."""
     differs: str
     """How the variant differs from its reference."""
     control: str | None
     """The variant that repeats this one without any labels."""
-    labels: str
-    """What the control shows."""
     from_initial: Direction | None
 
 
@@ -233,7 +227,7 @@ class BrokenRun(TypedDict):
 
     variant: str
     seed: int
-    kind: BreakKind
+    kind: Kind
     first_step: int
     splits: list[str]
     """The validation sets that show the harm, if only some of them do."""
@@ -251,6 +245,10 @@ class RunOutcome(TypedDict):
     finished: bool
     counted: bool
     """Whether the run's scores are in the means."""
+    reason: str
+    """The measured values behind a `kind` that is not sound."""
+    cause: dict[str, str] | None
+    """The `name` and the `evidence` of the likely cause, as `semraft diagnose` gives them."""
 
 
 class StoredCaveat(TypedDict):
@@ -268,10 +266,12 @@ class WorseValidation(TypedDict):
     split: str
     first_step: int
     rise_pct: float
+    knows_training: bool
+    """Whether the training error is known, so that the rise is not a divergence."""
 
 
 class BeforeBreak(TypedDict):
-    """The comparisons at the last validation before any run broke."""
+    """The comparisons at the last validation before any run broke or was `suspected`."""
 
     step: int
     chosen_afterwards: bool
@@ -280,24 +280,15 @@ class BeforeBreak(TypedDict):
 
 
 class Verdict(TypedDict):
-    """The answer to a study's question. A summary adds the optional fields."""
+    """The answer to a study's question."""
 
     metric: str
     """The metric that was chosen to decide. Each result names the metric that did."""
-    answer: str
-    """The full answer, which includes the sentences in `initial` and `labels`."""
-    text: str
-    """The texts of all results."""
-    variants: list[Result]
-    """The first result of each variant."""
     results: list[Result]
-    initial: NotRequired[list[str]]
-    labels: NotRequired[list[str]]
-    checks_fit: NotRequired[bool]
+    checks_fit: bool
     """Whether the study only checks that the variants fit their training pairs."""
-    sentences: NotRequired[list[str]]
-    headline: NotRequired[str]
-    """The answer without intervals."""
+    headline: str
+    """The sentences of the answer."""
 
 
 class InitialScores(TypedDict):
@@ -320,7 +311,7 @@ class ValidationSet(TypedDict):
 
 
 class Summary(TypedDict):
-    """The content of summary.json. Only the summary of a study has `note`, `split_titles` and `missing`."""
+    """The content of summary.json. Only the summary of a study has `note` and `missing`."""
 
     question: str
     setup: str
@@ -333,7 +324,7 @@ class Summary(TypedDict):
     variants: dict[str, list[int]]
     """The seeds of each variant."""
     splits: dict[str, ValidationSet]
-    split_titles: NotRequired[dict[str, str]]
+    split_titles: dict[str, str]
     """The words for the validation sets whose names would mislead, for the answer and the first screen."""
     verdict: Verdict
     runs: list[dict[str, Any]]
@@ -348,7 +339,6 @@ class Summary(TypedDict):
     """Each pair's mean EPE by variant, and the differences."""
     duplicate_seeds: list[dict[str, Any]]
     unpaired_runs: list[dict[str, Any]]
-    not_healthy: list[dict[str, Any]]
     without_fingerprints: list[str]
     missing: NotRequired[list[str]]
     """The runs that are unfinished."""
@@ -356,19 +346,19 @@ class Summary(TypedDict):
     """The step of the scores, or None for the end of training."""
     by_step: list[StepResult]
     controls: list[ControlResult]
-    further: NotRequired[list[JointComparison]]
+    further: list[JointComparison]
     """The comparisons with the base of the variants that have another reference, and the comparisons with
     controls that still use other labels."""
-    versions: NotRequired[list[str]]
+    versions: list[str]
     """A sentence for each file of code or of initial weights that differs between the runs."""
     changes: NotRequired[list[str]]
     """How the files of a study differed from those of its runs at its last command."""
-    dead_terms: NotRequired[list[str]]
+    dead_terms: list[str]
     """A line for each run and each of its loss terms that trains nothing."""
-    broken: NotRequired[list[BrokenRun]]
-    recovered: NotRequired[list[BrokenRun]]
-    worse_validations: NotRequired[list[WorseValidation]]
-    before_break: NotRequired[BeforeBreak | None]
-    run_outcomes: NotRequired[list[RunOutcome]]
+    broken: list[BrokenRun]
+    recovered: list[BrokenRun]
+    worse_validations: list[WorseValidation]
+    before_break: BeforeBreak | None
+    run_outcomes: list[RunOutcome]
     warnings: NotRequired[list[StoredCaveat]]
     """The limits of the comparison, with the most severe first."""

@@ -1,20 +1,91 @@
-"""State the outcomes of the runs behind a mean or a comparison, so that no form has to judge them."""
+"""The outcome of each planned run, and the outcomes behind a mean or a comparison."""
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import get_args
+from contextlib import suppress
 
-from semraft.results.analysis.records import Backing, BreakKind, RunOutcome
+from semraft.results.analysis.records import Backing, RunKind, RunOutcome, WorseValidation
+from semraft.results.analysis.runs import Run, is_finished
 from semraft.results.analysis.variants import quoted
+from semraft.results.diagnosis.diagnose import diagnose
+from semraft.runs.directory import PULSE
+from semraft.runs.evidence import collect_evidence, find_halt, read_fixed_pairs
+from semraft.runs.outcome import BROKEN, DOUBTFUL, Outcome, explain, find_outcome
+from semraft.storage.records import DamagedFile
 
-BROKEN_KINDS = tuple(kind for kind in get_args(BreakKind) if kind != "recovered")
+DOUBTS = {"unlearned": "did not beat zero flow", "suspected": "got worse"}
 FLAWS = {(False, False): "missing", (False, True): "unfinished", (True, False): "not counted"}
 """The words for a run that did not break, by whether it has finished and whether it is counted."""
 
 
+def judge_run(run: Run) -> Outcome:
+    """Return the outcome of a run, as far as it is loaded."""
+    step = run._end_step or math.inf
+    halt = find_halt(run.verdict, run.logged.get("train", {}))
+    return find_outcome(collect_evidence(run.config, run.logged, read_fixed_pairs(run.path), halt, step))
+
+
+def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
+    """Return the record of a planned run that has not begun."""
+    return RunOutcome(
+        run=name,
+        variant=variant,
+        seed=seed,
+        kind="missing",
+        first_step=None,
+        splits=[],
+        finished=False,
+        counted=False,
+        reason="",
+        cause=None,
+    )
+
+
+def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
+    """Return the record of a run that has begun."""
+    has_finished = run.result_step is not None or is_finished(run)
+    record = describe_missing(run.name, variant, run.seed)
+    record["kind"] = "unfinished" if outcome.kind == "sound" and not has_finished else outcome.kind
+    record["first_step"] = outcome.first_step
+    record["splits"] = list(outcome.splits) if len(outcome.splits) < len(run.splits) else []
+    record["finished"] = has_finished
+    record["reason"] = explain(outcome) if outcome.kind != "sound" else ""
+    if outcome.kind in (*BROKEN, "suspected") or run.verdict.get("state", "healthy") != "healthy":
+        record["cause"] = _find_cause(run)
+    return record
+
+
+def _find_cause(run: Run) -> dict[str, str] | None:
+    """Return the cause that `semraft diagnose` names first, or the stored one if it lacks the records."""
+    with suppress(DamagedFile, ValueError):
+        if (run.path / PULSE).is_file():
+            likely = diagnose(run.path, step=run._end_step).likely
+            return {"name": likely[0].title, "evidence": likely[0].evidence_for[0]} if likely else None
+    for cause in run.verdict.get("causes") or ():
+        return {"name": cause["name"].replace("-", " "), "evidence": cause.get("evidence", "")}
+    return None
+
+
+def find_worse_validations(run: Run, variant: str, outcome: Outcome) -> Iterator[WorseValidation]:
+    """Yield the sets of a completed run that end worse than they were, unless its outcome names them."""
+    if outcome.kind in BROKEN or run.last_step < (run.result_step or run.steps):
+        return
+    for split, rise in outcome.rises.items():
+        if math.isfinite(rise.last) and (outcome.knows_training or split not in outcome.splits):
+            yield WorseValidation(
+                variant=variant,
+                seed=run.seed,
+                split=split,
+                first_step=rise.first_step,
+                rise_pct=rise.size_pct,
+                knows_training=outcome.knows_training,
+            )
+
+
 def is_broken(outcome: RunOutcome) -> bool:
     """Return whether a run broke at any step. It is then broken on all data, whichever set showed it."""
-    return outcome["kind"] in BROKEN_KINDS
+    return outcome["kind"] in BROKEN
 
 
 def find_broken_by(outcomes: Sequence[RunOutcome], step: int) -> list[RunOutcome]:
@@ -22,11 +93,11 @@ def find_broken_by(outcomes: Sequence[RunOutcome], step: int) -> list[RunOutcome
     return [outcome for outcome in filter(is_broken, outcomes) if (outcome["first_step"] or 0) <= step]
 
 
-def describe_backing(outcomes: Sequence[RunOutcome], step: int) -> Backing:
+def describe_backing(outcomes: Sequence[RunOutcome], split: str, step: int) -> Backing:
     """Return the fields of a mean or a comparison at a step, given all planned runs of its variants."""
     by_variant: dict[str, list[RunOutcome]] = {}
     for outcome in outcomes:
-        by_variant.setdefault(outcome["variant"], []).append(outcome)
+        by_variant.setdefault(outcome["variant"], []).append(outcome | {"kind": _kind_on(outcome, split)})
     clauses = []
     for variant, planned in by_variant.items():
         for count, predicate in _count_flaws(planned, step):
@@ -36,10 +107,20 @@ def describe_backing(outcomes: Sequence[RunOutcome], step: int) -> Backing:
     return Backing(run_outcomes=kinds, remark="; ".join(clauses))
 
 
+def _kind_on(outcome: RunOutcome, split: str) -> RunKind:
+    """Confine a doubt to the sets that show it, because a sound run may not suit one of them."""
+    if outcome["kind"] in DOUBTFUL and outcome["splits"] and split not in outcome["splits"]:
+        return "sound" if outcome["finished"] else "unfinished"
+    return outcome["kind"]
+
+
 def _count_flaws(planned: Sequence[RunOutcome], step: int) -> Iterator[tuple[int, str]]:
     if broken := list(filter(is_broken, planned)):
         kinds = ", ".join(sorted({outcome["kind"] for outcome in broken}))
         yield len(broken), f"broke{'' if find_broken_by(broken, step) else ' later'} ({kinds})"
+    for kind, predicate in DOUBTS.items():
+        if count := sum(outcome["kind"] == kind for outcome in planned):
+            yield count, predicate
     states = Counter(
         FLAWS.get((outcome["finished"], outcome["counted"])) for outcome in planned if not is_broken(outcome)
     )

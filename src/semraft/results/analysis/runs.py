@@ -9,7 +9,7 @@ import zipfile
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
@@ -18,8 +18,8 @@ from semraft.config.run import read_settings
 from semraft.metrics import OBJECTS, metric_name, split_metric_name
 from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome
-from semraft.results.diagnosis.verdict import DIVERGING
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
+from semraft.runs.evidence import ZERO_FLOW_TOLERANCE, group_by_split
 from semraft.runs.pair_scores import read_pair_scores
 from semraft.runs.schema import (
     PAIR_LAYOUT,
@@ -39,8 +39,6 @@ from semraft.storage.table_rows import read_table
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """The metrics that are also pooled by scene condition, such as night, fog or rain."""
-ZERO_FLOW_TOLERANCE = 1e-3
-"""The relative difference in the error of zero flow that is left to rendering on different processors."""
 
 
 @accepts_old_pickles
@@ -76,6 +74,8 @@ class Run:
     """It has no effect, and keeps its position for pickles."""
     _variant_outcomes: Sequence[RunOutcome] | None = None
     """The outcomes of this run and of the other planned runs of its variant. A comparison sets them."""
+    _end_step: int | None = None
+    """The step after which the run's records have been left out, if any."""
 
     @property
     def name(self) -> str:
@@ -176,7 +176,7 @@ def load_without_pairs(path: Path) -> Run:
     lines = {name: read_lines(path / name, shape) for name, shape in shapes.items()}
     torn = [f"line {number} of {name}" for name, log in lines.items() for number in log.torn]
     notes = [f"{part} is incomplete and was ignored" for part in torn]
-    logged = _by_split(lines[METRICS].records)
+    logged = group_by_split(lines[METRICS].records)
     return Run(
         path=path,
         recipe=config["recipe"],
@@ -235,43 +235,14 @@ def have_same_truth(runs: Sequence[Run], split: str) -> bool:
     return not known or math.isclose(min(known), max(known), rel_tol=ZERO_FLOW_TOLERANCE)
 
 
-class Cause(NamedTuple):
-    """A cause in a run's verdict, with its evidence."""
-
-    name: str
-    evidence: str
-
-
-class Health(NamedTuple):
-    """The state of a run, the first step at which something went wrong, and the likely causes."""
-
-    run: str
-    state: str
-    first_step: int | None
-    causes: tuple[Cause, ...]
-
-
-def health_of(run: Run) -> Health:
-    """Return the run's health from verdict.json, or infer it from the final step and the losses."""
-    if run.verdict:
-        stored_causes = run.verdict.get("causes") or ()
-        causes = [
-            Cause(cause["name"].replace("-", " "), cause.get("evidence", "")) for cause in stored_causes
-        ]
-        symptoms = [symptom for symptom in run.verdict.get("symptoms") or () if "first_step" in symptom]
-        onsets = [symptom["first_step"] for symptom in symptoms if symptom["name"] in DIVERGING]
-        first_step = min(onsets, default=run.verdict.get("first_step"))
-        return Health(run.name, run.verdict["state"], first_step, tuple(causes))
-    broken = list(broken_losses(run))
-    state = "diverged" if broken else "finished" if run.last_step >= run.steps else "unfinished"
-    causes = [Cause(f"{loss} not finite", f"at {count} logged steps") for loss, _, count in broken]
-    return Health(run.name, state, min((step for _, step, _ in broken), default=None), tuple(causes))
-
-
 def describe_dead_terms(run: Run) -> list[str]:
     """Return the evidence of each loss term that the run's verdict finds without a gradient."""
-    symptoms = run.verdict.get("symptoms") or ()
-    return [symptom.get("evidence", "") for symptom in symptoms if symptom["name"] == "dead-term"]
+    # A term that has flattened the flow has no gradient either.
+    heavy = {
+        cause.get("term") for cause in run.verdict.get("causes") or () if cause["name"] == "term-too-heavy"
+    }
+    dead = (symptom for symptom in run.verdict.get("symptoms") or () if symptom["name"] == "dead-term")
+    return [symptom.get("evidence", "") for symptom in dead if symptom.get("term") not in heavy]
 
 
 def broken_losses(run: Run) -> Iterable[tuple[str, int, int]]:
@@ -286,19 +257,6 @@ def load_pair(path: Path) -> SavedPair:
     """Load a saved validation pair, or raise DamagedFile if it is missing, incomplete or malformed."""
     arrays = read_npz(path, PAIR_LAYOUT, may_lack=PAIR_MAY_LACK)
     return SavedPair(**arrays | {"id": str(arrays["id"])})
-
-
-def _by_split(rows: list[dict[str, Any]]) -> dict[str, dict[int, dict[str, float]]]:
-    """Group log lines by split and step. Later lines win, because a resumed run logs some steps again."""
-    logged: dict[str, dict[int, dict[str, float]]] = {}
-    for row in rows:
-        values = {
-            name: math.nan if value is None else float(value)
-            for name, value in row.items()
-            if name not in ("step", "split") and (value is None or isinstance(value, int | float))
-        }
-        logged.setdefault(row["split"], {}).setdefault(row["step"], {}).update(values)
-    return {split: dict(sorted(steps.items())) for split, steps in logged.items()}
 
 
 def add_conditions(

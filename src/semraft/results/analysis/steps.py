@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import chain
 
 from semraft.results.analysis.conclusion import MIN_SEEDS, judged
-from semraft.results.analysis.outcome import answer_metrics, change_of, find_outcomes
+from semraft.results.analysis.joint_tests import answer_metrics, change_of, find_joint_tests
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Basis, Comparison, DecidingInterval, StepResult
 from semraft.results.analysis.runs import Run, add_conditions, load_step_scores
@@ -79,7 +79,7 @@ def compare_each_step(
                 compare_variant(name, references[name], split, pairs, answer_metrics(metric))
                 for name, pairs in complete.items()
             ]
-            for outcome in find_outcomes(judged(list(chain(*effects)), metric), metric):
+            for outcome in find_joint_tests(judged(list(chain(*effects)), metric), metric):
                 change = change_of(outcome.deciding)
                 change["interval"] = change["interval"] or _over_only_seeds(outcome.deciding)
                 yield {

@@ -60,8 +60,8 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
     scored = scored_starts(study)
     plan = Plan(described["base"], _planned_runs(study, described))
     begun_base = _choose_base(begun, described) or described["base"]
-    breakdown = find_breakdown(begun, begun_base, against, metric, scored, plan)
-    if not _choose_base(runs, described) and breakdown.step and breakdown.outcomes:
+    breakdown = find_breakdown(begun, begun_base, against, metric, plan)
+    if not _choose_base(runs, described) and breakdown.step and breakdown.tests:
         step = breakdown.step
         runs = [as_validated_at(run, step) for run in begun if step in validated_steps(run)]
     selected = {run.path for run in runs}

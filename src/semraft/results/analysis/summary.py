@@ -13,12 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
-from semraft.results.analysis.answer_forms import complete_answer, frame_answer, name_missing
-from semraft.results.analysis.break_wording import (
-    describe_broken,
-)
+from semraft.results.analysis.answer import answer_lines, describe_runs, write_rows
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
-from semraft.results.analysis.caveats import store_caveats
+from semraft.results.analysis.caveats import Caveat, store_caveats
 from semraft.results.analysis.comparability import (
     count_runs,
     find_duplicate_seeds,
@@ -28,29 +25,32 @@ from semraft.results.analysis.comparability import (
     without_fingerprints,
 )
 from semraft.results.analysis.conclusion import METRIC, judged
-from semraft.results.analysis.further_outcomes import compare_pairs
-from semraft.results.analysis.headline import headline
+from semraft.results.analysis.further_tests import compare_pairs
 from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.initial import (
     compare_with_initial,
-    describe_fit,
+    direction,
 )
 from semraft.results.analysis.inputs import (
     describe_versions,
     have_same_validation,
 )
 from semraft.results.analysis.introduction import default_question, describe_setup
-from semraft.results.analysis.label_claims import compare_with_controls, describe_labels, pair_with_controls
+from semraft.results.analysis.joint_tests import JointTest, find_joint_tests
+from semraft.results.analysis.label_claims import (
+    Pairing,
+    compare_with_controls,
+    describe_labels,
+    pair_with_controls,
+)
 from semraft.results.analysis.means import mark_best, mean_metrics
 from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
-from semraft.results.analysis.outcome import find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
-from semraft.results.analysis.records import Comparison, Summary, ValidationSet
+from semraft.results.analysis.records import Comparison, InitialScores, Result, Summary, ValidationSet
 from semraft.results.analysis.runs import (
     Run,
     complete_objects,
     describe_dead_terms,
-    health_of,
     is_finished,
 )
 from semraft.results.analysis.steps import compare_each_step
@@ -61,9 +61,9 @@ from semraft.results.analysis.study_file import (
 )
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import begun_runs, select_runs
-from semraft.results.analysis.study_verdict import verdict
 from semraft.results.analysis.variants import Counted, comparable, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
+from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.study_layout import read_inputs
 from semraft.storage.atomic import json_ready, write_text
 from semraft.system.notices import warn
@@ -84,10 +84,9 @@ def finished_runs(study: Path) -> list[Run]:
     return [run for run in begun_runs(study) if is_finished(run)]
 
 
-def broken_unfinished_runs(study: Path, numbers: Summary) -> list[Run]:
-    """Load the runs that a study's summary leaves out because they broke before their last step."""
-    broken = {f"{entry['variant']}-seed{entry['seed']}" for entry in numbers["broken"]}
-    names = broken.intersection(numbers["missing"])
+def unfinished_runs(study: Path, numbers: Summary) -> list[Run]:
+    """Load the runs that a study's summary leaves out because they broke or were interrupted."""
+    names = numbers["missing"]
     return [run for run in begun_runs(study) if run.path.name in names] if names else []
 
 
@@ -110,7 +109,7 @@ def summarize_study(study: Path, step: int | None = None, store: bool = True) ->
     breakdown = selection.breakdown
     if selection.base is None:
         lack = f"no run of {described['base']!r} to compare with" if runs else "no run has finished yet"
-        broken = " ".join(describe_broken(breakdown, titles))
+        broken = " ".join(describe_runs(list(breakdown.run_outcomes.values()), titles))
         raise NothingToCompare(f"{study}: {lack}. {broken}" if broken else f"{study}: {lack}")
     protocol = protocol_of(described, runs)
     require_one_protocol(runs, protocol)
@@ -125,20 +124,25 @@ def summarize_study(study: Path, step: int | None = None, store: bool = True) ->
         titles,
         breakdown,
     )
-    earlier = {outcome.variant: outcome.against for outcome in breakdown.outcomes or ()}
+    earlier = {test.variant: test.against for test in breakdown.tests}
     numbers["question"] = described["question"] or default_question(
         described["about"], numbers["against"] or earlier
     )
     numbers["note"] = described.get("note", "")
-    numbers["split_titles"] = dict(titles)
     for entry in numbers["runs"]:
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
-    name_missing(numbers, selection.missing)
+    numbers["missing"] = list(selection.missing)
     numbers["changes"] = read_inputs(study).get("changes", [])
-    store_caveats(runs, numbers)
+    conclude(runs, numbers)
     if store and step is None:
         _store(study / SUMMARY, numbers)
     return runs, numbers
+
+
+def conclude(runs: Sequence[Run], numbers: Summary, *further: Caveat) -> None:
+    """Write the answer and the caveats into a summary whose other entries are complete."""
+    numbers["verdict"]["headline"] = " ".join(answer_lines(numbers))
+    store_caveats(runs, numbers, *further)
 
 
 def _store(path: Path, numbers: Summary) -> None:
@@ -178,7 +182,7 @@ def compare(
     """
     require_deciding_metric(metric, "metric")
     complete_objects([*runs, *scored], metric)
-    breakdown = breakdown or find_breakdown(runs, base, against or {}, metric, scored)
+    breakdown = breakdown or find_breakdown(runs, base, against or {}, metric)
     groups = breakdown.attach(variants(runs))
     if base not in groups:
         raise ValueError(f"no run of {base!r} to compare with: the variants are {', '.join(groups)}")
@@ -205,7 +209,7 @@ def compare(
             ]
             comparisons += judged(list(chain(*effects)), metric)
     weighted = _weighted_metrics(runs, comparisons)
-    outcomes = find_outcomes(comparisons, metric, weighted)
+    outcomes = find_joint_tests(comparisons, metric, weighted)
     pairings = pair_with_controls(references, counted, base)
     others = [(name, base) for name, reference in references.items() if reference != base]
     others += [
@@ -224,15 +228,24 @@ def compare(
         )
     ]
     named = [(name, run) for name, group in groups.items() for run in group]
+    initial = compare_with_initial(counted, splits, [base, *references.values()], metric, scored)
+    # If single runs train on a few pairs and are scored on them, the question is whether they fit them.
+    checks_fit = (
+        all(run.config.get("data.train_pairs") for run in runs)
+        and all(len(group) == 1 for group in groups.values())
+        and any(change["split"].endswith(TRAIN_SUFFIX) for change in initial["changes"])
+    )
+    results = [_result(outcome, pairings[outcome.variant], initial) for outcome in outcomes]
     numbers: Summary = {
         "question": default_question("", references),
-        "setup": describe_setup(groups, metric, outcomes),
+        "setup": describe_setup(groups, metric, outcomes, titles or {}),
         "protocol": dict(protocol),
         "base": base,
         "against": references,
         "variants": {name: [run.seed for run in group] for name, group in groups.items()},
         "splits": splits,
-        "verdict": verdict(comparisons, base, any(paired.values()), metric, weighted, further),
+        "split_titles": dict(titles or {}),
+        "verdict": {"metric": metric, "results": results, "checks_fit": checks_fit, "headline": ""},
         "runs": [
             {
                 "variant": name,
@@ -250,21 +263,10 @@ def compare(
         ],
         "means": [mean for split in splits for mean in mean_metrics(split, counted)],
         "comparisons": comparisons,
-        "initial": compare_with_initial(counted, splits, [base, *references.values()], metric, scored),
+        "initial": initial,
         "pairs": [entry for split in splits for entry in _pair_entries(split, counted, references)],
         "duplicate_seeds": [duplicate._asdict() for duplicate in duplicate_seeds],
         "unpaired_runs": [unpaired._asdict() for unpaired in unpaired_runs],
-        "not_healthy": [
-            {
-                "variant": name,
-                "seed": run.seed,
-                "state": health.state,
-                "first_step": health.first_step,
-                "cause": health.causes[0].name if health.causes else None,
-            }
-            for name, run in named
-            if run.verdict and (health := health_of(run)).state != "healthy"
-        ],
         "without_fingerprints": without_fingerprints(runs),
         "step": step if any(run.steps != step for run in runs) else None,
         "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
@@ -282,21 +284,26 @@ def compare(
         if splits[split]["comparable"]:
             rivals = (*numbers["initial"]["means"], *numbers["means"])
             mark_best([mean for mean in rivals if mean["split"] == split])
-    lacks_variants = any(outcome["variant"] not in groups for outcome in numbers["run_outcomes"])
-    for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
-        pairing = pairings[outcome.variant]
-        result["differs"] = pairing.differs
-        result["control"] = pairing.control
-        result["labels"] = describe_labels(outcome, pairing, tests, lacks_variants)
-    # If the runs train on a few pairs and are scored on them, the first question is whether they fit them.
-    has_few_pairs = all(run.config.get("data.train_pairs") for run in runs)
-    fit = describe_fit(numbers["initial"], splits, numbers["step"]) if has_few_pairs else []
-    complete_answer(numbers, further, bool(fit))
     numbers = json_ready(numbers)
-    numbers["verdict"]["headline"] = headline(numbers, [*outcomes, *further], tests, titles or {})
-    frame_answer(numbers, fit, breakdown, titles or {})
-    store_caveats(runs, numbers)
+    write_rows(numbers, describe_labels(outcomes, pairings, tests))
+    conclude(runs, numbers)
     return numbers
+
+
+def _result(test: JointTest, pairing: Pairing, initial: InitialScores) -> Result:
+    subject = test.variant, test.split
+    change = next((e for e in initial["changes"] if (e["variant"], e["split"]) == subject), None)
+    return {
+        "variant": test.variant,
+        "against": test.against,
+        "split": test.split,
+        "metric": test.deciding["metric"],
+        **test.to_json(),
+        "difference": test.deciding["difference"],
+        "differs": pairing.differs,
+        "control": pairing.control,
+        "from_initial": direction(change) if change else None,
+    }
 
 
 def _describe_unused_terms(run: Run) -> list[str]:

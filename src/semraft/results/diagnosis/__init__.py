@@ -1,11 +1,9 @@
 """Diagnosis of a running or finished training run, based only on the files in its run directory.
 
-`no-better-than-zero-flow`, `worse-than-start` and `refinements-undone` must hold in the latest two
-validations, or in the final validation of a finished run. Until then, a run that does not beat zero flow is
-`healthy`, with a note.
+The outcome of a run comes from `runs.outcome`. This package seeks its cause, also in the batches.
 
 In an extended run, each learning-rate cycle is checked as a run that starts from the previous cycle's
-weights. `no-better-than-zero-flow`, `oversized-updates` and the invariants use the whole run.
+weights. The outcome, `oversized-updates` and the invariants use the whole run.
 
 Each cause is considered after certain symptoms:
 

@@ -7,17 +7,23 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_untested_terms
-from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.ranking import RankedCause, ranked_causes
-from semraft.results.diagnosis.record import TAKEN as TAKEN
-from semraft.results.diagnosis.record import Record, read_record, read_whole_lines, train_log_from_metrics
+from semraft.results.diagnosis.record import (
+    Record,
+    read_record,
+    read_whole_lines,
+    train_log_from_metrics,
+    until_step,
+)
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.upsampling_checks import upsampling_notes
 from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
-from semraft.results.diagnosis.zero_flow import fair_steps, zero_flow_curves
+from semraft.results.diagnosis.zero_flow import zero_flow_curves
 from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
+from semraft.runs.evidence import find_halt
+from semraft.runs.outcome import explain
 from semraft.runs.schema import MetricsLine, VerdictFile
 from semraft.storage.atomic import json_ready
 from semraft.storage.pickles import accepts_old_pickles
@@ -67,6 +73,7 @@ class Diagnosis:
             "step": self.record.last_step,
             "steps": self.record.config.optim.steps,
             **self.verdict.to_json(),
+            "outcome_reason": explain(self.verdict.outcome),
             "first_symptom": first and dataclasses.asdict(first),
             "ranked_causes": [dataclasses.asdict(cause) for cause in self.causes],
             "against": self.against and dataclasses.asdict(self.against),
@@ -79,16 +86,17 @@ class Diagnosis:
         return {name: json_ready(value) for name, value in fields.items()}
 
 
-def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
-    """Diagnose a finished or unfinished run from its files, optionally `against` a healthy run."""
+def diagnose(run: Path, against: Path | None = None, step: int | None = None) -> Diagnosis:
+    """Diagnose a run from its files, optionally `against` a healthy run, or as it was after a `step`."""
     record, lacks = _read(run)
+    halt = None
+    if step is not None:
+        record = until_step(record, step)
+    elif (run / VERDICT).is_file():  # Only this file records that the training was stopped.
+        halt = find_halt(read_json(run / VERDICT, VerdictFile), {})
     other = _read(against)[0] if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None
-    # Only verdict.json records that training was stopped.
-    verdict_path = run / VERDICT
-    verdict = judge(
-        record, verdict_path.is_file() and read_json(verdict_path, VerdictFile)["state"] == "stopped"
-    )
+    verdict = judge(record, halt=halt)
     rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
     return Diagnosis(
         run=run,
@@ -98,7 +106,6 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
         against=compared,
         other=other,
         notes=(
-            *(symptom.evidence for symptom in verdict.symptoms_named(DIVERGENCE)),
             *rollbacks,
             *describe_untested_terms(record.config.loss.terms, record.last_step),
             *validation_notes(run),
@@ -115,10 +122,6 @@ def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
         return
     if record.lacks_ground_truth and not record.config.model.has_frozen_flow:
         yield "the training batches have no ground-truth flow, so only the loss terms train the network"
-    for curve in zero_flow_curves(record):
-        if not curve.is_below():
-            when = f"if it persists after step {fair_steps(record)}"
-            yield f"the run does not beat zero flow on {curve.name} yet, which becomes a symptom {when}"
 
 
 def _read(run: Path) -> tuple[Record, list[str]]:

@@ -19,9 +19,11 @@ from semraft.results.diagnosis.record import (
     with_truth,
 )
 from semraft.results.diagnosis.symptoms import INACTIVE_PCT, LEARNT_FRAC, SPIKE_LINES, first, relative_error
-from semraft.results.diagnosis.validation_symptoms import MIN_VALIDATIONS, UNDONE_FRAC, refinement_errors
+from semraft.results.diagnosis.validation_symptoms import UNDONE_FRAC, refinement_errors
 from semraft.results.diagnosis.zero_flow import largest_update, update_limit, update_text, zero_flow_curves
 
+MIN_VALIDATIONS = 4
+"""Number of validations without a rise that speak against overfitting."""
 MOVED_TIMES = 2.0
 """Minimum ratio between update sizes that counts as an increase."""
 LARGE_UPDATE_FRAC = 1 / 3
@@ -161,9 +163,12 @@ def recovery(record: Record, onset: int | None) -> Iterator[Fact]:
 
 
 def training_since(record: Record, step: int) -> Iterator[Fact]:
-    """Report how the training error has changed since a step, averaged over SPIKE_LINES lines."""
-    steps, error = relative_error(record)
-    before, after = error[steps <= step][-SPIKE_LINES:], error[steps > step][-SPIKE_LINES:]
+    """Report how the training error has changed since a step, on the fixed pairs or else on the batches."""
+    steps, error = record.fixed_pairs.finite("epe")
+    count = 1 if len(steps) > 1 else SPIKE_LINES
+    if len(steps) <= 1:
+        steps, error = relative_error(record)
+    before, after = error[steps <= step][-count:], error[steps > step][-count:]
     change = float(after.mean() / before.mean() - 1) if len(before) and len(after) else 0.0
     if abs(change) > CHANGED_FRAC:
         how = f"{'fell' if change < 0 else 'rose'} by {abs(change):.0%}"

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from semraft.results.diagnosis import evidence
 from semraft.results.diagnosis.causes import CAUSES, experiment
-from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.evidence import Fact
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.run_diff import Comparison
@@ -20,6 +19,8 @@ from semraft.results.diagnosis.upsampling import COLLAPSE, INITIAL_WEIGHTS, SATU
 from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
+from semraft.runs.evidence import DIVERGENCE
+from semraft.runs.schema import TRAIN_SUFFIX
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -136,12 +137,17 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
             by_term.setdefault(finding.term, {})[finding.name] = finding
     for term, findings in by_term.items():
         agreement = evidence.agreement(record, term)
-        if dead := findings.get("dead-term"):
+        dead = findings.get("dead-term")
+        cause = findings.get("term-too-heavy") or findings.get("term-biased")
+        # A term that has flattened the flow has reached its minimum, where it has no gradient either.
+        if dead and not (cause and cause.first_step <= dead.first_step):
             yield "dead-term", [Fact(dead.evidence, True)], term, False
-        elif cause := findings.get("term-too-heavy") or findings.get("term-biased"):
+        if cause:
             # The finding already states the term's gradient fraction and its value on the ground truth.
             facts = [Fact(cause.evidence, True), _timing(record, cause, verdict)]
             yield cause.name, [*facts, *agreement, *evidence.lengths(record, cause.first_step)], term, True
+        elif dead:
+            continue
         elif term == "temporal-consistency" and (collapsed := verdict.symptoms_named("head-collapse")):
             rewarded = Fact("a single class has the lowest temporal loss", True)
             yield "term-too-heavy", [*_facts_of(collapsed), rewarded], term, False
@@ -162,6 +168,8 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
     unstable = seen("spike", "worsening", "refinement-collapse", "non-finite", "oversized-updates")
     unstable = unstable or seen(DIVERGENCE)
     undone, worse = seen("refinements-undone"), seen("validation-worsening", "worse-than-start")
+    # A worse error on training pairs shows neither overfitting nor other data.
+    worse = [symptom for symptom in worse if not _split_of(symptom).endswith(TRAIN_SUFFIX)]
     above_floor = seen("no-better-than-zero-flow")
     iterations = list(evidence.stable_iterations(record))
     if undone:
@@ -169,11 +177,10 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
         text = f"training uses {trained} iterations and validation uses {validated}"
         iterations = [*_facts_of(undone), Fact(text, validated > trained)]
     stable = [] if above_floor else list(evidence.stable_validations(record))
-    trained_on = record.config.data.training_sets
     failed = worse or [
         symptom
         for symptom in above_floor
-        if (split := _split_of(symptom)) in record.validation and split.removesuffix("-val") not in trained_on
+        if (split := _split_of(symptom)) in record.validation and not _is_in_domain(record, split)
     ]
     onset = next((symptom.first_step for symptom in unstable if symptom.name != "oversized-updates"), None)
     return {
@@ -248,7 +255,7 @@ def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
 
 def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
     failing = set(map(_split_of, worse))
-    in_domain = {split for split in failing if split.removesuffix("-val") in record.config.data.training_sets}
+    in_domain = {split for split in failing if _is_in_domain(record, split)}
     for splits, text, supports in (
         (sorted(in_domain), "comes from a training dataset", False),
         (sorted(failing - in_domain), "does not come from a training dataset", True),
@@ -256,6 +263,11 @@ def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
     ):
         yield from (Fact(f"{split} {text}", supports) for split in splits)
     yield from evidence.training_since(record, last_healthy_step(worse[0]) + 1)
+
+
+def _is_in_domain(record: Record, split: str) -> bool:
+    """Return whether a validation set comes from a training dataset."""
+    return split.endswith(TRAIN_SUFFIX) or split.removesuffix("-val") in record.config.data.training_sets
 
 
 def _split_of(symptom: Finding) -> str:

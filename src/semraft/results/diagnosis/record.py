@@ -11,8 +11,11 @@ import numpy as np
 from jaxtyping import Bool, Float64, Int64
 
 from semraft.config import RunConfig, load_config
-from semraft.runs.directory import CONFIG, ENVIRONMENT, HEALTH, METRICS, PULSE
+from semraft.runs.directory import CONFIG, ENVIRONMENT, FIXED_PAIRS, HEALTH, METRICS, PULSE
+from semraft.runs.evidence import Rows, collect_evidence
+from semraft.runs.outcome import Evidence, Halt
 from semraft.runs.schema import Environment, MetricsLine, StepLine
+from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, lines_of, read_json
 
@@ -77,6 +80,8 @@ class Record:
     """The terms that had a value, but no gradient, in the trial before the first step."""
     has_own_network: bool = False
     """Whether a plugin defines the network, or the user has edited semraft's networks."""
+    fixed_pairs: Series = field(default_factory=lambda: series(()))
+    """The errors on the fixed training pairs at each validation."""
 
     @property
     def last_step(self) -> int:
@@ -88,6 +93,24 @@ class Record:
         """Whether the run has recorded batches, and none of them had ground-truth flow."""
         _, fractions = self.pulse.known("trusted_frac")
         return len(fractions) > 0 and not fractions.any()
+
+
+def evidence_of(record: Record, halt: Halt | None = None) -> Evidence:
+    """Return what the outcome of a run depends on."""
+    model, optim = record.config.model, record.config.optim
+    config = {f"model.{name}": getattr(model, name) for name in ("freeze", "weights")}
+    config |= {f"optim.{name}": getattr(optim, name) for name in ("steps", "restarts", "warm_up_frac")}
+    logged = {split: _rows_of(scores) for split, scores in record.validation.items()}
+    return collect_evidence(config, logged, _rows_of(record.fixed_pairs), halt)
+
+
+def _rows_of(scores: Series) -> Rows:
+    names = (EPE, PHOTOMETRIC, zero_flow_name(EPE), zero_flow_name(PHOTOMETRIC), "valid", "non_finite")
+    rows: dict[int, dict[str, float]] = {step: {} for step in sorted(scores.steps.tolist())}
+    for name in names:
+        for step, value in zip(*(column.tolist() for column in scores.known(name)), strict=True):
+            rows[step][name] = value if math.isfinite(value) else math.nan
+    return rows
 
 
 def by_cycle(record: Record) -> Iterator[Record]:
@@ -106,6 +129,7 @@ def by_cycle(record: Record) -> Iterator[Record]:
             pulse=record.pulse.between(begin + 1, end),
             health=record.health.between(begin + 1, end),
             validation={split: lines.between(begin, end) for split, lines in record.validation.items()},
+            fixed_pairs=record.fixed_pairs.between(begin, end),
             begin=begin,
         )
 
@@ -121,6 +145,7 @@ def until_step(record: Record, step: int) -> Record:
         pulse=record.pulse.between(0, step),
         health=record.health.between(0, step),
         validation={split: lines.between(0, step) for split, lines in record.validation.items()},
+        fixed_pairs=record.fixed_pairs.between(0, step),
     )
 
 
@@ -191,6 +216,7 @@ class RecordReader:
             pulse=known.pulse + series(self._new(PULSE, StepLine)),
             health=known.health + series(self._new(HEALTH, StepLine)),
             validation=validation,
+            fixed_pairs=known.fixed_pairs + series(self._new(FIXED_PAIRS, StepLine)),
         )
         return self._record
 

@@ -5,10 +5,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from semraft.config import RunConfig
-from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.record import read_whole_lines
 from semraft.results.diagnosis.symptoms import Finding, last_healthy_step
-from semraft.results.diagnosis.upsampling import COLLAPSE, INITIAL_WEIGHTS, SATURATED
+from semraft.results.diagnosis.upsampling import COLLAPSE
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import numbered_checkpoints
 from semraft.runs.directory import ROLLBACKS
@@ -19,7 +18,7 @@ LOWER_RATE_FRAC = 0.5
 MAX_ROLLBACKS = 3
 """Maximum number of rollbacks. A run that fails again after that is stopped."""
 VALIDATED_STEPS = 180
-"""Longest run in which `when_worse` acts on statistical findings before the error has a lasting rise."""
+"""Longest run in which `when_worse` acts on the causes of IN_SHORT_RUNS."""
 OF_ANY_LENGTH = (
     "non-finite",
     "no-flow-truth",
@@ -32,19 +31,11 @@ OF_ANY_LENGTH = (
     "normalization",
 )
 """Causes that are detected within a single step, so their false-positive rate does not grow in long runs."""
-NOT_VALIDATED = (
-    "worse-than-start",
-    "refinements-undone",
-    "inactive-context",
-    "no-better-than-zero-flow",
-    "head-worsening",
-    "head-collapse",
-    DIVERGENCE,
+IN_SHORT_RUNS = (
+    *("invalid-zeros", "swapped-flow", "flow-scale", "label-resize"),
+    *("oversized-updates", "term-too-heavy", "term-biased", "dead-term", COLLAPSE),
 )
-"""Symptoms that `when_worse` ignores unless they are a lasting rise. Healthy runs have them too, and a
-single validation can show a divergence."""
-ONLY_REPORTED = (INITIAL_WEIGHTS, SATURATED)
-"""No rollback undoes a fault of the initial weights, and saturated weights do not show what to change."""
+"""Causes that a statistical test detects. A short run cannot wait for the errors to confirm them."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -75,11 +66,9 @@ class Rollback:
 
 def is_acted_on(config: RunConfig, cause: Finding) -> bool:
     """Return whether `when_worse` acts on a cause, given the length of the run."""
-    if cause.is_lasting_rise:
-        return True
-    if cause.name in (*NOT_VALIDATED, *ONLY_REPORTED):
-        return False
-    return cause.name in OF_ANY_LENGTH or config.optim.steps <= VALIDATED_STEPS
+    return cause.name in OF_ANY_LENGTH or (
+        cause.name in IN_SHORT_RUNS and config.optim.steps <= VALIDATED_STEPS
+    )
 
 
 def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) -> Finding | None:
@@ -90,12 +79,12 @@ def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) ->
             continue
         if cause.name == "dead-term" and is_last_step:  # It has done no harm, and no step is left to save.
             continue
-        if is_acted_on(config, cause) and not cause.is_lasting_rise:
+        if is_acted_on(config, cause):
             return cause
-    rise = next((symptom for symptom in verdict.symptoms if symptom.is_lasting_rise), None)
+    rise = verdict.lasting_rise
     if rise and verdict.collapse:
         return verdict.collapse
-    if rise and verdict.causes[0].name == COLLAPSE:  # The weights have begun to sharpen.
+    if rise and verdict.causes and verdict.causes[0].name == COLLAPSE:  # The weights have begun to sharpen.
         return verdict.causes[0]
     if rise and (suspect := _find_suspect(config, verdict)):
         # The rise keeps its dates, because a term may have been biased from the start without doing harm.

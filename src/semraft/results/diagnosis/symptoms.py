@@ -14,7 +14,7 @@ from scipy.special import stdtr
 
 from semraft.config.architectures import architecture_of
 from semraft.results.diagnosis.record import Record, Values, with_truth
-from semraft.results.diagnosis.rises import LASTING_EARLY_RISE, SLIGHT_RISE
+from semraft.runs.evidence import MIN_MOTION_PX
 from semraft.storage.pickles import accepts_old_pickles
 
 FALSE_ALARM = 1e-5
@@ -36,8 +36,6 @@ class Finding:
     """The loss term that the finding refers to."""
     healthy_step: int | None = None
     """For a rising error, the last step at which it was at its best level. A slow rise shows much later."""
-    is_lasting_rise: bool = False
-    """Whether an error has risen clearly, and is still that high at the end of the record."""
 
 
 Detector = Callable[[Record], Iterator[Finding]]
@@ -78,8 +76,8 @@ def spike(record: Record) -> Iterator[Finding]:
 MIN_LINES = 15
 """Minimum number of log lines on each side of a change point."""
 COLLAPSED_FRAC = 0.03
-LEVEL_LINES = 25
-"""Number of log lines whose mean is a level of the training error. A lasting rise has two high levels."""
+SLIGHT_RISE = 0.05
+"""The least rise of the batches' error that counts."""
 
 
 def worsening(record: Record) -> Iterator[Finding]:
@@ -94,17 +92,8 @@ def worsening(record: Record) -> Iterator[Finding]:
     log_errors = np.log(np.maximum(values, 1e-6))
     if change := change_point(log_errors, MIN_LINES, SLIGHT_RISE):
         place, p, rise = change
-        levels = sliding_window_view(log_errors[:place], min(place, 2 * LEVEL_LINES)).mean(axis=1)
-        healthy = np.flatnonzero(levels < levels.min() + SLIGHT_RISE)[-1]
-        latest = min(half.mean() for half in np.array_split(log_errors[-2 * LEVEL_LINES :], 2))
-        is_long = len(steps) - place >= 2 * LEVEL_LINES
-        yield Finding(
-            "worsening",
-            int(steps[place]),
-            f"the training error, relative to the motion, rises by {np.expm1(rise):.0%} (p = {p:.1g})",
-            healthy_step=int(steps[healthy]),
-            is_lasting_rise=bool(is_long and np.expm1(latest - levels[healthy]) > LASTING_EARLY_RISE),
-        )
+        evidence = f"the training error, relative to the motion, rises by {np.expm1(rise):.0%} (p = {p:.1g})"
+        yield Finding("worsening", int(steps[place]), evidence)
 
 
 LEARNT_FRAC = 0.8
@@ -143,8 +132,6 @@ def collapse(record: Record) -> Iterator[Finding]:
 
 
 SHRUNK_FRAC = 0.15
-MIN_MOTION_PX = 0.5
-"""Minimum mean motion of the batches whose flow length is checked. A static camera has almost none."""
 
 
 def shrinkage(record: Record) -> Iterator[Finding]:

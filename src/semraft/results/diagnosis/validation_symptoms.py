@@ -1,86 +1,21 @@
-"""Detectors of validation errors that rise during a run or over the flow update iterations."""
+"""Detectors of validation errors that exceed the initial error, or that rise over the iterations."""
 
 from collections.abc import Iterator
-from itertools import product
-from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float64
-from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
-from semraft.results.diagnosis.record import Record, Series, Values
-from semraft.results.diagnosis.rises import (
-    CLEAR_RISE,
-    LASTING_EARLY_RISE,
-    LASTING_RISE,
-    MIN_CHANGE,
-    MIN_RISE_PX,
-)
+from semraft.results.diagnosis.record import Record, Series
 from semraft.results.diagnosis.symptoms import Finding, learnt_at
+from semraft.runs.outcome import CLEAR_RISE, MIN_RISE_PX
 from semraft.runs.scores import EPE, PHOTOMETRIC, error_text
 
-MIN_VALIDATIONS = 4
-"""Number of validations that are needed to detect a rise of the validation error."""
-VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
-"""Pairs (count, factor): `count` consecutive validations must all exceed the best level by `factor` times
-the usual difference between validations."""
-MAX_AVERAGED, MAX_LUCK = 8, 3.0
 UNDONE_FRAC = 0.15
 LOW, HIGH = SPEED_EDGES_PX
 SPEED_WORDS = dict(
     zip(SPEEDS, (f"below {LOW} px", f"of {LOW} to {HIGH} px", f"above {HIGH} px"), strict=True)
 )
-
-
-def validation_worsening(record: Record) -> Iterator[Finding]:
-    """Detect a validation error that rises above its best level by more than the usual variation."""
-    for split, validations in record.validation.items():
-        steps, epe_px = validations.finite("epe")
-        steps, epe_px = steps[steps > record.begin], epe_px[steps > record.begin]
-        if not (rises := list(_find_rises(epe_px))):
-            continue
-        latest = rises[-1]
-        is_lasting = _stays_above(epe_px, (1 + LASTING_RISE) * latest.level_px)
-        # A rise from which the run has recovered must not hide the present one.
-        rise = next(rise for rise in rises if not is_lasting or rise.first > latest.best)
-        was = f"{epe_px[rise.best]:.2f} px at step {steps[rise.best]}"
-        now = f"{epe_px[rise.last]:.2f} at step {steps[rise.last]}"
-        yield Finding(
-            "validation-worsening",
-            int(steps[rise.first]),
-            f"{split}: EPE {was}, {now}",
-            healthy_step=int(steps[rise.best]),
-            is_lasting_rise=is_lasting,
-        )
-
-
-class _Rise(NamedTuple):
-    """The validations from `first` to `last`, which exceed the level that the validation `best` still had."""
-
-    best: int
-    first: int
-    last: int
-    level_px: float
-
-
-def _find_rises(epe_px: Values) -> Iterator[_Rise]:
-    changes = np.diff(np.log(epe_px))
-    for last, (row, apart) in product(range(MIN_VALIDATIONS - 1, len(epe_px)), VALIDATIONS_APART):
-        first = last + 1 - row
-        if first < 2:
-            continue
-        level_px = _best_level(epe_px[:first])
-        usual = max(float(np.median(np.abs(changes[:first]))), MIN_CHANGE)
-        if np.log(epe_px[first : last + 1] / level_px).min() > apart * usual:
-            yield _Rise(int(np.flatnonzero(epe_px[:first] <= level_px)[-1]), first, last, level_px)
-
-
-def _stays_above(errors: Values, limit: float) -> bool:
-    """Return whether the latest two errors exceed a limit, without being on their way back to it."""
-    if len(errors) < 2 or errors[-2:].min() <= limit:
-        return False
-    return bool(errors[-1] >= (errors[-2] + limit) / 2)
 
 
 def worse_than_start(record: Record) -> Iterator[Finding]:
@@ -91,11 +26,6 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
     if record.begin and not _is_over(record):
         return
     before = f"at step {record.begin}, before the extension" if record.begin else "before the first step"
-    # Fine-tuning may give up accuracy on other data on purpose, so a rise must show on every set.
-    curves = [validations.known(main_metric(validations))[1] for validations in record.validation.values()]
-    is_lasting = all(
-        _stays_above(curve, (1 + LASTING_EARLY_RISE) * curve[0]) for curve in curves if len(curve)
-    )
     for split, validations in record.validation.items():
         metric = main_metric(validations)
         steps, errors = validations.known(metric)
@@ -109,13 +39,8 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
             *_by_speed(validations, record.begin),
             *_by_refinement(validations, record.begin),
         ]
-        yield Finding(
-            "worse-than-start",
-            int(steps[since + 1]),
-            "; ".join(parts),
-            healthy_step=int(steps[errors.argmin()]),
-            is_lasting_rise=is_lasting,
-        )
+        best_step = int(steps[errors.argmin()])
+        yield Finding("worse-than-start", int(steps[since + 1]), "; ".join(parts), healthy_step=best_step)
 
 
 def refinements_undone(record: Record) -> Iterator[Finding]:
@@ -147,7 +72,7 @@ def refinements_undone(record: Record) -> Iterator[Finding]:
         yield Finding("refinements-undone", int(steps[trained][since]), evidence)
 
 
-VALIDATION_SYMPTOMS = (validation_worsening, worse_than_start, refinements_undone)
+VALIDATION_SYMPTOMS = (worse_than_start, refinements_undone)
 
 
 def main_metric(validations: Series) -> str:
@@ -162,19 +87,6 @@ def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N
         return np.empty(0, np.int64), np.empty((0, 0))
     steps, *errors_px = found.finite(*names)
     return steps, np.stack(errors_px, axis=1)
-
-
-def _best_level(epe_px: Values) -> float:
-    """Estimate the best level of two or more validation errors. The minimum of noisy values is too low.
-
-    The level is the lowest moving average over a third of the errors, or at most MAX_AVERAGED of them. An
-    average lags behind a falling error, so the level is at most MAX_LUCK times the noise above the minimum.
-    """
-    averaged = min(max(len(epe_px) // 3, 1), MAX_AVERAGED)
-    mean_px, best_px = sliding_window_view(epe_px, averaged).mean(axis=1).min(), epe_px.min()
-    changes = np.diff(np.log(epe_px))
-    noise = np.median(np.abs(changes - np.median(changes)))
-    return float(np.clip(mean_px, best_px, best_px * np.exp(MAX_LUCK * noise)))
 
 
 def lasting_since(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:

@@ -3,30 +3,29 @@
 import json
 import math
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, Literal
 
 from semraft.results.diagnosis.causes import CAUSES
-from semraft.results.diagnosis.divergence import DIVERGENCE, divergence
 from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
 from semraft.results.diagnosis.invariants import heavy_term
-from semraft.results.diagnosis.record import Record, by_cycle
+from semraft.results.diagnosis.outcome_symptoms import divergence, validation_symptoms
+from semraft.results.diagnosis.record import Record, by_cycle, evidence_of
 from semraft.results.diagnosis.symptoms import SYMPTOMS, Finding
 from semraft.results.diagnosis.upsampling import COLLAPSE, SATURATED
 from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway, saturated_upsampling
 from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
-from semraft.results.diagnosis.zero_flow import no_better_than_zero, oversized_updates
+from semraft.results.diagnosis.zero_flow import oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
+from semraft.runs.evidence import DIVERGENCE
+from semraft.runs.outcome import Halt, Outcome, find_outcome
 from semraft.runs.schema import Environment
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
-
-DIVERGING = ("non-finite", DIVERGENCE)
-"""The symptoms that date a divergence. Its likely cause, such as a biased term, can be much older."""
 
 SATURATING = ("oversized-updates", "learning-rate", "half-overflow", "term-too-heavy")
 """The causes that can saturate the mask of the upsampling although its softmax is exact."""
@@ -42,6 +41,9 @@ class Verdict:
     causes: tuple[Finding, ...]
     """The violated invariants, the most likely cause first. If there are none, the symptoms."""
     symptoms: tuple[Finding, ...]
+    outcome: Outcome = field(default_factory=lambda: Outcome(kind="sound"))
+    lasting_rise: Finding | None = None
+    """The failure that the last two validations of the present cycle show. `when_worse` acts on it."""
 
     def symptoms_named(self, *names: str) -> list[Finding]:
         """Return the symptoms that have one of these names."""
@@ -55,29 +57,37 @@ class Verdict:
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of verdict.json."""
-        content = asdict(self)
-        for finding in (*content["causes"], *content["symptoms"]):
-            del finding["healthy_step"], finding["is_lasting_rise"]  # Only `when_worse` reads these.
-            if not finding["term"]:
-                del finding["term"]
-        return content
+        return {
+            "state": self.state,
+            "first_step": self.first_step,
+            "causes": list(map(_finding_to_json, self.causes)),
+            "symptoms": list(map(_finding_to_json, self.symptoms)),
+            "outcome": self.outcome.kind,
+        }
 
 
-def judge(record: Record, stopped: bool = False) -> Verdict:
-    """Run all detectors and invariants on a record, and return the verdict."""
+def _finding_to_json(finding: Finding) -> dict[str, Any]:
+    content = {"name": finding.name, "first_step": finding.first_step, "evidence": finding.evidence}
+    return content | ({"term": finding.term} if finding.term else {})
+
+
+def judge(record: Record, stopped: bool = False, halt: Halt | None = None) -> Verdict:
+    """Run all detectors and invariants on a record, and return the verdict.
+
+    Args:
+        stopped: Whether a check is ending the training.
+        halt: The end of the training that a stored verdict has recorded.
+    """
     by_step = attrgetter("first_step")
     detectors = (*SYMPTOMS, *(HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS))
     findings = [symptom for cycle in by_cycle(record) for detect in detectors for symptom in detect(cycle)]
-    begin = record.config.optim.cycle_at(max(record.last_step - 1, 0)).begin
-    # A rise that lasted to the end of a cycle says nothing about the extension that follows it.
-    findings = [
-        finding if finding.first_step > begin else replace(finding, is_lasting_rise=False)
-        for finding in findings
-    ]
+    evidence = evidence_of(record)
+    of_errors = find_outcome(evidence)
     # These read the whole run, because an extension can beat zero flow after the first cycle.
-    findings += [*oversized_updates(record), *no_better_than_zero(record), *saturated_upsampling(record)]
+    findings += [*oversized_updates(record), *validation_symptoms(evidence, of_errors)]
+    findings += saturated_upsampling(record)
     # A divergence comes last, because it sums up the other symptoms and does not point to a cause.
-    symptoms = (*sorted(findings, key=by_step), *divergence(record))
+    symptoms = (*sorted(findings, key=by_step), *divergence(of_errors))
     broken = (
         Finding(name, check.first_step, check.text)
         for name, cause in CAUSES.items()
@@ -88,15 +98,35 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     # Oversized updates come first, because they also violate invariants from some later step on.
     oversized = [symptom for symptom in symptoms if symptom.name == "oversized-updates"]
     causes = _place_collapse(record, tuple(dict.fromkeys([*oversized, *causes])), symptoms)
-    state: State = "worse" if causes else "healthy"
-    if any(symptom.name == "non-finite" for symptom in symptoms):
-        state = "diverged"
-    elif stopped:
-        state = "stopped"
-    elif any(symptom.name == DIVERGENCE for symptom in symptoms):
-        state = "diverged"
     first_step = causes[0].first_step if causes else None
-    return Verdict(state=state, first_step=first_step, causes=causes, symptoms=symptoms)
+    if not_finite := [symptom for symptom in symptoms if symptom.name == "non-finite"]:
+        halt = Halt("diverged", not_finite[0].first_step)
+    elif stopped:
+        halt = Halt("stopped", first_step or record.last_step)
+    outcome = find_outcome(replace(evidence, halt=halt)) if halt else of_errors
+    state: State = "worse" if causes else "healthy"
+    if outcome.kind == "diverged" or outcome.kind == "stopped":
+        state = outcome.kind
+    return Verdict(
+        state=state,
+        first_step=first_step,
+        causes=causes,
+        symptoms=symptoms,
+        outcome=outcome,
+        lasting_rise=_find_lasting_rise(record),
+    )
+
+
+def _find_lasting_rise(record: Record) -> Finding | None:
+    """Judge only the present cycle, because a rollback must not undo the result of an earlier one."""
+    validated = [int(part.steps[-1]) for part in record.validation.values() if len(part.steps)]
+    last_step = max([record.last_step, *validated])
+    cycle = [cycle for cycle in by_cycle(record) if cycle.begin < max(last_step, 1)][-1]
+    outcome = find_outcome(evidence_of(cycle))
+    if outcome.rise is None or not outcome.rise.is_lasting:
+        return None
+    name = DIVERGENCE if outcome.kind == "diverged" else "validation-worsening"
+    return Finding(name, outcome.rise.first_step, outcome.reason, healthy_step=outcome.rise.best_step)
 
 
 def _place_collapse(

@@ -1,4 +1,4 @@
-"""Symptoms of a run that does not beat zero flow, the baseline that every network must beat."""
+"""The errors of a run beside those of zero flow, and the weight updates that are too large to beat it."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -6,16 +6,12 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Int64
 
-from semraft.results.diagnosis.record import Record, Values, with_truth
-from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding
-from semraft.results.diagnosis.validation_symptoms import lasting_since, main_metric
-from semraft.runs.scores import EPE, error_text, zero_flow_name
+from semraft.results.diagnosis.record import Record, Values
+from semraft.results.diagnosis.symptoms import LEARNT_FRAC, Finding
+from semraft.results.diagnosis.validation_symptoms import main_metric
+from semraft.runs.evidence import find_fair_step
+from semraft.runs.scores import error_text, zero_flow_name
 
-FAIR_STEPS = 200
-"""Number of steps after which a run must beat zero flow, unless its warm-up is longer."""
-FAR_TIMES, FAR_ABOVE, FAR_STEPS = 5.0, 2.0, 50
-"""From step FAR_STEPS on, an error is flagged if it exceeds zero flow's by the factor FAR_TIMES and by the
-margin FAR_ABOVE."""
 OVERSIZED_FROM_SCRATCH, OVERSIZED_PRETRAINED = 0.5, 0.15
 """Limits of a weight update, relative to the norm of the weights. The largest update of a recipe is 0.12."""
 
@@ -34,7 +30,7 @@ class ZeroFlowCurve(NamedTuple):
         latest = f"{error_text(self.metric, self.errors[-1])} at step {self.steps[-1]}"
         return f"{self.name}: {latest}, {self.zero_flow_errors[-1]:.2f} for zero flow"
 
-    def is_below(self, fraction: float = 1.0) -> bool:
+    def is_below(self, fraction: float) -> bool:
         """Return whether the latest error is below a fraction of the zero-flow error."""
         return bool(self.errors[-1] < fraction * self.zero_flow_errors[-1])
 
@@ -42,48 +38,25 @@ class ZeroFlowCurve(NamedTuple):
 def zero_flow_curves(record: Record) -> list[ZeroFlowCurve]:
     """Return a curve for each validation set that was scored after the first step.
 
-    If no validation has a zero-flow score, the training batches take its place. A set in which nothing moves
+    The fixed training pairs stand in if there is no such set. A set in which nothing moves
     is left out, because zero flow cannot be beaten there. A run with frozen flow has no curves.
     """
     if record.config.model.has_frozen_flow:
         return []
     curves = []
-    for split, validations in record.validation.items():
+    for split, validations in (record.validation or {"training pairs": record.fixed_pairs}).items():
         metric = main_metric(validations)
         steps, errors, floors = validations.known(metric, zero_flow_name(metric))
         usable = (steps > 0) & np.isfinite(floors) & (floors > 0)
         if usable.any():
             curves.append(ZeroFlowCurve(split, metric, steps[usable], errors[usable], floors[usable]))
-    if curves:
-        return curves
-    # Average the training EPE and the ground-truth flow length over consecutive windows of lines.
-    steps, epe_px, true_px, _ = with_truth(record.pulse, "epe_px", "true_length_px", "trusted_frac")
-    used = slice(len(steps) % MIN_LINES, None)
-    errors, floors = (values[used].reshape(-1, MIN_LINES).mean(axis=1) for values in (epe_px, true_px))
-    ends, usable = steps[used][MIN_LINES - 1 :: MIN_LINES], floors > 0
-    curve = ZeroFlowCurve("training batches", EPE, ends[usable], errors[usable], floors[usable])
-    return [curve] if usable.any() else []
+    return curves
 
 
 def fair_steps(record: Record) -> int:
     """Return the step from which a run is expected to beat zero flow."""
     optim = record.config.optim
     return find_fair_step(optim.cycles[0].end, optim.warm_up_frac)
-
-
-def find_fair_step(first_cycle_steps: int, warm_up_frac: float) -> int:
-    """Return `fair_steps` for a schedule of the learning rate."""
-    return max(FAIR_STEPS, round(warm_up_frac * first_cycle_steps))
-
-
-def no_better_than_zero(record: Record) -> Iterator[Finding]:
-    """Detect a set on which the run does not beat zero flow, although it has had enough steps."""
-    for curve in zero_flow_curves(record):
-        errors, floors = curve.errors, curve.zero_flow_errors
-        is_far = errors[-1] > max(FAR_TIMES * floors[-1], floors[-1] + FAR_ABOVE)
-        is_due = curve.steps[-1] >= (FAR_STEPS if is_far else fair_steps(record))
-        if is_due and (since := lasting_since(errors >= floors, record)) is not None:
-            yield Finding("no-better-than-zero-flow", int(curve.steps[since]), curve.text())
 
 
 def largest_update(record: Record) -> float | None:

@@ -3,20 +3,19 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from semraft.results.analysis.answer import Entry, entries_of
 from semraft.results.analysis.conclusion import counted, explain_undecided
 from semraft.results.analysis.metric_names import metric_label
-from semraft.results.analysis.records import Change, Comparison, Result, Summary
-from semraft.results.report.changes import entries_of, shown_results, stated_changes
+from semraft.results.analysis.records import Comparison, Result, Summary
+from semraft.results.report.changes import shown_results
 
 
 class Card(NamedTuple):
-    """A result, with its changes by the name of the reference, the base and the control."""
+    """A result, with its rows against the reference, the base and the control."""
 
     result: Result
-    changes: dict[str, list[Change]]
+    entries: list[Entry]
     remarks: str
-    run_remarks: dict[str, str]
-    """Which runs of each of these comparisons broke or are missing."""
 
 
 def verdict_cards(numbers: Summary) -> Iterator[Card]:
@@ -24,10 +23,8 @@ def verdict_cards(numbers: Summary) -> Iterator[Card]:
     comparisons = {(e["variant"], e["split"], e["metric"]): e for e in numbers["comparisons"]}
     for result in shown_results(numbers):
         entries = entries_of(numbers, result["variant"], result["split"])
-        changes = {entry["against"]: stated_changes(entry) for entry in entries}
         deciding = comparisons[result["variant"], result["split"], result["metric"]]
-        run_remarks = {entry["against"]: entry.get("remark", "") for entry in entries}
-        yield Card(result, changes, " ".join(filter(None, _remarks(result, deciding))), run_remarks)
+        yield Card(result, entries, " ".join(filter(None, _remarks(result, deciding))))
 
 
 def _remarks(result: Result, deciding: Comparison) -> Iterator[str]:
@@ -36,4 +33,3 @@ def _remarks(result: Result, deciding: Comparison) -> Iterator[str]:
     yield explain_undecided(deciding)
     for metric in result["not_measured"]:
         yield f"The {metric_label(metric)} is not measured."
-    yield result["elsewhere"]

@@ -3,19 +3,16 @@
 from collections.abc import Iterator
 from typing import NamedTuple, cast
 
+from semraft.results.analysis.answer import Entry, table_rows
 from semraft.results.analysis.conclusion import MAX_LISTED, describe_change, quoted
-from semraft.results.analysis.outcome import answer_metrics
+from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.records import (
     Change,
     Comparison,
-    JointComparison,
     JointDecision,
     Result,
     Summary,
 )
-
-Entry = Result | JointComparison
-"""A variant's result, or its comparison with the base or with its control."""
 
 
 class ChangeTable(NamedTuple):
@@ -67,22 +64,11 @@ def describe_controls(numbers: Summary) -> list[str]:
     return list(dict.fromkeys(sentences))[:MAX_LISTED]
 
 
-def entries_of(numbers: Summary, variant: str, split: str) -> list[Entry]:
-    """Return a variant's comparisons with its reference, the base and its control, each of them once."""
-    every: list[Entry] = [*numbers["verdict"]["results"], *numbers.get("further", ()), *numbers["controls"]]
-    by_reference: dict[str, Entry] = {}
-    for entry in every:
-        if (entry["variant"], entry["split"]) == (variant, split):
-            by_reference.setdefault(entry["against"], entry)
-    return list(by_reference.values())
-
-
 def change_tables(numbers: Summary) -> Iterator[ChangeTable]:
     """Yield a table for each validation set with verdicts."""
-    if numbers["verdict"]["checks_fit"]:
-        return
+    every = table_rows(numbers)
     for split in numbers["splits"]:
-        entries = [entry for variant in numbers["against"] for entry in entries_of(numbers, variant, split)]
+        entries = [entry for entry in every if entry["split"] == split]
         if not entries:
             continue
         measured = [change["metric"] for entry in entries for change in stated_changes(entry)]

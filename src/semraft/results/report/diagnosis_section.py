@@ -15,7 +15,6 @@ from semraft.results.diagnosis.record import Series, has_lengths, lines_with_tru
 from semraft.results.diagnosis.run_diff import Comparison
 from semraft.results.diagnosis.symptoms import MIN_LINES
 from semraft.results.diagnosis.validation_symptoms import main_metric
-from semraft.results.diagnosis.verdict import DIVERGING
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 from semraft.results.report.figures import (
     Chart,
@@ -27,6 +26,7 @@ from semraft.results.report.figures import (
 )
 from semraft.results.report.page import write_html
 from semraft.runs.directory import METRICS
+from semraft.runs.outcome import explain
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.system.notices import limit_lines
@@ -87,27 +87,36 @@ def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
     ]
     width, lines = max(map(len, names), default=0), []
     for name, diagnosis in zip(names, diagnoses, strict=True):
-        remark = ""
-        if diagnosis.likely:
-            remark = f", likely cause: {diagnosis.likely[0].title}"
-        elif not all(curve.is_below() for curve in zero_flow_curves(diagnosis.record)):
-            remark = ", does not beat zero flow yet"
+        remark = f", likely cause: {diagnosis.likely[0].title}" if diagnosis.likely else ""
         lines.append(f"  {name:{width}}  {state_of(diagnosis)}{remark}")
-    unhealthy = [diagnosis.run for diagnosis in diagnoses if diagnosis.verdict.state != "healthy"]
+    unhealthy = [diagnosis.run for diagnosis in diagnoses if not is_healthy(diagnosis)]
     count = f"{len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
     title = f"{folder}: {count}" if folder else count
     details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in unhealthy[:1]]
     return "\n".join([title, *lines, *details])
 
 
+def is_healthy(diagnosis: Diagnosis) -> bool:
+    """Return whether a run is sound and has no finding."""
+    return diagnosis.verdict.state == "healthy" and diagnosis.verdict.outcome.kind == "sound"
+
+
 def state_of(diagnosis: Diagnosis) -> str:
-    """Describe the state and the progress of a run in one line."""
+    """Describe the outcome and the progress of a run in one line."""
     record, verdict = diagnosis.record, diagnosis.verdict
-    first_step = min(
-        (sign.first_step for sign in verdict.symptoms_named(*DIVERGING)), default=verdict.first_step
-    )
-    since = "" if first_step is None else f" since step {first_step}"
-    return f"{verdict.state}{since} (step {record.last_step} of {record.config.optim.steps})"
+    state = f"{verdict.outcome.kind} since step {verdict.outcome.first_step}"
+    if is_healthy(diagnosis):
+        state = "healthy"
+    elif verdict.outcome.kind == "sound":
+        state = f"sound, with a finding since step {verdict.first_step}"
+    elif verdict.outcome.kind == "recovered":
+        state = f"recovered from a rise at step {verdict.outcome.first_step}"
+    return f"{state} (step {record.last_step} of {record.config.optim.steps})"
+
+
+def _reasons(diagnosis: Diagnosis) -> list[str]:
+    reason = explain(diagnosis.verdict.outcome)
+    return [f"{reason[0].upper()}{reason[1:]}."] if reason else []
 
 
 def beside(against: Comparison) -> Iterator[str]:
@@ -144,7 +153,7 @@ def _scores(diagnosis: Diagnosis) -> list[str]:
 
 def _head(diagnosis: Diagnosis) -> str:
     lines = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}"]
-    lines += _scores(diagnosis)
+    lines += [*map(_wrapped, _reasons(diagnosis)), *_scores(diagnosis)]
     lines += [_wrapped(f"! {text}") for text in diagnosis.notes]
     if symptom := diagnosis.first_symptom:
         text = f"{symptom.name.replace('-', ' ')} at step {symptom.first_step}: {symptom.evidence}"
@@ -158,7 +167,7 @@ def _head(diagnosis: Diagnosis) -> str:
         lines.append(_wrapped(f"Likely cause  {text}"))
         lines.append(f"To test it    {likeliest.experiment}")
         lines.append(_wrapped(f"              {likeliest.settles}"))
-    elif diagnosis.verdict.state == "healthy":
+    elif is_healthy(diagnosis):
         lines.append("No symptom was found.")
     return "\n".join(lines)
 
@@ -180,6 +189,8 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
     values = {
         "title": f"diagnosis of {names[0]}",
         "state": state_of(diagnosis),
+        "reasons": _reasons(diagnosis),
+        "is_healthy": is_healthy(diagnosis),
         "diagnosis": diagnosis,
         "names": names,
         "scores": _scores(diagnosis),
@@ -199,12 +210,14 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     record, names = diagnosis.record, _names(diagnosis)
     records = [record, *([diagnosis.other] if diagnosis.other else [])]
     pulses = [run_record.pulse for run_record in records]
+    fixed_pairs = [run_record.fixed_pairs for run_record in records]
     likeliest = next(iter(diagnosis.likely), None)
     quantity = CAUSES[likeliest.name].quantities[0] if likeliest and likeliest.is_broken else ""
     supervised = [lines_with_truth(part) for part in pulses]
     known = [part if has_lengths(part) else NOTHING for part in pulses]
     wanted = [
         (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
+        ("error on the fixed training pairs", "epe", "", _by_run(names, fixed_pairs, EPE)),
         ("training error", "epe", "", _by_run(names, supervised, "epe_px")),
         ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, known, *LENGTHS)),
         ("error of the last / first iteration", "", "below 1 is better", _by_run(names, pulses, *ERRORS)),

@@ -12,6 +12,7 @@ import numpy as np
 
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.ops.color import color_wheel_legend
+from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.comparability import FINGERPRINTS
 from semraft.results.analysis.conclusion import (
@@ -23,22 +24,22 @@ from semraft.results.analysis.conclusion import (
     with_unit,
 )
 from semraft.results.analysis.earlier_run import as_validated_at
-from semraft.results.analysis.headline import main_metric
 from semraft.results.analysis.initial import NAME, initial_of, scored_starts
 from semraft.results.analysis.inputs import (
     with_common_weights,
 )
-from semraft.results.analysis.metric_names import explain_metrics, metric_label
+from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label
 from semraft.results.analysis.records import Summary
-from semraft.results.analysis.runs import Health, Run, health_of, load_run
+from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_file import RUNS, STUDY
 from semraft.results.analysis.study_selection import default_metric
-from semraft.results.analysis.summary import broken_unfinished_runs, compare, summarize_study
+from semraft.results.analysis.summary import compare, summarize_study, unfinished_runs
 from semraft.results.analysis.variants import differences, lower_is_better, short_setting, variants
 from semraft.results.report import forest, trade_plot
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import change_tables, describe_controls
 from semraft.results.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
+from semraft.results.report.health import health_rows, outcome_marks
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.results.report.iteration_section import errors_by_iteration, losses_at_iterations
@@ -124,7 +125,7 @@ def write_report(
             )
         runs, numbers = summarize_study(paths[0], step, store=format_table is None)
         scored = scored_starts(paths[0])
-        unfinished = broken_unfinished_runs(paths[0], numbers)
+        unfinished = unfinished_runs(paths[0], numbers)
     else:
         unfinished = []
         runs = [load_run(path) for path in find_compared_runs(paths)]
@@ -179,7 +180,8 @@ def write_page(
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
     groups, score_tables = variants(runs), tables(numbers)
     plotted = variants([*runs, *unfinished])
-    marks = list(_marks(plotted, numbers))
+    health = list(health_rows(plotted, numbers))
+    marks = list(outcome_marks(health, numbers))
     trades = list(trade_plot.trade_plots(score_tables, numbers["base"]))
     split_titles = {split: split for run in runs for split in run.pair_files}
     split_titles |= {split: split for split in numbers["splits"]} | numbers.get("split_titles", {})
@@ -238,7 +240,8 @@ def write_page(
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
-        "health": list(_health_rows(plotted, numbers)),
+        "health": health,
+        "answer": answer_lines(numbers),
         "highlight": choose_highlight(runs, numbers["against"]),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
@@ -250,27 +253,6 @@ def write_page(
     }
     values["questions"] = dict(_questions(values))
     write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
-
-
-def _marks(groups: dict[str, list[Run]], numbers: Summary) -> Iterator[Mark]:
-    """Yield the steps that the curves mark. A broken run has the step that the answer names."""
-    broken = {(entry["variant"], entry["seed"]): entry["first_step"] for entry in numbers.get("broken", ())}
-    for color, (name, group) in enumerate(groups.items()):
-        for run in group:
-            health = health_of(run)
-            if (first_step := broken.get((name, run.seed), health.first_step)) is not None:
-                state = health.state if first_step == health.first_step else "broken"
-                yield Mark(first_step, f"{name} seed {run.seed}: {state} from here", color)
-    if step := numbers.get("step"):
-        yield Mark(step, "the step of this report", INITIAL_COLOR)
-
-
-def _health_rows(groups: dict[str, list[Run]], numbers: Summary) -> Iterator[tuple[Health, str]]:
-    """Yield the state that each run has recorded, and its outcome."""
-    kinds = {(entry["run"], entry["variant"]): entry["kind"] for entry in numbers.get("run_outcomes", ())}
-    for name, group in groups.items():
-        for run in group:
-            yield health_of(run), kinds.get((run.name, name), "-")
 
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:

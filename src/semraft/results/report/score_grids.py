@@ -3,11 +3,12 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from semraft.results.analysis.answer import Entry
 from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.changes import Entry, change_tables, count_seeds, tested_changes
+from semraft.results.report.changes import change_tables, count_seeds, tested_changes
 from semraft.results.report.tables import Row, Table
 from semraft.results.report.text_layout import WIDTH, align, footnotes, with_marks
 

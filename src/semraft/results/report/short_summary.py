@@ -4,47 +4,33 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from semraft.metrics import split_metric_name
+from semraft.results.analysis.answer import Entry, answer_lines, select_rows, table_rows
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.conclusion import (
     OUTCOMES,
-    counted,
     format_change,
     format_interval,
 )
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.runs import Run
-from semraft.results.report.changes import Entry, change_tables, describe_controls, stated_changes
-from semraft.results.report.text_layout import MARK, WIDTH, align, footnotes, wrap
-
-MAX_ROWS = 10
-"""The number of comparisons beyond which the table shows only harm against the base."""
+from semraft.results.report.changes import describe_controls, stated_changes
+from semraft.results.report.text_layout import MARK, WIDTH, align, footnotes, wrap, wrap_each
 
 
 def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
     """Return the question, its answer, a table of the comparisons, and any warning."""
-    opening = {
-        "Question: ": numbers["question"],
-        "Answer:   ": numbers["verdict"]["headline"],
-        "Note:     ": numbers.get("note", ""),
-    }
-    lines = [wrap(text, label) for label, text in opening.items() if text]
-    if entries := [entry for table in change_tables(numbers) for entry, _ in table.rows]:
-        shown = _select(entries, numbers["base"])
+    lines = [wrap(numbers["question"], "Question: ")] if numbers["question"] else []
+    lines.append(wrap_each(answer_lines(numbers), "Answer:   "))
+    if note := numbers.get("note"):
+        lines.append(wrap(note, "Note:     "))
+    if shown := select_rows(table_rows(numbers)):
         with_intervals = _has_room_for_intervals(shown)
-        legend = " ".join(_legend(numbers, shown, len(entries), with_intervals))
+        legend = " ".join(_legend(numbers, shown, with_intervals))
         notes = footnotes(entry.get("remark", "") for entry in shown)
         lines += ["", align(_cells(shown, with_intervals), to_left=True), *notes, "", wrap(legend)]
     lines += [wrap(text, "! ") for text in warning_texts(runs, numbers)]
     return "\n".join(lines)
-
-
-def _select(entries: list[Entry], base: str) -> list[Entry]:
-    """Shorten a long table. Every harm against the base stays, and undecided comparisons go first."""
-    harms = [entry for entry in entries if entry["against"] == base and entry["worse_in"]]
-    ranked = sorted(entries, key=lambda e: (e not in harms, not (e["better_in"] or e["worse_in"])))
-    kept = ranked[: max(MAX_ROWS, len(harms))]
-    return [entry for entry in entries if entry in kept]
 
 
 def _has_room_for_intervals(entries: Sequence[Entry]) -> bool:
@@ -82,7 +68,7 @@ def _cell(change: Change, with_interval: bool) -> str:
     return " ".join(words)
 
 
-def _legend(numbers: Summary, shown: Sequence[Entry], total: int, with_intervals: bool) -> Iterator[str]:
+def _legend(numbers: Summary, shown: Sequence[Entry], with_intervals: bool) -> Iterator[str]:
     is_tested = any(change["interval"] for entry in shown for change in entry["changes"])
     yield f"The changes are relative{', with confidence intervals' if is_tested and with_intervals else ''}."
     if is_tested:
@@ -91,5 +77,3 @@ def _legend(numbers: Summary, shown: Sequence[Entry], total: int, with_intervals
     if measure in MEANINGS:
         yield f"{'EPE' if measure == 'epe' else metric_label(measure)}: {MEANINGS[measure]}."
     yield from describe_controls(numbers)
-    if total > len(shown):
-        yield f"The report has {counted(total - len(shown), 'more comparison')}."

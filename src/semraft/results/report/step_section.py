@@ -1,21 +1,12 @@
 """Plot and describe the differences between variants at every validation."""
 
 from collections.abc import Iterator, Sequence
-from itertools import groupby
 from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import (
-    OUTCOMES,
-    capitalize,
-    counted,
-    describe_change,
-    list_words,
-    quoted,
-)
+from semraft.results.analysis.answer import describe_row
 from semraft.results.analysis.metric_names import metric_label
-from semraft.results.analysis.outcome import describe_decided
 from semraft.results.analysis.records import StepResult, Summary
 from semraft.results.analysis.steps import ONLY_SEEDS
 from semraft.results.analysis.variants import lower_is_better
@@ -54,46 +45,9 @@ def step_histories(numbers: Summary, marks: Sequence[Mark]) -> Iterator[StepHist
 
 
 def _describe(entries: Sequence[StepResult]) -> str:
-    """State at which steps a variant was significantly better or worse, and where its mean was best."""
-    variant, reference = quoted(entries[0]["variant"]), quoted(entries[0]["against"])
-    split = entries[0]["split"]
-    over_seeds = [e for e in entries if e["interval"] and e["interval"]["basis"] == ONLY_SEEDS]
-    untested = [
-        e
-        for e in entries
-        if not e["interval"] or e in over_seeds or e["reason"] in ("idle-loss", "broken-runs")
-    ]
-    changes = {e["outcome"]: e["changes"] for e in entries if e["better_in"] or e["worse_in"]}
-    decided = [
-        f"{describe_decided(changes[outcome], reference)} at {_describe_steps(entries, outcome)}"
-        for outcome in sorted(changes)
-    ]
-    if decided:
-        text = f"On {split}, {variant} is {', and '.join(decided)}."
-    elif tested := len(entries) - len(untested):
-        where = counted(tested, "tested validation")
-        text = f"On {split}, {variant} shows no significant difference from {reference} in {where}."
-    else:
-        text = f"On {split}, {variant} cannot be tested against {reference}."
+    """State the comparison at the step at which the variant's mean was best."""
     best = (min if lower_is_better(entries[0]["metric"]) else max)(entries, key=lambda e: e["difference"])
-    metric = f" in the {metric_label(best['metric'])}" if len(best["changes"]) > 1 else ""
-    text += f" Its most favorable step{metric} is {best['step']} ({describe_change(best)})."
-    if untested:
-        reason = ", ".join(dict.fromkeys(OUTCOMES[str(entry["reason"])] for entry in untested))
-        text += f" There is no verdict for {counted(len(untested), 'step')} ({reason})."
-    if over_seeds:
-        text += " The interval there covers only the seeds, so it may be too narrow."
-    if remark := entries[-1].get("remark"):
-        text += f" {capitalize(remark)}."
+    text = describe_row(best, f"{best['split']} at its most favorable step, {best['step']}")
+    if any(entry["interval"] and entry["interval"]["basis"] == ONLY_SEEDS for entry in entries):
+        text += " Where a step has no scores per scene, its interval covers only the seeds."
     return text
-
-
-def _describe_steps(entries: Sequence[StepResult], outcome: str) -> str:
-    """Name the steps that have this outcome, as in "steps 5000 to 20000 and step 40000"."""
-    spans = [
-        [e["step"] for e in span]
-        for span_outcome, span in groupby(entries, lambda e: e["outcome"])
-        if span_outcome == outcome
-    ]
-    texts = [f"steps {span[0]} to {span[-1]}" if len(span) > 1 else f"step {span[0]}" for span in spans]
-    return list_words(texts)

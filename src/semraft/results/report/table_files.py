@@ -4,11 +4,12 @@ import re
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 
+from semraft.results.analysis.answer import Entry, answer_lines
 from semraft.results.analysis.caveats import warning_texts
-from semraft.results.analysis.outcome import answer_metrics
+from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import format_value
-from semraft.results.report.changes import Entry, count_seeds, tested_changes
+from semraft.results.report.changes import count_seeds, tested_changes
 from semraft.results.report.score_grids import Grid, difference_grids, score_grids, verdict_of
 from semraft.results.report.tables import Row, tables
 from semraft.results.report.text_layout import MARK, footnotes
@@ -138,9 +139,10 @@ def _grids(numbers: Summary) -> Iterator[Grid]:
 
 def _closing_paragraphs(numbers: Summary) -> list[str]:
     """Return what follows the tables: the answer, the changes from the initial weights and the warnings."""
-    verdict = numbers["verdict"]
+    first, *rest = answer_lines(numbers)
+    starts = [change["text"] for change in numbers["initial"]["changes"]]
     warnings = [f"Warning: {text}" for text in warning_texts((), numbers)]
-    return [f"Answer: {verdict['headline']}", *verdict["initial"], *warnings]
+    return [f"Answer: {first}", *rest, *(text for text in starts if text not in (first, *rest)), *warnings]
 
 
 def _escaped_rows(grid: Grid, escape: Callable[[str], str], bold: str) -> list[list[str]]:

@@ -3,30 +3,31 @@
 from collections.abc import Sequence
 from itertools import chain
 
+from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.conclusion import counted, quoted
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
-from semraft.results.analysis.records import Result, Summary
+from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run
-from semraft.results.report.changes import ChangeTable, change_tables, shown_results
+from semraft.results.report.cards import Card, verdict_cards
+from semraft.results.report.changes import ChangeTable, change_tables
 from semraft.results.report.tables import Row, Table, describe_heads, tables
-from semraft.results.report.text_layout import align, footnotes, with_marks, wrap
+from semraft.results.report.text_layout import align, footnotes, with_marks, wrap, wrap_each
 
 
 def final_table(runs: Sequence[Run], numbers: Summary) -> str:
     """Return the question and the details, followed by a short table and the answer."""
-    verdict, compares = numbers["verdict"], len(numbers["variants"]) > 1
+    compares = len(numbers["variants"]) > 1
     opening = {
-        "Question": numbers["question"],
-        "Setup": numbers["setup"],
-        "Start": " ".join(verdict["initial"]),
+        "Question: ": [numbers["question"]],
+        "Setup:    ": [numbers["setup"]],
+        "Start:    ": [change["text"] for change in numbers["initial"]["changes"]],
     }
-    blocks = ["\n".join(wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
+    blocks = ["\n".join(wrap_each(texts, label) for label, texts in opening.items() if any(texts))]
+    cards = list(verdict_cards(numbers))
     score_tables = tables(numbers)
     for table in score_tables:
-        blocks += [
-            _format_result(result) for result in shown_results(numbers) if result["split"] == table.split
-        ]
+        blocks += [_format_card(card) for card in cards if card.result["split"] == table.split]
         for metrics, rows in table.parts():
             blocks.append(
                 _format_table(table, metrics, [row for row in rows if row.is_variant or not compares])
@@ -37,16 +38,17 @@ def final_table(runs: Sequence[Run], numbers: Summary) -> str:
         blocks.append("\n".join(warnings))
     blocks += map(_format_changes, change_tables(numbers))
     closing = [wrap(text, "Heads:    ") for text in describe_heads(score_tables)]
-    closing.append(wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
+    closing.append(wrap_each(list(filter(None, [*answer_lines(numbers), numbers.get("note")])), "Answer:   "))
     return "\n\n".join([*blocks, "\n".join(closing)])
 
 
-def _format_result(result: Result) -> str:
+def _format_card(card: Card) -> str:
+    result = card.result
     variant, reference = quoted(result["variant"]), quoted(result["against"])
     title = f"{variant} against {reference} on {result['split']}: {result['outcome']}"
     title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
     title += f" ({remark})" if (remark := result.get("remark")) else ""
-    parts = (result["differs"], result["evidence"], result["elsewhere"], result["labels"])
+    parts = (result["differs"], *(entry["text"] for entry in card.entries), card.remarks)
     return "\n".join([wrap(title, ""), *(wrap(part, "  ") for part in parts if part)])
 
 

@@ -49,3 +49,8 @@ def wrap(text: str, prefix: str = "") -> str:
         break_on_hyphens=False,
     )
     return wrapped.replace(_NO_BREAK, " ")
+
+
+def wrap_each(sentences: Sequence[str], prefix: str) -> str:
+    """Begin each sentence on a new line, with the prefix before the first."""
+    return "\n".join(wrap(text, " " * len(prefix) if at else prefix) for at, text in enumerate(sentences))

@@ -64,6 +64,7 @@ _OF_RUN = (
     directory.SKIPPED,
     directory.HEALTH,
     directory.PULSE,
+    directory.FIXED_PAIRS,
     directory.VERDICT,
     directory.ROLLBACKS,
     directory.WEIGHTS,

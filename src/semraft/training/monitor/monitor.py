@@ -12,13 +12,13 @@ import torch
 from semraft.config import RunConfig
 from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
-from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.record import RecordReader
-from semraft.results.diagnosis.rollback import acted_on, read_rollbacks
+from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
+from semraft.runs.evidence import DIVERGENCE
 from semraft.sample import FlowBatch
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, warn
 from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
 from semraft.training.monitor.backlog import Backlog, postponed
@@ -137,15 +137,14 @@ class Monitor:
             self._warn_of(self._unreported.popleft())
 
     def _warn_of(self, verdict: Verdict) -> None:
-        for cause in (*verdict.causes, *verdict.symptoms_named("dead-term", DIVERGENCE)):
+        # A term that has flattened the flow has no gradient either.
+        heavy = {cause.term for cause in verdict.causes if cause.name == "term-too-heavy"}
+        dead = [symptom for symptom in verdict.symptoms_named("dead-term") if symptom.term not in heavy]
+        for cause in (*verdict.causes, *dead, *verdict.symptoms_named(DIVERGENCE)):
             if (cause.name, cause.term) not in self._named_causes:
                 self._named_causes.add((cause.name, cause.term))
                 diagnosis = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
                 warn(f"{diagnosis} ({shell_command('semraft', 'diagnose', self.run)})")
-                policy = self.config.when_worse
-                if policy != "go-on" and acted_on(self.config, verdict) is None:
-                    when = "only once the flow's error has a clear and lasting rise"
-                    warn(f"{option('when_worse', policy)} acts on {cause.name} {when}")
 
     def end(self) -> None:
         """Write the final verdict. Call this after the last step and its validation."""

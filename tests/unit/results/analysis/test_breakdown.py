@@ -1,6 +1,7 @@
 """A study's answer begins with the runs that broke, and then says how the variants stood before."""
 
 import json
+import re
 
 import numpy as np
 import pytest
@@ -28,7 +29,7 @@ DIVERGED = diagnosis("diverged", non_finite=55_000)
 STABLE = [(BASE, None)] * 3
 
 
-def write_study(folder, study=STUDY, **variants):
+def write_study(folder, study=STUDY, is_stored=False, **variants):
     """Write a study from the errors at STEPS and the diagnosis of each seed. A short curve is unfinished."""
     names = [name.replace("_", "-") for name in variants]
     store_study(folder, study, names)
@@ -36,9 +37,9 @@ def write_study(folder, study=STUDY, **variants):
     for name, runs in zip(names, variants.values(), strict=True):
         for seed, (errors, verdict) in zip(study.seeds, runs, strict=False):
             curve = {at: {"kitti": {"epe": epe}} for at, epe in zip(STEPS, errors, strict=False) if epe}
-            write_run(
-                folder / "runs" / f"{name}-seed{seed}", study.job_config(name, seed), curve, verdict, rng
-            )
+            training = {} if is_stored else {at: 0.8 * scores["kitti"]["epe"] for at, scores in curve.items()}
+            run = folder / "runs" / f"{name}-seed{seed}"
+            write_run(run, study.job_config(name, seed), curve, verdict, rng, training)
     return folder
 
 
@@ -47,14 +48,13 @@ def summarize(folder, **variants):
 
 
 def test_v1_led_and_then_diverged(tmp_path):
-    v1 = [((*LEADING[:2], 5, end), {"state": "diverged", "first_step": 55_000}) for end in (6, 19, 21)]
+    v1 = [((*LEADING[:2], 5, end), None) for end in (6, 19, 21)]
     summary = summarize(tmp_path, base=STABLE, v1=v1)
-    for form in ("headline", "answer", "text"):
-        broken, choice, before, end = summary["verdict"][form].split(". ", 3)
-        assert all(part in broken for part in ("3 of 3", '"v1"', "diverged", "55000"))
-        assert all(part in choice for part in ("50000", "afterwards"))
-        assert '"v1" is better than "base" by 10.0 %' in before
-        assert "no significant" not in end
+    broken, choice, before, end = summary["verdict"]["headline"].split(". ", 3)
+    assert all(part in broken for part in ("3 of 3", '"v1"', "diverged", "75000"))
+    assert all(part in choice for part in ("50000", "afterwards"))
+    assert '"v1" is better than "base" by 10.0 %' in before
+    assert "no significant" not in end
     assert [entry["reason"] for entry in summary["by_step"]] == [None, None, None, "broken-runs"]
     earlier = summarize_study(tmp_path, 50_000)[1]
     assert not earlier["broken"]
@@ -66,15 +66,12 @@ def test_v1_led_and_then_diverged(tmp_path):
     [
         ((3.6, 3.15), DIVERGED, "diverged", 55_000, 50_000),
         ((3.6, 3.15), diagnosis("stopped", worsening=50_000), "stopped", 50_000, 25_000),
-        ((3.6, 3.15), diagnosis("worse", worsening=60_000), "worse", 60_000, 50_000),
+        ((3.6, 3.15), diagnosis("worse", worsening=60_000), None, None, None),
         ((), diagnosis("diverged", non_finite=7), "diverged", 7, None),
-        ((3.6, 3.15, 3.6, 9), None, "suspected", 75_000, 50_000),
-        ((3.6, 3.15, 3.3, 9), None, "suspected", 100_000, 75_000),
-        ((3.6, 3.15, 2.9, 9), {"state": "healthy"}, "suspected", 100_000, 75_000),
+        ((3.6, 3.15, 3.6, 9), None, "diverged", 75_000, 50_000),
+        ((3.6, 3.15, 2.9, 9), {"state": "healthy"}, "diverged", 100_000, 75_000),
         ((3.6, 3.15, np.nan, np.nan), None, "diverged", 75_000, 50_000),
-        ((3.6, 3.15, 3.4, 3.7), diagnosis("worse", term_biased=1, worsening=55_000), "worse", 55_000, 50_000),
-        ((3.6, 3.15, 5, 9), diagnosis("worse", spike=900, worsening=55_000), "diverged", 55_000, 50_000),
-        ((3.6, 9, 3.0, 2.7), diagnosis("worse", spike=45_000), "recovered", 45_000, None),
+        ((3.6, 9, 3.0, 2.7), diagnosis("worse", spike=45_000), "recovered", 50_000, None),
         (LEADING, diagnosis("worse", term_biased=1, refinements_undone=25_000), None, None, None),
         ((3.6, 3.15), {"state": "healthy"}, None, None, None),
     ],
@@ -86,7 +83,25 @@ def test_the_kind_and_the_step_of_a_break(errors, verdict, kind, first_step, bef
     ]
     assert found == ([("v1", kind, first_step)] if kind else [])
     assert (summary["before_break"] or {}).get("step") == before
-    assert summary["verdict"]["headline"].startswith("1 of 3") == (kind not in (None, "recovered"))
+    assert summary["verdict"]["headline"].startswith("1 of 3") == bool(kind)
+
+
+def test_a_stored_study_is_compared_before_its_rise_and_earns_no_credit(tmp_path):
+    control = [((*BASE[:2], 5, 9), diagnosis("diverged", divergence=55_000))] * 3
+    summary = summarize(tmp_path, is_stored=True, base=STABLE, v1=[(LEADING, None)] * 3, v1_no_labels=control)
+    assert [entry["kind"] for entry in summary["run_outcomes"]] == ["sound"] * 6 + ["suspected"] * 3
+    assert "overfitting and divergence cannot be told apart" in summary["verdict"]["headline"]
+    assert summary["before_break"]["step"] == 50_000
+    assert [(test["state"], test["claim"]) for test in summary["controls"]] == [("better", "undecided")]
+
+
+@pytest.mark.extended
+def test_an_interrupted_run_is_listed_with_its_step_and_plotted(tmp_path):
+    report(write_study(tmp_path, base=STABLE[:1], v1=[(LEADING[:2], None)]), STUDY)
+    page = (tmp_path / "report.html").read_text("utf-8")
+    health = page.partition('<section id="health">')[2].partition("</section>")[0]
+    assert re.search("v1-seed0.*>unfinished<.*50000 of 100000.*has not failed", health)
+    assert ">v1</button>" in page.partition('<section id="curves">')[2]
 
 
 def test_a_lucky_seed_does_not_break_the_others(tmp_path):

@@ -33,12 +33,10 @@ def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
         '{"state": "worse", "first_step": 300, "causes": [{"name": "term-too-heavy"}]}'
     )
     runs = finished_runs(study)
-    said = texts(runs, "warning")
-    assert re.search("v1-seed1: .*worse.*step 300.*term too heavy", said)
-    assert said.count("the run is") == 1
-    assert compare(runs, {}, "base")["not_healthy"] == [
-        {"variant": "v1", "seed": 1, "state": "worse", "first_step": 300, "cause": "term too heavy"}
-    ]
+    numbers = compare(runs, {}, "base")
+    (said,) = (entry["text"] for entry in numbers["warnings"] if "diagnosis" in entry["text"])
+    assert re.match("v1-seed1: .*term too heavy", said)
+    assert [entry["kind"] for entry in numbers["run_outcomes"]] == ["sound"] * 4
 
 
 def test_a_rollback_is_reported(tmp_path: Path) -> None:

@@ -11,6 +11,8 @@ from semraft.config.recipes import WORLD
 from semraft.results.analysis.introduction import default_question
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare, finished_runs, summarize_study
+from semraft.results.report.cards import verdict_cards
+from semraft.results.report.changes import change_tables
 from semraft.studies import Study
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_run, make_study, scale
 
@@ -24,50 +26,47 @@ def summarize(study, **fields):
     return summarize_study(study)[1]
 
 
-def printed_interval(text):
-    """Return the ends of the interval in a sentence, or None if it has none."""
-    found = re.search(r"interval (\S+) % to (\S+) %", text.replace("\N{MINUS SIGN}", "-"))
-    return found and (found[1], found[2])
+def printed_intervals(numbers):
+    """Return the ends of the interval in each row of the table."""
+    cells = (cells[0] for table in change_tables(numbers) for _, cells in table.rows)
+    return [re.findall(r"interval (\S+) % to (\S+) %", cell.replace("\N{MINUS SIGN}", "-")) for cell in cells]
 
 
 @pytest.mark.extended
-def test_the_sentence_has_the_change_and_its_interval(tmp_path):
+def test_a_row_has_the_change_and_its_interval(tmp_path):
     numbers = summarize(make_study(tmp_path, {"base": (0.0,) * 5, "good": GOOD, "null": NULL}))
     good, null = numbers["verdict"]["results"]
     (epe,) = [e for e in numbers["comparisons"] if (e["variant"], e["metric"]) == ("good", "epe")]
     assert (good["state"], null["state"], null["reason"]) == ("better", "undecided", "not-significant")
-    assert "\N{MINUS SIGN}15.0 % (from 2.020 to 1.718 px" in good["text"]
+    assert '"good" is better than "base" by 15.0 %' in good["text"]
     ends = [100 * epe["crossed"][end] / 2.02 for end in ("low", "high")]
-    assert list(map(float, printed_interval(good["text"]))) == pytest.approx(ends, abs=0.051)
-    assert "80 % power" in null["text"]
-    assert re.search('"good" is better.*null.*no significant', numbers["verdict"]["answer"])
+    assert list(map(float, printed_intervals(numbers)[0][0])) == pytest.approx(ends, abs=0.051)
+    assert "80 % power" in list(verdict_cards(numbers))[1].remarks
+    assert "no significant" in null["text"]
+    assert numbers["verdict"]["headline"] == f"{good['text']} {null['text']}"
 
 
-@pytest.mark.extended
 @pytest.mark.extended
 def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
     runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 5, "v1": [-effect / 5 for effect in GOOD]}))
     factors = {"epe_moving": 0.7, "epe_occluded": 1.2}
     runs = [scale(run, SPLIT, factors) if run.name.startswith("v1") else run for run in runs]
-    assert compare(runs, {}, "base")["verdict"]["variants"][0]["state"] == "worse"
+    assert compare(runs, {}, "base")["verdict"]["results"][0]["state"] == "worse"
     verdict = compare(runs, {}, "base", metric="epe_moving")["verdict"]
-    (result,) = verdict["variants"]
+    (result,) = verdict["results"]
     assert (verdict["metric"], result["metric"], result["state"]) == ("epe_moving", "epe_moving", "trade")
-    assert "moving objects \N{MINUS SIGN}27.9 %" in result["text"]
-    assert '"v1" is better than "base" on moving objects but worse on all pixels' in result["text"]
-    assert "Overall EPE +3.0 %" in result["evidence"]
-    assert "occluded pixels +23.6 % (significant)" in result["elsewhere"]
+    assert "on moving objects by 27.9 % but worse on all pixels by 3.0 %" in result["text"]
 
 
 def test_every_validation_set_gets_a_verdict(tmp_path):
     runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 5, "v1": GOOD}))
     runs = [scale(run, "kitti", {"epe_moving": 0, "epe": 2 if "v1" in run.name else 1}) for run in runs]
-    verdict = compare(runs, {}, "base", metric="epe_moving")["verdict"]
+    numbers = compare(runs, {}, "base", metric="epe_moving")
+    verdict = numbers["verdict"]
     found = [(result["split"], result["metric"], result["state"]) for result in verdict["results"]]
     assert found == [(SPLIT, "epe_moving", "better"), ("kitti", "epe", "worse")]
-    assert re.search("moving objects.*not available", verdict["results"][1]["text"])
-    assert "kitti" in verdict["answer"]
-    assert verdict["variants"] == verdict["results"][:1]
+    assert re.search("moving objects is not available on kitti", str(numbers["warnings"]))
+    assert "kitti" in verdict["headline"]
 
 
 @pytest.mark.extended
@@ -85,11 +84,10 @@ def test_too_little_data_gets_no_interval_but_the_amount_needed(tmp_path, seeds,
     )
     (result,) = numbers["verdict"]["results"]
     assert result["reason"] == reason
-    assert printed_interval(result["text"]) is None
-    assert f"at least {needed}" in result["text"]
+    assert printed_intervals(numbers) == [[]]
+    assert f"at least {needed}" in next(verdict_cards(numbers)).remarks
 
 
-@pytest.mark.extended
 @pytest.mark.extended
 def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
     noise = np.array([-0.03, 0.0, 0.03])
@@ -106,8 +104,9 @@ def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
             if interval := entry["interval"]:
                 bases.add(interval["basis"])
                 assert (interval["low"] * interval["high"] > 0) == (entry["state"] != "undecided")
-        for result in numbers["verdict"]["results"]:
-            low, high = printed_interval(result["text"])
+        for result, [(low, high)] in zip(
+            numbers["verdict"]["results"], printed_intervals(numbers), strict=True
+        ):
             assert (low[0] == high[0]) == (result["state"] != "undecided"), result["text"]
     assert bases == {"all", "corrected", "without-best-scene"}
 

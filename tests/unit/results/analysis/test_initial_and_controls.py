@@ -36,7 +36,7 @@ def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
     text, header, page, summary = report(plant(tmp_path, 1.5, base=0.0, census=-0.3))
     for shown in (text, header):
         assert '"census" is better than "base"' in shown
-        assert re.search(r"1\.500 px .*every variant ends worse than it began", shown)
+        assert '"census" is worse than the initial weights' in shown
     assert [entry["state"] for entry in summary["initial"]["changes"]] == ["worse", "worse"]
     assert "initial weights - 0 1.500*" in text
     for section in ("results", "differences", "pairs", "map", "curves"):
@@ -47,10 +47,8 @@ def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
 @pytest.mark.extended
 def test_each_variant_is_compared_with_the_start(tmp_path):
     *_, summary = report(plant(tmp_path, 1.7, base=0.0, census=-0.3, both=-0.6))
-    (sentence,) = summary["verdict"]["initial"]
-    assert re.search(
-        '"base" and "census" end worse .*not significant for "census".*"both" ends better', sentence
-    )
+    texts = " ".join(change["text"] for change in summary["initial"]["changes"])
+    assert re.search('"base" is worse .*"census" shows no significant .*"both" is better', texts)
 
 
 @pytest.mark.extended
@@ -60,7 +58,7 @@ def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     (test,) = summary["controls"]
     assert (test["variant"], test["against"], test["claim"]) == ("both", "census", claim)
     for shown in (text, header):
-        assert summary["verdict"]["labels"][0] in shown
+        assert ("so the labels help" in shown) == (claim == "better")
         assert re.search(r"adds a photometric loss .* and a loss that aligns the class", shown)
 
 
@@ -70,14 +68,14 @@ def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
     assert summary["initial"]["missing"] == ["base", "both"]
     assert not summary["controls"]
     for shown in (text, header):
-        assert summary["verdict"]["labels"][0] in shown
+        assert "cannot be credited to the labels" in shown
         assert "initial weights is missing" in shown
 
 
 def test_a_run_outside_a_study_uses_its_own_first_validation(tmp_path):
     run = make_run(tmp_path / "run", validated=(0, 400))
     text = " ".join(write_report([run], tmp_path / "report.html").split())
-    assert re.search(r"From 3\.000 px .* ends better than it began \(2\.000 px", text)
+    assert re.search(r"2\.000 px with \S+ and 3\.000 px with the initial weights", text)
 
 
 def test_a_start_that_was_scored_on_other_pairs_is_not_used(tmp_path):

@@ -66,7 +66,7 @@ def test_an_unpaired_run_is_not_compared_with_its_control(tmp_path):
 def test_the_answer_names_a_variant_whose_flow_is_not_finite(others, tmp_path):
     *runs, last = finished_runs(make_study(tmp_path, {"base": [0], **others, "v1": [0]}, scenes=2))
     numbers = compare([*runs, rewrite(last, SPLIT, epe=None, non_finite=7)], {}, "base")
-    assert '"v1" cannot be compared' in numbers["verdict"]["headline"]
+    assert '"v1" diverged from step 400' in numbers["verdict"]["headline"]
 
 
 def test_the_runs_of_two_studies_keep_their_own_starts(tmp_path):
@@ -106,7 +106,9 @@ def demo_study(tmp_path, monkeypatch):
 def test_the_demo_does_not_call_its_frames_vipers(demo_study):
     answer = summarize_study(demo_study)[1]["verdict"]["headline"]
     assert "viper" not in answer
-    assert 'lower with "objects" than with "base"' in answer
+    assert '1.700 px with "objects"' in answer
+    setup = summarize_study(demo_study)[1]["setup"]
+    assert "pairs of generated frames" in setup
 
 
 def test_the_first_screen_of_the_demo_does_not_call_its_frames_vipers(tmp_path, demo_study):

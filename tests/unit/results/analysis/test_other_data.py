@@ -41,7 +41,7 @@ def test_the_same_scores_give_the_statistics_of_the_report(tmp_path, fields):
     expected = summarize_study(study)[1]
     assert expected["controls"]
     for key in ("means", "comparisons", "further", "controls"):
-        assert [entry | {"split": SPLIT} for entry in numbers[key]] == expected[key]
+        assert json.loads(json.dumps(numbers[key]).replace("other val", SPLIT)) == expected[key]
 
 
 def test_the_weights_are_those_of_the_last_step_and_never_the_best(tmp_path):

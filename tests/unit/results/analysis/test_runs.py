@@ -13,7 +13,8 @@ import numpy as np
 import pytest
 
 from semraft.config import TermConfig
-from semraft.results.analysis.runs import Cause, Health, health_of, load_pair, load_run
+from semraft.results.analysis.run_outcomes import describe_outcome, judge_run
+from semraft.results.analysis.runs import load_pair, load_run
 from semraft.storage.records import DamagedFile
 from tests.unit.results.analysis.fake_runs import IDS, SPLIT, make_run
 
@@ -137,19 +138,23 @@ def test_analysis_never_imports_torch() -> None:
     assert subprocess.run([sys.executable, "-c", code]).returncode == 0
 
 
-def with_verdict(folder: Path, verdict: Any) -> Health:
+def outcome_of(path: Path) -> Any:
+    run = load_run(path)
+    return describe_outcome(run, "base", judge_run(run))
+
+
+def with_verdict(folder: Path, verdict: Any) -> Any:
     path = make_run(folder / "run")
     (path / "verdict.json").write_text(json.dumps(verdict))
-    return health_of(load_run(path))
+    return outcome_of(path)
 
 
 def test_a_verdict_as_the_design_has_it(tmp_path: Path) -> None:
     causes = [{"name": "gradient-conflict", "confidence": 0.9, "evidence": "cosine -0.4"}, {"name": "spike"}]
     found = with_verdict(tmp_path, {"state": "worse", "first_step": 5500, "causes": causes})
-    assert (found.run, found.state, found.first_step) == ("run", "worse", 5500)
-    assert found.causes == (
-        Cause(name="gradient conflict", evidence="cosine -0.4"),
-        Cause(name="spike", evidence=""),
+    assert (found["kind"], found["cause"]) == (
+        "sound",
+        {"name": "gradient conflict", "evidence": "cosine -0.4"},
     )
 
 
@@ -161,7 +166,7 @@ def test_a_verdict_as_the_design_has_it(tmp_path: Path) -> None:
     ],
 )
 def test_a_verdict_with_missing_fields(tmp_path: Path, verdict: Any) -> None:
-    assert with_verdict(tmp_path, verdict) == Health(run="run", state="stopped", first_step=None, causes=())
+    assert with_verdict(tmp_path, verdict)["kind"] == "stopped"
 
 
 def test_a_verdict_of_another_shape_is_refused_by_name(tmp_path: Path) -> None:
@@ -188,14 +193,11 @@ def test_a_loss_term_of_another_shape_is_refused_by_name(tmp_path: Path) -> None
 
 
 def test_a_run_that_did_not_watch_itself(tmp_path: Path) -> None:
-    assert health_of(load_run(make_run(tmp_path / "whole"))).state == "finished"
-    assert (
-        health_of(load_run(make_run(tmp_path / "cut", steps=(200,), validated=(200,)))).state == "unfinished"
-    )
+    assert outcome_of(make_run(tmp_path / "whole"))["kind"] == "sound"
+    assert outcome_of(make_run(tmp_path / "cut", steps=(200,), validated=(200,)))["kind"] == "unfinished"
     path = make_run(tmp_path / "broken") / "metrics.jsonl"
     lines = [json.loads(line) for line in path.read_text("utf-8").splitlines()]
     lines[0]["flow_loss"] = math.nan
     path.write_text("".join(json.dumps(line) + "\n" for line in lines))
-    found = health_of(load_run(path.parent))
-    assert (found.state, found.first_step) == ("diverged", 200)
-    assert found.causes[0].name == "flow_loss not finite"
+    found = outcome_of(path.parent)
+    assert (found["kind"], found["first_step"]) == ("diverged", 200)

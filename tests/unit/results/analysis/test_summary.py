@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 
 from semraft.config import OptimConfig
+from semraft.results.analysis.conclusion import explain_undecided
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare, summarize_study
 from semraft.results.report.report import write_report
@@ -63,7 +64,7 @@ def test_without_a_common_seed_there_is_no_difference(tmp_path: Path) -> None:
     runs = two_variants(tmp_path)
     numbers = compare([runs[0], runs[3]], {}, "world-base")
     assert numbers["comparisons"] == []
-    assert re.search("no variant.*seed.*world-base", numbers["verdict"]["text"])
+    assert re.search("no comparison.*same seed", numbers["verdict"]["headline"])
 
 
 @pytest.mark.extended
@@ -139,7 +140,7 @@ def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> Non
     assert comparison(numbers, "other")["difference"] == pytest.approx(0.5)
     pair = numbers["pairs"][0]
     assert pair["difference"]["other-v1"] == pytest.approx(pair["epe"]["other-v1"] - pair["epe"]["other"])
-    results = [(said["against"], said["state"]) for said in numbers["verdict"]["variants"]]
+    results = [(said["against"], said["state"]) for said in numbers["verdict"]["results"]]
     assert results == [("base", "worse"), ("other", "better")]
     write_report([study], tmp_path / "report.html")
     assert "against other" in (tmp_path / "report.html").read_text("utf-8")
@@ -188,7 +189,7 @@ def test_a_gain_from_a_single_scene_does_not_count(tmp_path: Path) -> None:
     assert epe["state"] == "undecided"
     assert epe["reason"] == "one-scene"
     assert epe["interval"]["high"] == epe["without_best_scene"]["high"]
-    assert "scene of s/007" in numbers["verdict"]["text"]
+    assert "scene of s/007" in explain_undecided(epe)
 
 
 def test_rows_of_another_evaluation_are_not_taken(tmp_path: Path) -> None:

@@ -58,11 +58,9 @@ def test_a_trade_is_a_trade_whichever_metric_decides(equal_runs, metric, factors
         assert won in entry["better_in"]
         assert lost in entry["worse_in"]
     assert numbers["controls"][0]["claim"] == "trade"
-    for name in ("headline", "answer", "text"):
-        assert " but worse " in numbers["verdict"][name]
-        assert not re.search(
-            r'better than (its control|"base"|"control")(?! on | in )|labels help', numbers["verdict"][name]
-        )
+    answer = numbers["verdict"]["headline"]
+    assert " but worse " in answer
+    assert not re.search(r'better than (its control )?"(base|control)"(?! on | in )|labels help', answer)
 
 
 @pytest.mark.extended
@@ -74,10 +72,10 @@ def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_
     change = r" %, interval \S+ % to \S+ %"
     for text in (page, final_table(runs, numbers)):
         text = " ".join(text.replace("\N{MINUS SIGN}", "-").split())
-        for reference, words in (("base", '"base"'), ("control", "its control")):
+        for reference, words in (("base", '"base"'), ("control", 'its control "control"')):
             assert re.search(rf"objects {reference} \+10\.0{change} -20\.0{change} (▲▼ )?{TRADE}", text)
-            assert f"{words} on people and vehicles by 20.0 %, but worse on all pixels by 10.0 %" in text
-    assert 'is better than "base" on people and vehicles but worse on all pixels at step' in page
+            assert f"{words} on people and vehicles by 20.0 % but worse on all pixels by 10.0 %" in text
+    assert re.search(r"most favorable step, \d+, .objects. is better .* but worse on all pixels", page)
 
 
 @pytest.mark.parametrize(("metric", "state"), [("epe", "undecided"), ("epe_objects", "better")])
@@ -85,8 +83,10 @@ def test_a_gain_only_on_the_objects_is_called_just_that(equal_runs, metric, stat
     numbers = compare(planted(equal_runs, objects=(1, 0.8)), {}, "base", metric=metric)
     result = result_of(numbers)
     assert (result["state"], result["better_in"], result["worse_in"]) == (state, ["epe_objects"], [])
-    assert result["outcome"] == "better on people and vehicles, with no significant difference on all pixels"
-    assert "the labels help on people and vehicles:" in numbers["verdict"]["headline"]
+    assert result["outcome"] == "better on people and vehicles" + ", with no clear change on all pixels" * (
+        metric == "epe"
+    )
+    assert "the labels help on people and vehicles." in numbers["verdict"]["headline"]
 
 
 @pytest.mark.parametrize(
@@ -121,7 +121,9 @@ def test_earlier_steps_and_the_initial_weights_show_the_trade_too(equal_runs):
     last = [entry for entry in numbers["by_step"] if (entry["step"], entry["variant"]) == (400, "objects")]
     assert [entry["outcome"] for entry in last] == [TRADE]
     assert result_of(numbers)["from_initial"] == "trade"
-    assert re.search(rf'"objects" ends at \S+ px \({TRADE}\)', numbers["verdict"]["initial"][0])
+    assert re.search(
+        '"objects" is better than the initial weights .* but worse', numbers["initial"]["changes"][1]["text"]
+    )
 
 
 @pytest.mark.extended

@@ -40,7 +40,7 @@ def test_nothing_is_ranked_that_was_not_measured_alike(tmp_path: Path, what: str
     assert not comparable([first, second], SPLIT)
     numbers = compare([first, second], {}, "world-base")
     assert numbers["comparisons"] == []
-    assert "no validation set" in numbers["verdict"]["text"]
+    assert "no comparison" in numbers["verdict"]["headline"]
     assert all(not row.best for table in tables(numbers) for row in table.rows)
 
 

@@ -82,12 +82,20 @@ def health(moved: float = 1.0, share_pct: float = 4.0, onset: int = ONSET) -> li
     ]
 
 
+def fixed_pairs(epe_px: Iterable[float], zero_flow_px: float = 4.0) -> list[Line]:
+    """Return the given errors on the fixed training pairs, one every 20 steps from the start."""
+    return [{"step": 20 * at, "epe": value, "zero_flow_epe": zero_flow_px} for at, value in enumerate(epe_px)]
+
+
 def made(
-    pulses: Iterable[Line] | None = None, healths: Iterable[Line] | None = None, config: RunConfig = CONFIG
+    pulses: Iterable[Line] | None = None,
+    healths: Iterable[Line] | None = None,
+    config: RunConfig = CONFIG,
+    fixed: Iterable[Line] = (),
 ) -> Record:
     """Build a record in memory. The parts that are not given come from a healthy run."""
     pulses, healths = pulse() if pulses is None else pulses, health() if healths is None else healths
-    return Record(config=config, pulse=series(pulses), health=series(healths))
+    return Record(config=config, pulse=series(pulses), health=series(healths), fixed_pairs=series(fixed))
 
 
 def validation(epe_px: Iterable[float], split: str = "world-val") -> list[dict[str, Any]]:
@@ -102,11 +110,12 @@ def write_run(
     pulses: Iterable[Line] = (),
     healths: Iterable[Line] = (),
     metrics: Iterable[Line] = (),
+    fixed: Iterable[Line] = (),
 ) -> Path:
     """Write a run folder and return its path. Files that would have no lines are omitted."""
     folder.mkdir(parents=True)
     (folder / "config.json").write_text(to_json(replace(config, output=str(folder))))
-    for name, lines in (("pulse", pulses), ("health", healths), ("metrics", metrics)):
+    for name, lines in (("pulse", pulses), ("health", healths), ("metrics", metrics), ("fixed_pairs", fixed)):
         text = "".join(json.dumps(line) + "\n" for line in lines)
         if text:
             (folder / f"{name}.jsonl").write_text(text)

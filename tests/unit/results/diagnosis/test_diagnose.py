@@ -39,10 +39,10 @@ def test_the_terminal_says_first_symptom_cause_and_command(
 ) -> None:
     assert main.run(["diagnose", str(run)]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == f"{run.name}: worse since step {ONSET} (step 120 of 120)"
-    assert lines[2].startswith(f"First symptom spike at step {ONSET}: ")
-    assert re.match("Likely cause  learning rate.*check.* 30 times", lines[3])
-    assert any(line.startswith("To test it    semraft train --from ") for line in lines[4:6])
+    assert lines[0] == f"{run.name}: sound, with a finding since step {ONSET} (step 120 of 120)"
+    assert lines[1].startswith(f"First symptom spike at step {ONSET}: ")
+    assert re.match("Likely cause  learning rate.*check.* 30 times", lines[2])
+    assert any(line.startswith("To test it    semraft train --from ") for line in lines[3:5])
     assert lines[-1] == f"page: {run / 'diagnosis.html'}"
 
 

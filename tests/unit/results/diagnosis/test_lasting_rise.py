@@ -15,12 +15,13 @@ CONFIG = changed(long_runs.EMPTY.config, when_worse="drop-term")
 HEALTHY = (2.0, 1.2, 1.1, 1.06, 1.04, 1.03, 1.02, 1.01, 1.0)
 
 
-def validated(*curves):
+def validated(*curves, training=None):
     """Return the record of a run with a biased V1 that has validated every 5,000 steps."""
     steps = 5000 * np.arange(len(curves[0]))
     sets = {f"set{n}": Series(steps=steps, values={"epe": np.array(one)}) for n, one in enumerate(curves)}
     record = long_runs.term(guard.BIASED_V1)(np.random.default_rng(0))
-    return guard.record_at(replace(record, validation=sets), int(steps[-1]) + 1)
+    fixed_pairs = Series(steps=steps, values={"epe": np.array(training or curves[0])})
+    return guard.record_at(replace(record, validation=sets, fixed_pairs=fixed_pairs), int(steps[-1]) + 1)
 
 
 @pytest.mark.parametrize(
@@ -33,9 +34,8 @@ def validated(*curves):
         pytest.param([(*HEALTHY, 1.5, 1.5, 1.0)], None, id="recovered"),
         pytest.param([(*HEALTHY, 1.04, 1.2, 1.3)], 40_000, id="slow"),
         pytest.param([(*HEALTHY, 1.5, 1.5, 1.0, 0.99, 1.5, 1.5)], 60_000, id="again"),
-        pytest.param([(1.3, 1.9, 2.5)], 0, id="from the start"),
-        pytest.param([(1.3, 1.5, 1.5)], None, id="warm-up"),
-        pytest.param([(1.3, 1.9, 2.5), (2.0, 1.5, 1.2)], None, id="specializing"),
+        pytest.param([(1.3, 2.0, 2.5)], 0, id="from the start"),
+        pytest.param([(1.3, 1.8, 1.8)], None, id="warm-up"),
     ],
 )
 def test_a_biased_term_is_dropped_only_after_a_lasting_rise(curves, back_to):
@@ -49,27 +49,30 @@ def test_a_biased_term_is_dropped_only_after_a_lasting_rise(curves, back_to):
         assert (rollback.step, rollback.dropped) == (back_to, "semantic-v1")
 
 
+def test_a_run_that_gives_up_a_set_for_its_training_data_is_not_stopped():
+    assert acted_on(CONFIG, judge(validated((1.3, 2.0, 2.5), training=(2.0, 1.5, 1.2)))) is None
+
+
 def test_a_dropped_term_is_not_blamed_again():
     reason = acted_on(changed(CONFIG, loss={"terms": ()}), judge(validated((*HEALTHY, 1.5, 1.5))))
-    assert (reason.name, reason.term) == ("validation-worsening", "")
+    assert (reason.name, reason.term) == ("divergence", "")
 
 
 def test_an_extension_is_not_stopped_for_the_rise_before_it():
-    record = validated((*HEALTHY, 1.5, 1.5, 1.4))
+    record = validated((*HEALTHY, 1.6, 1.6, 1.6, 1.6))
     config = changed(CONFIG, optim={"restarts": ((50_000, 1e-5),)})
     verdict = judge(replace(record, config=config))
-    assert verdict.symptoms_named("validation-worsening")
+    assert verdict.outcome.kind == "diverged"
     assert acted_on(config, verdict) is None
 
 
-@pytest.mark.parametrize(("rise", "is_stopped"), [(0.15, False), (1.0, True)])
+@pytest.mark.parametrize(("rise", "is_stopped"), [(0.05, False), (1.0, True)])
 def test_the_training_error_protects_a_run_without_validations(rise, is_stopped):
     record = replace(guard.Simulation(rise=rise).draw(np.random.default_rng(0)), validation={})
-    verdict = judge(record)
-    (worsening,) = verdict.symptoms_named("worsening")
-    assert (acted_on(CONFIG, verdict) is not None) == is_stopped
+    reason = acted_on(CONFIG, judge(record))
+    assert (reason is not None) == is_stopped
     if is_stopped:
-        assert guard.ONSET - 5000 < worsening.healthy_step <= guard.ONSET < worsening.first_step
+        assert reason.healthy_step <= guard.ONSET < reason.first_step
 
 
 @pytest.mark.extended

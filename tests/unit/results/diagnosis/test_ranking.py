@@ -27,7 +27,7 @@ from tests.unit.results.diagnosis.made_runs import (
     write_run,
 )
 
-HEALTHY = validation([2.0, 1.8, 1.7, 1.65, 1.6, 1.58])
+HEALTHY = [line | {"zero_flow_epe": 4.0} for line in validation([2.0, 1.8, 1.7, 1.65, 1.6, 1.58])]
 
 
 def named(found: Diagnosis, name: str) -> RankedCause:

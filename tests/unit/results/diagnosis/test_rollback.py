@@ -20,11 +20,11 @@ def wrong(first_step: int, term: str = "", name: str = "term-too-heavy") -> Find
 @pytest.mark.parametrize(
     ("names", "steps", "expected"),
     [
-        (("spike",), 180, "spike"),
-        (("spike",), 181, None),
-        (("spike", "learning-rate"), 100_000, "learning-rate"),
-        (("worse-than-start",), 100, None),
-        (("refinements-undone", "spike"), 100, "spike"),
+        (("swapped-flow",), 180, "swapped-flow"),
+        (("swapped-flow",), 181, None),
+        (("swapped-flow", "learning-rate"), 100_000, "learning-rate"),
+        (("worse-than-start", "spike", "worsening"), 100, None),
+        (("refinements-undone", "term-too-heavy"), 100, "term-too-heavy"),
         ((), 100, None),
     ],
 )

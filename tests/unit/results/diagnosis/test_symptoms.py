@@ -10,7 +10,7 @@ from benchmarks.results import long_runs
 from scipy import stats
 
 from semraft.config import ModelConfig, OptimConfig, RunConfig, with_terms
-from semraft.results.diagnosis import invariants, symptoms, validation_symptoms
+from semraft.results.diagnosis import invariants, symptoms
 from semraft.results.diagnosis.record import Record, Series
 from semraft.results.diagnosis.verdict import judge
 
@@ -244,15 +244,6 @@ def test_an_extension_keeps_a_bias_that_was_found() -> None:
     assert [found.name for found in invariants.heavy_term(record)] == ["term-biased"]
 
 
-@pytest.mark.parametrize(
-    "before_px", [0.97 ** np.arange(-23, 1), np.array([1.02, 0.97, *[1.02, 1.0, 1.03, 1.01] * 5, 1.02, 1.0])]
-)
-def test_a_late_jump_of_validation_is_found_and_dated(before_px: np.ndarray) -> None:
-    found = Series(steps=10 * np.arange(1, 29), values={"epe": np.append(before_px, [1.12] * 4)})
-    (jump,) = validation_symptoms.validation_worsening(replace(sound(), validation={"val": found}))
-    assert (jump.healthy_step, jump.first_step) == (240, 250)
-
-
 def test_a_run_of_any_length_is_judged() -> None:
     assert {judge(sound(count=count)).state for count in range(1, 30)} == {"healthy"}
 
@@ -271,13 +262,13 @@ def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
     record = replace(record, validation={"world-val": Series(steps=steps, values={"epe": back})})
     assert judge(record).state == "healthy"
     in_one_cycle = replace(record, config=replace(CONFIG, optim=replace(planned, steps=600)))
-    assert {found.name for found in judge(in_one_cycle).symptoms} == {"worsening", "validation-worsening"}
+    assert {found.name for found in judge(in_one_cycle).symptoms} == {"worsening"}
 
     (worse,) = judge(changed(record, "true_length_px", from_step(400, 0.6))).symptoms
     assert (worse.name, abs(worse.first_step - 400) <= 10) == ("worsening", True)
     ended = Series(steps=steps, values={"epe": np.where(steps <= 200, 2.0, 2.5)})
-    worse, diverged = judge(replace(record, validation={"world-val": ended})).symptoms
-    assert (worse.name, worse.first_step, diverged.name) == ("worse-than-start", 240, "divergence")
+    worse, risen = judge(replace(record, validation={"world-val": ended})).symptoms
+    assert (worse.name, worse.first_step, risen.name) == ("worse-than-start", 240, "validation-worsening")
     assert "2.00 at step 200, before the extension" in worse.evidence
 
 
@@ -291,19 +282,14 @@ def test_a_repeated_symptom_needs_three_of_five_lines() -> None:
 @pytest.mark.parametrize(
     ("epe", "seen"),
     [
-        ((3.0, 2.3, 2.25, 2.19, 2.17, 2.5, 2.6), True),
-        ((3.0, 2.3, 2.25, 2.19, 2.17, 2.5, 2.2), False),
+        ((3.0, 2.3, 2.25, 2.19, 2.17, 2.55, 2.6), True),
+        ((3.0, 2.3, 2.25, 2.19, 2.17, 2.55, 2.2), False),
         ((3.0, 2.3, 2.25, 2.19, 2.17, 2.32, 2.33), False),
-        ((2.0, 1.999, 1.998, 1.999, 1.997, 2.08, 2.08), False),
-        ((2.0, 1.999, 1.998, 1.999, 1.997, 2.25, 2.25), True),
-        ((2.0, 1.999, 1.998, 1.999, 1.997, 2.13, 2.13, 2.13), False),
-        ((2.0, 1.999, 1.998, 1.999, 1.997, 2.13, 2.13, 2.13, 2.13), True),
     ],
 )
 def test_a_validation_that_gets_worse(epe: tuple[float, ...], seen: bool) -> None:
-    """A symptom needs two large increases or four small ones."""
     split = Series(steps=np.arange(1, len(epe) + 1) * 40, values={"epe": np.array(epe)})
-    found = list(validation_symptoms.validation_worsening(replace(sound(), validation={"kitti": split})))
+    found = judge(replace(sound(), validation={"kitti": split})).symptoms
     assert [(sign.first_step, sign.evidence[:5]) for sign in found] == ([(240, "kitti")] if seen else [])
 
 

@@ -16,12 +16,22 @@ from semraft.results.diagnosis.verdict import judge
 from semraft.results.report.report import write_report
 from tests.unit.results.analysis.fake_runs import make_run
 from tests.unit.results.analysis.page import Page
-from tests.unit.results.diagnosis.made_runs import CONFIG, ONSET, health, made, pulse, set_from, write_run
+from tests.unit.results.diagnosis.made_runs import (
+    CONFIG,
+    ONSET,
+    fixed_pairs,
+    health,
+    made,
+    pulse,
+    set_from,
+    write_run,
+)
 
 NAME = "upsampling-collapse"
 WITH_V1 = replace(CONFIG, loss=LossConfig(terms=(TermConfig(name="semantic-v1"),)), altered=("half-softmax",))
 BIASED = {"share_pct_semantic-v1": 30.0, "floor_semantic-v1": 0.2, "value_semantic-v1": 0.1}
 HEAVY = {"share_pct_semantic-v1": 90.0, "floor_semantic-v1": 0.2, "value_semantic-v1": 0.002}
+RISING = fixed_pairs((1.2, 1.2, 1.2, 1.2, 2.4, 2.4, 2.4))
 LONG = replace(WITH_V1, optim=replace(CONFIG.optim, steps=1000), when_worse="drop-term")
 
 
@@ -44,7 +54,7 @@ def with_logits(lines, mean_logit, collapse_step=math.inf, spread=2.0):
 
 def collapsed_record(config=WITH_V1):
     lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0, "gradient_norm": 5.0}), runaway, ONSET)
-    return made(lines, set_from(health(moved=3.0), 10, **BIASED), config)
+    return made(lines, set_from(health(moved=3.0), 10, **BIASED), config, RISING)
 
 
 def test_a_runaway_is_named_with_its_remedy_before_the_error_rises():
@@ -93,7 +103,7 @@ def likely_causes(record):
 @pytest.mark.parametrize("collapse_step", [math.inf, 100])
 def test_a_runaway_does_not_hide_a_heavy_term(config, collapse_step):
     lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0}), runaway, collapse_step)
-    record = made(lines, set_from(health(), **HEAVY), config)
+    record = made(lines, set_from(health(), **HEAVY), config, RISING)
     assert [cause.name for cause in judge(record).causes] == ["term-too-heavy", NAME]
     assert likely_causes(record)[0] == "term-too-heavy"
     assert acted_on(config, judge(record)).term == "semantic-v1"
@@ -101,9 +111,9 @@ def test_a_runaway_does_not_hide_a_heavy_term(config, collapse_step):
 
 def test_a_harmless_runaway_does_not_explain_a_rising_error():
     lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0, "gradient_norm": 5.0}), runaway)
-    record = made(lines, health(moved=3.0), LONG)
+    record = made(lines, health(moved=3.0), LONG, RISING)
     assert likely_causes(record)[0] == "rate-too-high"
-    assert acted_on(LONG, judge(record)).name == "worsening"
+    assert acted_on(LONG, judge(record)).name == "divergence"
 
 
 PLUGIN = {"plugins": [{"name": "mine.py", "sha256": "0", "parts": ["architecture mine"]}]}

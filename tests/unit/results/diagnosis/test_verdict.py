@@ -23,6 +23,7 @@ def test_the_fields_of_the_verdict_file(tmp_path: Path) -> None:
             }
         ],
         "symptoms": [{"name": "spike", "first_step": 31, "evidence": "4.2 times"}],
+        "outcome": "sound",
     }
     write_verdict(tmp_path, Verdict(state="healthy", first_step=None, causes=(), symptoms=()), ["went back"])
     healthy = json.loads((tmp_path / "verdict.json").read_text("utf-8"))

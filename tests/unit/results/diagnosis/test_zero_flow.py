@@ -10,7 +10,15 @@ from semraft.config import changed
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.zero_flow import largest_update
 from semraft.system.quoting import shell_command
-from tests.unit.results.diagnosis.made_runs import CONFIG, health, made, pulse, set_from, write_run
+from tests.unit.results.diagnosis.made_runs import (
+    CONFIG,
+    fixed_pairs,
+    health,
+    made,
+    pulse,
+    set_from,
+    write_run,
+)
 
 FLOOR = 2.0
 
@@ -38,13 +46,11 @@ def names(causes):
     ("epe_by_step", "steps", "since"),
     [
         ({100: 2.4, 200: 2.1}, 200, 100),
-        ({100: 2.4, 200: 1.9}, 200, None),
+        ({100: 2.4, 200: 1.9}, 200, 100),  # A collapsed flow ends just below zero flow's error.
+        ({100: 2.4, 200: 1.7}, 200, None),
         ({100: 1.5, 200: 2.0}, 200, 200),
-        ({100: 1.5, 200: None}, 200, 200),  # The prediction was not finite.
         ({50: 2.4, 100: 2.1}, 100, None),  # Too early.
-        ({50: 19.0, 100: 11.0}, 100, 50),  # Early, but far above the floor.
         ({4: 19.0}, 4, None),
-        ({100: 1.5, 200: 2.1}, 400, None),  # One validation in the middle of a run is not enough.
         ({100: 2.4, 200: 2.1}, 400, 100),
         ({200: 2.4, 400: 2.1}, 10_000, None),  # The warm-up is not over.
     ],
@@ -65,12 +71,11 @@ def test_an_extension_that_beats_zero_flow_is_healthy(tmp_path):
     assert found.verdict.state == "healthy"
 
 
-def test_without_a_recorded_floor_the_training_batches_are_used(tmp_path):
-    """Runs of release 0.1.0 and runs without validation have no zero-flow score."""
-    bad = pulse({"epe_px": 30.0, "first_epe_px": 30.0}, onset=1)
-    assert names(diagnose(write_run(tmp_path / "run", pulses=bad)).verdict.symptoms) == [
-        "no-better-than-zero-flow"
-    ]
+def test_without_a_validation_set_the_training_pairs_must_beat_zero_flow(tmp_path):
+    config = changed(CONFIG, optim={"steps": 200})
+    found = diagnose(write_run(tmp_path / "run", config=config, fixed=fixed_pairs([4.0] * 11)))
+    assert found.verdict.outcome.kind == "collapsed"
+    assert names(found.verdict.symptoms) == ["no-better-than-zero-flow"]
 
 
 def test_the_first_update_is_scaled_to_the_highest_rate_so_far():
@@ -110,7 +115,7 @@ def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):
     lines = {"pulses": pulse()[:2], "healths": health()[:1], "metrics": scored({2: 2.5})}
     found = diagnose(write_run(tmp_path / "run", **lines))
     assert found.verdict.state == "healthy"
-    assert any("not beat zero" in note for note in found.notes)
+    assert found.verdict.outcome.kind == "unlearned"
     unknown = {"rate-too-high", "overfitting", "swapped-flow", "label-resize", "too-few-refinements"}
     assert unknown <= set(names(found.not_judged))
 

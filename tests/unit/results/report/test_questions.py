@@ -73,7 +73,7 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
     )
     page = render(study, step=200)
     assert page.summary["verdict"]["headline"].startswith(
-        f'On {SPLIT} at step 200, "{V1}" is better than "base" by 10.0 %.'
+        f'On {SPLIT} at step 200, "{V1}" is better than "base" by 10.0 %'
     )
     assert page.summary["variants"][V1] == [0, 1, 2]
     assert "not a fair test" in page.html.partition("</header>")[0]
@@ -131,15 +131,6 @@ def test_the_semantic_loss_is_drawn_beside_its_value_on_the_ground_truth(study, 
     assert [line["y"] for line in lines_of(page, f"{V1} loss of {V1}")] == [[value, value], [0.3, 0.3]]
     assert said in page.text
     assert ("hardly fall" in page.text) == (value < 0.3)
-
-
-@pytest.mark.extended
-def test_the_headline_names_a_better_mean_than_the_winner_s(tmp_path):
-    effects = {"base": (0, 0, 0), "steady": (-0.2, -0.21, -0.19), "erratic": (-1.2, 0.1, -0.1)}
-    text = write_report([make_study(tmp_path, effects)], tmp_path / "report.html")
-    answer = " ".join(text.rpartition("Answer:")[2].split())
-    assert '"steady" is better' in answer
-    assert '"erratic" has a better mean' in answer
 
 
 def test_runs_that_train_only_heads_are_judged_by_their_miou(tmp_path):

@@ -254,7 +254,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert " ".join(columns) == "seed step epe epe_image_mean epe_moving 1px 3px 5px fl wauc"
     assert base[:6] == ["world-base", "mean", "of", "2", "400", "2.500"]
     assert variant[5] == "1.875*"
-    assert "overall EPE \N{MINUS SIGN}25.0 %" in " ".join(" ".join(lines[:title]).split())
+    assert "overall EPE is 1.875 px" in " ".join(" ".join(lines[:title]).split())
     assert any(re.match("! Every run: .*kitti: no root", line) for line in lines)
     cut = load_run(make_run(tmp_path / "cut", steps=(100,), validated=()))
     text = final_table([cut], compare([cut], {}, "world-base"))

@@ -7,6 +7,7 @@ import pytest
 
 from semraft.config import with_terms
 from semraft.results.analysis import records
+from semraft.results.analysis.answer import table_rows
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report.report import write_page
 from semraft.results.report.short_summary import short_summary
@@ -47,7 +48,7 @@ def test_any_result_gives_plain_sentences_and_a_short_table(equal_runs, seed):
     answer = numbers["verdict"]["headline"]
     assert max(sentence.count(";") for sentence in answer.split(". ")) <= 2
     assert "(" not in answer
-    assert all(split in answer for split in numbers["splits"])
+    assert all(row["text"] in answer for row in table_rows(numbers) if row["better_in"] or row["worse_in"])
     text = short_summary(runs, numbers)
     assert answer in " ".join(text.split())
     assert max(map(len, text.splitlines())) <= WIDTH
@@ -58,7 +59,7 @@ def test_any_result_gives_plain_sentences_and_a_short_table(equal_runs, seed):
 def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equal_runs, tmp_path):
     runs = planted(equal_runs, SPLIT, {"cars": {"epe_car": 0.8}})
     numbers = compare(runs, {}, "base", metric="fl")
-    assert '"cars" better than "base" on car pixels by 20.0 %' in numbers["verdict"]["headline"]
+    assert 'finds it better than "base" on car pixels by 20.0 %' in numbers["verdict"]["headline"]
     for reference in ("base", "cars-no-labels"):
         assert re.search(rf"\ncars +{reference} .*20\.0 % \(.*\) better\n", short_summary(runs, numbers))
     write_page(runs, numbers, tmp_path / "report.html")
@@ -70,7 +71,7 @@ def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equa
 @pytest.mark.extended
 def test_a_control_is_described_by_what_it_does(equal_runs):
     numbers = compare(equal_runs, {}, "base")
-    of_v1, _, of_cars, _ = (result["labels"] for result in numbers["verdict"]["results"])
+    of_v1, of_cars = (test["control_does"] for test in numbers["controls"])
     assert "one class" in of_v1
     assert "largest errors" in of_cars
     assert "largest errors" in " ".join(short_summary(equal_runs, numbers).split())

@@ -123,7 +123,9 @@ def with_one_survivor(folder: Path) -> Path:
 @pytest.mark.parametrize("suffix", [".csv", ".md", ".tex"])
 def test_a_lone_survivor_is_marked_and_never_bold(tmp_path, suffix):
     text = written(with_one_survivor(tmp_path), tmp_path / f"t{suffix}")
-    rows = [line for line in text.splitlines() if "1.720" in line]
+    rows = [
+        line for line in text.splitlines() if "1.720" in line and not re.match(r"(\S*noindent )?On ", line)
+    ]
     assert rows
     assert all(re.search("2 of 3|dagger", row) for row in rows)
     assert not re.search(r"textbf|\*\*\d", text)

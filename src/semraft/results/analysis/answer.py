@@ -1,0 +1,210 @@
+"""The answer of a comparison: a table of the variants against their references, with a sentence per row.
+
+The answer begins with the runs that are not sound. It is derived from the summary, so every form agrees.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypeVar
+
+from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
+from semraft.results.analysis.conclusion import (
+    METRIC,
+    OUTCOMES,
+    capitalize,
+    counted,
+    list_variants,
+    list_words,
+    name_variants,
+    quoted,
+    with_unit,
+)
+from semraft.results.analysis.initial import NAME, direction
+from semraft.results.analysis.joint_tests import describe_decided
+from semraft.results.analysis.metric_names import main_metric, metric_label
+from semraft.results.analysis.records import JointComparison, Result, RunOutcome, StepResult, Summary
+from semraft.runs.outcome import AMBIGUITY
+from semraft.runs.schema import TRAIN_SUFFIX
+
+Entry = Result | JointComparison
+"""A row: a variant's result, or its comparison with the base, its control or its initial weights."""
+AnyEntry = TypeVar("AnyEntry", bound=Entry)
+
+MAX_ROWS = 10
+"""The number of rows beyond which the answer leaves out those without a significant change."""
+
+PREDICATES = {
+    "stopped": "had to be stopped for a finding at step {step}",
+    "diverged": "diverged{where} from step {step} on",
+    "collapsed": "collapsed{where} by step {step}, and did not beat zero flow",
+    "unlearned": "did not beat zero flow{where}",
+    "suspected": "got worse{where} from step {step} on",
+    "recovered": "recovered from a large rise of the error at step {step}",
+}
+
+SHOWN_TOGETHER = {METRIC: (METRIC, "fl", "epe_objects"), MIOU: (MIOU, CONSISTENCY), COVERED_F1: COVERED}
+"""The metrics that are stated together with a main metric."""
+
+
+def entries_of(numbers: Summary, variant: str, split: str) -> list[Entry]:
+    """Return a variant's comparisons with its reference, the base and its control, each of them once."""
+    every: list[Entry] = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
+    by_reference: dict[str, Entry] = {}
+    for entry in every:
+        if (entry["variant"], entry["split"]) == (variant, split):
+            by_reference.setdefault(entry["against"], entry)
+    return list(by_reference.values())
+
+
+def table_rows(numbers: Summary) -> list[Entry]:
+    """Return the rows of the table. A study that only checks the fit of its variants compares none."""
+    if numbers["verdict"]["checks_fit"]:
+        return []
+    pairs = ((variant, split) for split in numbers["splits"] for variant in numbers["against"])
+    return [entry for variant, split in pairs for entry in entries_of(numbers, variant, split)]
+
+
+def select_rows(entries: Sequence[AnyEntry]) -> list[AnyEntry]:
+    """Shorten a long table. Every significant change stays."""
+    undecided = [entry for entry in entries if not _has_finding(entry)]
+    left_out = undecided[max(MAX_ROWS - (len(entries) - len(undecided)), 0) :]
+    return [entry for entry in entries if entry not in left_out]
+
+
+def _has_finding(entry: Entry) -> bool:
+    return any(change["state"] != "undecided" for change in (*entry["changes"], *entry.get("weighted", ())))
+
+
+def describe_row(entry: Entry | StepResult, place: str, is_control: bool = False, ending: str = "") -> str:
+    """State one comparison in a sentence that begins with its place, such as `kitti at step 100`."""
+    variant = quoted(entry["variant"])
+    reference = f"the {NAME}" if entry["against"] == NAME else quoted(entry["against"])
+    reference = f"its control {reference}" if is_control else reference
+    deciding = entry["changes"][0]
+    if entry["better_in"] or entry["worse_in"]:
+        text = f"{variant} is {describe_decided(entry['changes'], reference)}"
+    elif entry["reason"] == "not-significant":
+        text = f"{variant} shows no significant difference from {reference}"
+    else:
+        before, after = (with_unit(deciding["metric"], mean) for mean in deciding["means"])
+        text = (
+            f"the {metric_label(deciding['metric'])} is {after} with {variant} and {before} with {reference}"
+        )
+        if entry["against"] != NAME:
+            text += f" (no verdict: {OUTCOMES[str(entry['reason'])]})"
+    for change in entry.get("weighted", ()):
+        if change["state"] != "undecided":
+            text += (
+                f", and a separate test finds it {describe_decided([change], reference, names_region=True)}"
+            )
+    if entry.get("remark") and not ending:
+        ending = "but not all of these runs are sound and counted"
+    return f"On {place}, {text}{f', {ending}' if ending else ''}."
+
+
+def write_rows(numbers: Summary, endings: Mapping[tuple[str, str, str], str]) -> None:
+    """Give each row its sentence. `endings` is the result of `describe_labels`."""
+    titles = numbers["split_titles"]
+    when = f" at step {numbers['step']}" if numbers["step"] else " at the end" * bool(numbers["before_break"])
+    controls = {(test["variant"], test["against"]) for test in numbers["controls"]}
+    final: list[Entry] = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
+    for entry in (*final, *numbers["initial"]["changes"]):
+        variant, reference, split = entry["variant"], entry["against"], entry["split"]
+        ending = endings.get((variant, reference, split), "")
+        entry["text"] = describe_row(
+            entry, titles.get(split, split) + when, (variant, reference) in controls, ending
+        )
+    if before := numbers["before_break"]:
+        for earlier in before["results"]:
+            place = f"{titles.get(earlier['split'], earlier['split'])} at step {before['step']}"
+            earlier["text"] = describe_row(earlier, place)
+
+
+def answer_lines(numbers: Summary) -> list[str]:
+    """Return the sentences of the answer."""
+    lines = describe_runs(numbers["run_outcomes"], numbers["split_titles"])
+    changes = numbers["initial"]["changes"]
+    if numbers["verdict"]["checks_fit"]:
+        lines += [change["text"] for change in changes if change["split"].endswith(TRAIN_SUFFIX)]
+    else:
+        lines += _describe_earlier_step(numbers)
+        lines += _describe_scores(numbers) if len(numbers["variants"]) == 1 else _describe_table(numbers)
+    lines += _describe_worse_validations(numbers)
+    missing = numbers.get("missing", ())
+    if names := [outcome["variant"] for outcome in numbers["run_outcomes"] if outcome["run"] in missing]:
+        # The seeds that survive can flatter a variant.
+        lines.append(f"Failed or unfinished runs of {name_variants(names)} are left out.")
+    return lines or ["No score has been measured yet."]
+
+
+def describe_runs(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> list[str]:
+    """Return a sentence on each outcome that is not sound, with the worst first."""
+    seeds = Counter(outcome["variant"] for outcome in outcomes)
+    alike: dict[tuple[str, str], list[str]] = {}
+    for kind, pattern in PREDICATES.items():
+        for variant, total in seeds.items():
+            runs = [run for run in outcomes if (run["variant"], run["kind"]) == (variant, kind)]
+            if not runs:
+                continue
+            splits = list(dict.fromkeys(titles.get(split, split) for run in runs for split in run["splits"]))
+            where = f" on {list_words(splits)}" if all(run["splits"] for run in runs) else ""
+            predicate = pattern.format(where=where, step=min(run["first_step"] or 0 for run in runs))
+            predicate += f"; {AMBIGUITY}" * any(AMBIGUITY in run["reason"] for run in runs)
+            count = f"{len(runs)} of {total} seeds" if total > 1 else "the only seed"
+            alike.setdefault((count, predicate), []).append(variant)
+    return [
+        capitalize(f"{count} of {'each of ' * (len(names) > 1)}{list_variants(names)} {predicate}.")
+        for (count, predicate), names in alike.items()
+    ]
+
+
+def _describe_earlier_step(numbers: Summary) -> Iterator[str]:
+    before = numbers["before_break"]
+    if not before or not before["results"]:
+        return
+    yield (
+        f"The last validation before any run got worse is at step {before['step']}, which was chosen "
+        "afterwards and is not a fair test."
+    )
+    if before["step"] == numbers["step"]:
+        yield "Too few runs have finished to compare them, so the report shows that step."
+    else:
+        yield from (entry["text"] for entry in select_rows(before["results"]))
+
+
+def _describe_table(numbers: Summary) -> Iterator[str]:
+    rows = table_rows(numbers)
+    if not rows:
+        yield "These scores allow no comparison: it needs finite errors with the same seed, step and pairs."
+    shown = select_rows(rows)
+    yield from (entry["text"] for entry in shown)
+    if len(rows) > len(shown):
+        more = counted(len(rows) - len(shown), "more comparison")
+        yield f"The report has {more} without a significant change."
+    # The word "better" would mislead if no training at all is better still.
+    gains = {(entry["variant"], entry["split"]) for entry in shown if entry["better_in"]}
+    for change in numbers["initial"]["changes"]:
+        if (change["variant"], change["split"]) in gains and direction(change) == "worse":
+            yield change["text"]
+
+
+def _describe_scores(numbers: Summary) -> Iterator[str]:
+    for mean in numbers["means"]:
+        values, split = mean["metrics"], mean["split"]
+        if main := main_metric(values, numbers["verdict"]["metric"]):
+            names = [name for name in SHOWN_TOGETHER.get(main, (main,)) if values.get(name) is not None]
+            scores = [f"the {metric_label(name)} is {with_unit(name, values[name])}" for name in names]
+            step = max(run["step"] for run in numbers["runs"] if run["split"] == split)
+            place = f"{numbers['split_titles'].get(split, split)} at step {step}"
+            yield f"On {place}, {list_words(scores)} with {quoted(mean['variant'])}."
+
+
+def _describe_worse_validations(numbers: Summary) -> Iterator[str]:
+    worse = numbers["worse_validations"]
+    for split, knows_training in dict.fromkeys((entry["split"], entry["knows_training"]) for entry in worse):
+        entries = [e for e in worse if (e["split"], e["knows_training"]) == (split, knows_training)]
+        runs = f"{counted(len(entries), 'run')} of {name_variants(entry['variant'] for entry in entries)}"
+        size = f"{'up to ' * (len(entries) > 1)}{max(entry['rise_pct'] for entry in entries):.0f} %"
+        ending = ", but the training error shows no clear rise" if knows_training else f"; {AMBIGUITY}"
+        title = numbers["split_titles"].get(split, split)
+        yield f"In {runs}, the error on {title} ends {size} above its best{ending}."
