@@ -44,7 +44,7 @@ CORE = (
 )
 """The paths whose quick tests `python -m tests` runs by default, in this order."""
 RELEASES = TESTS / "releases"
-"""All of these tests are extended, because they unpack and run the old releases."""
+"""All of these tests are extended, because they continue the runs of every release."""
 MARK_OF_FILE = re.compile(rb"(?m)^pytestmark = [^#\n]*\bpytest\.mark\.(extended|slow)\b")
 
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 import semraft
-from tests.releases.documented import stable_table, value_of
-from tests.releases.history import ROOT
+from tests.documented import stable_table, value_of
+from tests.manual import ROOT
 from tests.systems import run_python
 
 SOURCE = Path(semraft.__file__).parent

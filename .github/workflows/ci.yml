@@ -27,13 +27,11 @@ jobs:
         include:
           - python: "3.11"
             command: .ci/run
-          # The extended tests run old releases, which do not support Python 3.14.
           - python: "3.14"
             command: make test TEST_OPTIONS=tests
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # tests/releases unpacks the old releases from the history.
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
@@ -52,7 +50,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0
           persist-credentials: false
       - uses: astral-sh/setup-uv@v7
         with:
@@ -75,7 +72,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
@@ -92,7 +88,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:

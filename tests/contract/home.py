@@ -23,7 +23,12 @@ from semraft.video.adaptation import adapt, targets
 from tests.contract import workspace
 from tests.contract.calls import Call, Result
 from tests.e2e import small_study
-from tests.releases.conftest import link_or_copy
+
+
+def link_or_copy(source, target):
+    """Link the large checkpoints, which semraft replaces and never changes in place."""
+    copy = os.link if source.endswith(".pt") else shutil.copy2
+    copy(source, target)
 
 
 class Reference(NamedTuple):

@@ -23,7 +23,7 @@ from semraft.models.weights import build_model
 from tests.e2e.commands import ONE_THREAD, lines, semraft, weights
 from tests.e2e.needs import needs_stand_in
 from tests.preloaded import start_python, wait_for_exit
-from tests.releases.write_files import small_adaptation
+from tests.small_runs import small_adaptation
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
@@ -470,7 +470,7 @@ def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path:
     rows = told(
         f"""
         from benchmarks.tools.gpu_check import __main__ as check, adapting, setting
-        from tests.releases.write_files import small_adaptation
+        from tests.small_runs import small_adaptation
 
         options = check.parsed(["--out", "{tmp_path}", "--device", "standin", "--small", "--seconds", "1e6"])
         with small_adaptation():
@@ -492,7 +492,7 @@ def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path:
         semraft(*command, "--device", "cpu")
     code = told(
         f"""
-        from tests.releases.write_files import small_adaptation
+        from tests.small_runs import small_adaptation
 
         with small_adaptation():
             code = run({(*command, "--device", "standin")})

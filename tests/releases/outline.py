@@ -8,6 +8,9 @@ from zlib import crc32
 import numpy as np
 import torch
 
+DROPPED = {"has_native_strata", "ignores_orientation", "superseded_by"}
+"""The fields that only served the rules of earlier releases, and that a pickle may lose."""
+
 
 def outline(value):
     """Return the content of a value. Records become dicts of their fields, and arrays become checksums."""
@@ -38,6 +41,7 @@ def outline(value):
 
 def differences(stored, read, place=""):
     """List what `read` has lost or changed of the outline `stored`. It may have further fields."""
+    stored = {key: stored[key] for key in stored.keys() - DROPPED} if isinstance(stored, dict) else stored
     if isinstance(stored, list) and isinstance(read, list) and len(stored) == len(read):
         stored, read = dict(enumerate(stored)), dict(enumerate(read))
     if not (isinstance(stored, dict) and isinstance(read, dict)):

@@ -16,3 +16,13 @@ def repeat_first_values(content):
     elif isinstance(content, torch.Tensor) and content.is_floating_point() and content.numel() > KEPT_VALUES:
         indices = torch.arange(content.numel()) % KEPT_VALUES
         content.data.copy_(content.detach().flatten()[indices].view(content.shape))
+
+
+def shrink_checkpoints(folder):
+    """Keep only the last checkpoint of each run below a folder, and repeat the values of its tensors."""
+    for file in list(folder.glob("**/checkpoints/*.pt")):
+        checkpoint = torch.load(file)
+        file.unlink()  # It may be a hard link.
+        if file.name == "last.pt":
+            repeat_first_values(checkpoint)
+            torch.save(checkpoint, file)

@@ -14,7 +14,7 @@ from semraft.storage.versions import FORMAT_VERSIONS, LaterFormat, check_format_
 from semraft.studies import runner
 from semraft.studies.study import load_study
 from tests.e2e.commands import semraft
-from tests.releases.write_files import STUDY_FILE, TINY, run
+from tests.small_runs import STUDY_FILE, TINY, run
 
 RUN = "study/runs/base-seed0"
 CHECKPOINT = f"{RUN}/checkpoints/last.pt"
@@ -28,7 +28,7 @@ def current(tmp_path_factory):
     folder = tmp_path_factory.mktemp("current")
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
-        Path("mine.py").write_text(STUDY_FILE.format(recipes="semraft.config.recipes"))
+        Path("mine.py").write_text(STUDY_FILE)
         runner.prepare(load_study(Path("mine.py")), Path("study"))
         run(f"train --from study/jobs/base-seed0.json --output {RUN}")
         run("data synthesize viper --layout viper --train 1 --val 1 --size 64 72")

@@ -18,9 +18,9 @@ from semraft.losses.terms import TERMS
 from semraft.models.refinement import EncodedPair
 from semraft.sample import View, Viewed
 from semraft.studies import Study
-from tests.releases.commands import run
 from tests.releases.outline import flow_grid, made_up_images, outline, sample_means
 from tests.releases.shrinking import repeat_first_values
+from tests.small_runs import run
 
 SIZE = (64, 96)
 VIDEO = Path("drive.mp4")

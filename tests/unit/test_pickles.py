@@ -7,8 +7,8 @@ import pytest
 
 from semraft.sample import Pair
 from semraft.storage.pickles import accepts_old_pickles
-from tests.releases.documented import stable_table, value_of
-from tests.releases.history import ROOT
+from tests.documented import stable_table, value_of
+from tests.manual import ROOT
 
 LATER = [("number", int, 7), ("cache", dict, field(default_factory=dict))]
 

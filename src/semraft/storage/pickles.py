@@ -1,11 +1,12 @@
-"""Unpickling of dataclasses that an earlier release pickled with fewer fields.
+"""Unpickling of the dataclasses that earlier releases pickled, with other fields or in other modules.
 
-A frozen dataclass with slots is pickled as a list of values without names, so a new field must be the last
-one. Every new field needs a default.
+Up to release 0.19.0, a frozen dataclass with slots was pickled as a list of values without names. A new field
+must therefore be the last one, and every new field needs a default.
 """
 
+import pickle
 from dataclasses import MISSING, fields
-from typing import Any, TypeVar
+from typing import IO, Any, TypeVar
 
 Class = TypeVar("Class", bound=type)
 
@@ -20,25 +21,64 @@ INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
     ("RunConfig", 20): ("clearml_project", "kernels", "deterministic"),
     ("WorldConfig", 5): ("clear_interval_s",),
 }
-"""Maps a dataclass and its number of fields in an old pickle to the fields that were inserted since.
+"""Maps a dataclass and the length of its list of values to the fields that were inserted since.
 
 Fields that were appended need no entry.
 """
+REMOVED_FIELDS: dict[str, dict[str, int]] = {
+    "FlowDataset": {"has_native_strata": 17},
+    "Pair": {"ignores_orientation": 5},
+    "Recipe": {"superseded_by": 4},
+    "Study": {"superseded_by": 15},
+}
+"""Maps a dataclass to the fields that it has lost, and each of these to its position in a list of values."""
+MOVED_MODULES = {
+    "semraft.drive.motions": "semraft.video.drive.objects.motions",
+    "semraft.frames": "semraft.data.frames",
+    "semraft.kernels.conv2d": "semraft.ops.kernels.conv2d",
+    "semraft.objects.instances": "semraft.inference.objects.instances",
+    "semraft.scene_types": "semraft.geometry.types",
+    "semraft.sequence.motions": "semraft.video.drive.objects.motions",
+    "semraft.sequence.stream": "semraft.video.sequence.stream",
+}
+"""Maps each module that old pickles name to the module that has its classes and functions."""
+
+
+class Unpickler(pickle.Unpickler):
+    """An unpickler that finds the classes and functions that have moved since a pickle was written."""
+
+    def find_class(self, module: str, name: str) -> Any:
+        """Return what a pickle names, from its present module."""
+        return super().find_class(MOVED_MODULES.get(module, module), name)
+
+
+def load(file: IO[bytes]) -> Any:
+    """Read a pickle of any release from an open file. As with `pickle.load`, the file can run any code."""
+    return Unpickler(file).load()
 
 
 def accepts_old_pickles(kind: Class) -> Class:
-    """Give a dataclass a `__setstate__` that fills in the fields that a pickle lacks.
+    """Let a dataclass pickle its fields by name, and fill in the fields that a pickle lacks.
 
-    A base class could not do this, because `dataclass` gives a frozen class with slots its own method.
+    A base class could not do this, because `dataclass` gives a frozen class with slots its own methods.
     """
-    # A frozen dataclass with slots generates this method, which mypy does not know.
+    if "__getstate__" in vars(kind):
+        kind.__getstate__ = _named_values  # type: ignore[assignment, method-assign]
     kind.__setstate__ = _restore  # type: ignore[attr-defined]
     return kind
 
 
+def _named_values(record: Any) -> dict[str, Any]:
+    return {field.name: getattr(record, field.name) for field in fields(record)}
+
+
 def _restore(record: Any, state: Any) -> None:
     """Set the pickled fields of a dataclass, and give the others their defaults."""
-    values = _values_by_name(type(record), state)
+    kind = type(record)
+    base = next(base for base in kind.__mro__ if vars(base).get("__setstate__") is _restore)
+    values = _values_by_name(kind, base, state)
+    for name in REMOVED_FIELDS.get(base.__name__, ()):
+        values.pop(name, None)
     for field in fields(record):
         if field.name in values:
             continue
@@ -46,23 +86,26 @@ def _restore(record: Any, state: Any) -> None:
             values[field.name] = field.default
         elif field.default_factory is not MISSING:
             values[field.name] = field.default_factory()
-    for name, value in values.items():
-        object.__setattr__(record, name, value)
+    try:
+        for name, value in values.items():
+            object.__setattr__(record, name, value)
+    except AttributeError:
+        raise ValueError(f"this {kind.__name__} was pickled by a later release: update semraft") from None
 
 
-def _values_by_name(kind: type, state: Any) -> dict[str, Any]:
+def _values_by_name(kind: type, base: type, state: Any) -> dict[str, Any]:
     """Convert a pickled state: a dict, a pair of dicts for `__dict__` and the slots, or a list of values."""
     if isinstance(state, dict):
         return dict(state)
     if isinstance(state, tuple):
         attributes, slots = state
         return {**(attributes or {}), **slots}
-    if len(state) > len(fields(kind)):
-        raise ValueError(f"this {kind.__name__} was pickled by a later release: update semraft")
+    names = [field.name for field in fields(base)]
+    for name, position in REMOVED_FIELDS.get(base.__name__, {}).items():
+        names.insert(position, name)
     # The fields of a user's subclass follow the fields that its base class had in that release.
-    base = next(base for base in kind.__mro__ if vars(base).get("__setstate__") is _restore)
     of_subclass = [field.name for field in fields(kind)[len(fields(base)) :]]
     count = len(state) - len(of_subclass)
     absent = INSERTED_FIELDS.get((base.__name__, count), ())
-    of_base = [field.name for field in fields(base) if field.name not in absent]
+    of_base = [name for name in names if name not in absent]
     return dict(zip(of_base[:count] + of_subclass, state, strict=True))

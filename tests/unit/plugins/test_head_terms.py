@@ -14,8 +14,8 @@ from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
 from semraft.training import head_training
 from tests.helpers import collate, make_sample
-from tests.releases.history import ROOT
-from tests.releases.write_files import TINY, run, write_stills
+from tests.manual import ROOT
+from tests.small_runs import TINY, run, write_stills
 from tests.unit.plugins.made import plugin_of
 from tests.unit.training.head_configs import ALONE, with_only
 

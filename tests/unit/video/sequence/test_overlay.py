@@ -3,6 +3,7 @@
 import base64
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import av
 import cv2
@@ -17,12 +18,24 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
 from semraft.data.frames import Cut, frame_pairs, spread_pairs
 from semraft.models.weights import build_model
+from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
-from tests.releases.write_files import stopped_after
 from tests.unit.data.frames import clips
 from tests.unit.video.sequence.jobs import Shift, predict_plain
 
 FRAMES, RATE = 9, 12.0
+
+
+def stopped_after(pairs):
+    """Interrupt a prediction job when it has written this many pairs."""
+    publish = Publisher.publish
+
+    def publish_some(publisher, *arguments):
+        if publisher.progress.done == pairs:
+            raise KeyboardInterrupt
+        publish(publisher, *arguments)
+
+    return mock.patch.object(Publisher, "publish", publish_some)
 
 
 @pytest.fixture(scope="module")
