@@ -239,12 +239,11 @@ def test_a_control_does_not_see_the_classes_of_the_decoder(root):
     assert term_inputs(term, Prediction(flows=[batch.flow]), batch, batch.valid).batch.class_ids1 is None
 
 
-def test_augment_keeps_the_classes_and_another_transform_says_that_it_does_not(root):
+def test_augment_keeps_the_classes_and_another_transform_does_not(root):
     crop = semraft.Augment((40, 56), AugmentConfig(enabled=False))
     sample = semraft.open_dataset("files", root, transform=crop)[0]
     assert np.array_equal(COLORS[sample.class_ids1], sample.image1)
-    with pytest.warns(semraft.SemraftWarning, match="only the common classes"):
-        semraft.open_dataset("files", root, transform=lambda sample: sample)
+    assert semraft.open_dataset("files", root, transform=lambda sample: sample).classes == ()
 
 
 def test_decoders_with_their_classes_in_another_order_are_not_mixed():

@@ -21,7 +21,7 @@ from semraft.ops.class_lists import has_own_classes
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowDataset, FlowSample, Pair
 from semraft.sample.samples import join_class_names, map_fields
 from semraft.storage.pickles import accepts_old_pickles
-from semraft.system.notices import warn
+from semraft.system.notices import inform, warn
 
 Transform = Callable[[FlowSample], FlowSample]
 
@@ -142,7 +142,7 @@ def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
         read = partial(_read_augmented, dataset.read, transform, mirrored=mirrored_ids(dataset.classes))
         return replace(dataset, read=read, read_window=None)
     if has_own_classes(dataset.classes):
-        warn(
+        inform(
             f"{dataset.name}: with this transform the samples have only the common classes; to keep "
             "class_ids1 and class_ids2, use semraft.Augment, or transform the samples after reading them"
         )

@@ -213,11 +213,11 @@ def test_a_learning_rate_that_reaches_no_weight_is_reported():
         assert weight_warnings(other, model, {}) == []
 
 
-def test_a_peak_that_is_not_the_rate_of_the_heads_is_reported(tmp_path):
+def test_the_peak_of_a_frozen_flow_is_the_rate_of_the_heads(tmp_path):
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints/last.pt").touch()
-    with pytest.warns(UserWarning, match=r"0\.05\b.*peak=2e-05"):
-        extend_run(tmp_path, ALONE, 2, 1e-3)
+    optim = extend_run(tmp_path, ALONE, 2, 1e-3).optim
+    assert optim.cycles[-1].peak * optim.head_lr / optim.learning_rate == pytest.approx(1e-3)
     assert extend_run(tmp_path, ALONE, 2, None).optim.steps == 5
 
 

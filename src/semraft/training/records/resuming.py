@@ -127,18 +127,15 @@ def extend_run(run: Path, config: RunConfig, steps: int, peak: float | None) -> 
             f"{run} holds the initial weights of the study {study.parent}: copy its folder, and extend "
             "the copy"
         )
+    if peak and config.model.has_frozen_flow and config.optim.head_lr:
+        # Only the heads learn, but a cycle stores the peak of the flow's rate.
+        peak *= config.optim.learning_rate / config.optim.head_lr
     optim = config.optim.extended(steps, peak)
     planned = _planned_extension(study, run, config) if study else None
     if planned and optim != config.optim.extended(planned):
         raise ValueError(
             f"the study {study} will extend {run.name} by {planned} steps at its previous peak: finish that "
             "with `semraft study run`, or copy the run's folder and extend the copy"
-        )
-    if peak and config.model.has_frozen_flow and optim.head_lr not in (0, optim.learning_rate):
-        factor = optim.head_lr / optim.learning_rate
-        warn(
-            f"the heads learn at {factor:g} times {option('peak')}, so their rate rises to "
-            f"{factor * peak:g}: a rate of {peak:g} needs {option('peak', round(peak / factor, 12))}"
         )
     return replace(config, optim=optim)
 
