@@ -7,8 +7,22 @@ from pathlib import Path
 import pytest
 
 import semraft
-from tests.releases.archives import unpack
+from semraft.storage import pickles
+from tests.releases.archives import FIXTURES, unpack
 from tests.releases.outline import differences, flow_grid, made_up_images, outline, sample_means
+
+UNREADABLE = {
+    "0.1.0-first": (
+        *("dataset-pack-viper", "network", "recipe", "terms", "fields-Recipe", "fields-TermConfig"),
+        *("fields-AugmentConfig", "fields-DataConfig", "fields-WorldConfig"),
+    ),
+    "0.1.0": ("dataset-viper-files", "dataset-yard-files"),
+}
+"""The pickles that hold replaced readers or settings. They must fail, and not give other values."""
+NESTED = {"0.1.0-first": ("fields-RunConfig", "fields-Term")}
+"""The records that never occur without an unreadable part."""
+ARCHIVES = [file.name.removesuffix(".tar.xz") for file in sorted(FIXTURES.glob("*.tar.xz"))]
+WITH_PICKLES = [name for name in ARCHIVES if f"{name}-pickles" not in ARCHIVES]
 
 
 def assert_same_content(file, load):
@@ -33,3 +47,18 @@ def test_the_pickles_of_the_manual_need_no_conversion(tmp_path, monkeypatch):
     assert len(files) == 25
     for file in files:
         assert_same_content(file, pickle.load)
+
+
+@pytest.mark.parametrize("release", WITH_PICKLES)
+def test_the_pickles_of_each_release_are_converted(release, tmp_path, monkeypatch):
+    """In the pickles `fields-CLASS`, each field holds its name, which shows a value in the wrong field."""
+    unpack(release, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    files = sorted(Path("pickles").glob("*.pickle"))
+    assert len(files) > 20
+    for file in files:
+        if file.stem in UNREADABLE.get(release, ()):
+            with pytest.raises((ImportError, AttributeError, ValueError)), file.open("rb") as stream:
+                pickles.load(stream)
+        elif file.stem not in NESTED.get(release, ()):
+            assert_same_content(file, pickles.load)

@@ -2,11 +2,14 @@
 
 import pickle
 from dataclasses import dataclass, field, is_dataclass, make_dataclass
+from importlib import import_module
 
 import pytest
+import torch
 
 from semraft.sample import Pair
-from semraft.storage.pickles import accepts_old_pickles
+from semraft.storage import pickles
+from semraft.storage.pickles import MOVED_MODULES, accepts_old_pickles
 from tests.documented import stable_table, value_of
 from tests.manual import ROOT
 
@@ -44,6 +47,23 @@ def test_a_subclass_keeps_its_own_fields():
     pair = TimedPair.__new__(TimedPair)
     pair.__setstate__(["a", "road", {}, {}, 2.5])
     assert pair == TimedPair(id="a", scene="road", files={}, time_s=2.5)
+
+
+def test_a_removed_field_is_dropped_and_the_next_one_keeps_its_value():
+    pair = Pair.__new__(Pair)
+    pair.__setstate__(["a", "road", {}, {}, None, True, frozenset({"labels1"})])
+    assert pickle.loads(pickle.dumps(pair))._unread == pair._unread == {"labels1"}
+
+
+def test_each_moved_module_exists():
+    assert all(map(import_module, MOVED_MODULES.values()))
+
+
+def test_torch_finds_a_moved_class(tmp_path, monkeypatch):
+    monkeypatch.setitem(MOVED_MODULES, __name__, "semraft.sample")
+    torch.save(release(monkeypatch, []), tmp_path / "old.pt")
+    monkeypatch.setattr("semraft.sample.Record", Pair, raising=False)
+    assert torch.load(tmp_path / "old.pt", weights_only=False, pickle_module=pickles) is Pair
 
 
 def test_every_stable_dataclass_has_the_decorator():

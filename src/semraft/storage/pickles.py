@@ -13,10 +13,15 @@ Class = TypeVar("Class", bound=type)
 INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
     ("DataConfig", 20): ("train_split", "validate_on_train", "augment_by_dataset"),
     ("DataConfig", 22): ("augment_by_dataset",),
+    ("Estimate", 4): ("errors_px", "backward_flow"),
+    ("Evaluation", 6): ("precision", "num_updates", "finish", "unlike_validation", "training_overlap"),
     ("Evaluation", 10): ("training_overlap", "zero_flow_epe", "photometric_errors", "objects", "fast"),
     ("Evaluation", 16): ("start", "common_settings"),
     ("FlowBatch", 16): ("occluded_by_flow",),
+    ("FlowDataset", 9): ("hide",),
+    ("LossConfig", 6): ("occluded",),
     ("ModelConfig", 7): ("freeze",),
+    ("OptimConfig", 7): ("micro_batch", "restarts"),
     ("OptimConfig", 9): ("micro_batch",),
     ("RunConfig", 20): ("clearml_project", "kernels", "deterministic"),
     ("WorldConfig", 5): ("clear_interval_s",),
@@ -33,6 +38,9 @@ REMOVED_FIELDS: dict[str, dict[str, int]] = {
 }
 """Maps a dataclass to the fields that it has lost, and each of these to its position in a list of values."""
 MOVED_MODULES = {
+    "semraft.data.shapes.shapes_dataset": "semraft.data.synthetic.shapes.shapes_dataset",
+    "semraft.data.taxonomy": "semraft.data.labels.taxonomy",
+    "semraft.data.world.world_dataset": "semraft.data.synthetic.world.world_dataset",
     "semraft.drive.motions": "semraft.video.drive.objects.motions",
     "semraft.frames": "semraft.data.frames",
     "semraft.kernels.conv2d": "semraft.ops.kernels.conv2d",
@@ -40,8 +48,14 @@ MOVED_MODULES = {
     "semraft.scene_types": "semraft.geometry.types",
     "semraft.sequence.motions": "semraft.video.drive.objects.motions",
     "semraft.sequence.stream": "semraft.video.sequence.stream",
+    "semraft.training.evaluate": "semraft.evaluation.evaluate",
 }
 """Maps each module that old pickles name to the module that has its classes and functions."""
+MOVED_NAMES = {
+    ("semraft.data.files.packed", "_read_part"): ("semraft.data.files.packed", "read_packed_part"),
+    ("semraft.inference", "FramePair"): ("semraft.data.frames", "FramePair"),
+}
+"""Maps the module and the name of a class or function that has left a module which still exists."""
 
 
 class Unpickler(pickle.Unpickler):
@@ -49,6 +63,7 @@ class Unpickler(pickle.Unpickler):
 
     def find_class(self, module: str, name: str) -> Any:
         """Return what a pickle names, from its present module."""
+        module, name = MOVED_NAMES.get((module, name), (module, name))
         return super().find_class(MOVED_MODULES.get(module, module), name)
 
 
@@ -108,4 +123,8 @@ def _values_by_name(kind: type, base: type, state: Any) -> dict[str, Any]:
     count = len(state) - len(of_subclass)
     absent = INSERTED_FIELDS.get((base.__name__, count), ())
     of_base = [name for name in names if name not in absent]
+    if count > len(of_base):
+        raise ValueError(
+            f"this {kind.__name__} was pickled with fields that semraft does not have: create it again"
+        )
     return dict(zip(of_base[:count] + of_subclass, state, strict=True))
