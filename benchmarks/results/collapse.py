@@ -19,8 +19,7 @@ import semraft
 from semraft.config import RunConfig, WorldConfig, changed
 from semraft.config.recipes import STUDY
 from semraft.data.synthetic.world import world_dataset
-from semraft.models.fast.update import Kernels
-from semraft.models.raft import RAFT
+from semraft.models.raft import RAFT, Layer
 from semraft.models.update import MaskHead
 from semraft.studies.experiments.original import with_v1_and_half_softmax
 from semraft.studies.study import Study
@@ -121,9 +120,9 @@ class PannedRAFT(RAFT):
             radius=small.radius,
         )
 
-    def upsample(self, cells: Tensor, hidden: Tensor, kernels: Kernels) -> Tensor:
+    def upsample(self, cells: Tensor, hidden: Tensor, mask_head: Layer | None) -> Tensor:
         pan = torch.tensor(PAN_PX, device=cells.device).view(2, 1, 1)
-        return super().upsample(cells + pan, hidden, kernels)
+        return super().upsample(cells + pan, hidden, mask_head)
 
 
 DATASETS = {"panned": index}

@@ -15,6 +15,7 @@ from benchmarks.tools.gpu_check.__main__ import PARTS, environment_of, main, out
 from benchmarks.tools.gpu_check.setting import Setting
 from benchmarks.tools.gpu_check.table import table
 
+from semraft.models.raft import raft_large
 from tests.e2e.commands import ONE_THREAD
 from tests.e2e.needs import needs_stand_in
 
@@ -54,7 +55,9 @@ def test_the_alternative_layouts_compute_the_same_flow() -> None:
         assert any(type(layer) is kind for layer in networks[name].modules())
         assert (networks[name](*images, 2).flow - expected).norm() < 1e-3 * expected.norm()
     with torch.autocast("cpu"):
-        constants = layouts.PaddedGRU(128, 128, 128, (1, 5)).prepare(torch.zeros(1, 128, 2, 3).bfloat16())
+        context = torch.zeros(1, 128, 2, 3).bfloat16()
+        prepared = raft_large().update_block.prepare(context)
+        constants = layouts.pad_weights(prepared.units[0], context)
     assert constants.gates.weight.shape[1] == constants.candidate.weight.shape[1] == 264
 
 

@@ -11,7 +11,9 @@ from torch.nn import functional as F
 
 from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.encoder import BottleneckBlock, ResidualBlock
+from semraft.models.fast.attach import attach_fast_paths
 from semraft.models.fast.correlation import kernel_lookup
+from semraft.models.fast.update import prepare_gru, run_gru
 from semraft.models.refinement import cell_positions
 from semraft.models.update import ConvGRU
 from semraft.ops.kernels.cpu import correlation_numba, maps, normalization
@@ -93,13 +95,13 @@ def test_a_convolution_and_its_gradients(batch, size, widths, outputs, layer, is
 @given(batches, sizes, st.sampled_from([16, 21, 48]), st.sampled_from(KERNELS), st.sampled_from([0.0, 500.0]))
 def test_the_gates_of_a_recurrent_unit(batch, size, width, kernel, bias):
     torch.manual_seed(0)
-    unit = ConvGRU(width, 9, 7, kernel)
+    unit = attach_fast_paths(ConvGRU(width, 9, 7, kernel))
     hidden, context, motion = (slice_of_nan(batch, channels, size) for channels in unit.channels)
     with torch.no_grad():
         for layer in unit.children():
             layer.bias.uniform_(-bias, bias)
-        found = unit(hidden, motion, unit.prepare(context))
-        assert_near(found, unit.double()._equations(hidden.double(), context.double(), motion.double()))
+        found = run_gru(hidden, motion, prepare_gru(unit, context))
+        assert_near(found, unit.double()(hidden.double(), context.double(), motion.double()))
 
 
 @settings(max_examples=30, deadline=None)
@@ -114,10 +116,10 @@ def test_the_gates_of_a_recurrent_unit(batch, size, width, kernel, bias):
 )
 def test_a_block_with_its_shortcut(batch, size, channels, kind, norm, stride, threads):
     torch.manual_seed(0)
-    block = kind(channels, channels, stride, norm).eval()
+    block = attach_fast_paths(kind(channels, channels, stride, norm)).eval()
     x = slice_of_nan(batch, channels, (size[0] + 8, size[1] + 8))
     with torch.no_grad(), with_threads(threads):
-        assert_near(block(x), block.double()._equations(x.double()))
+        assert_near(block(x), kind.forward(block.double(), x.double()))
 
 
 @torch.no_grad()
@@ -125,9 +127,9 @@ def test_nan_reaches_the_result_of_its_own_image_only():
     x = torch.randn(2, 16, 17, 19)
     x[1, 3, 0, 0] = torch.nan
     clean = torch.ones_like(x)
-    unit = ConvGRU(16, 16, 16, (3, 3))
-    blocks = [ResidualBlock(16, 16, 1, norm) for norm in ("none", "instance")]
-    for y in (unit(clean, x, unit.prepare(clean)), *(block(x) for block in blocks)):
+    unit = attach_fast_paths(ConvGRU(16, 16, 16, (3, 3)))
+    blocks = [attach_fast_paths(ResidualBlock(16, 16, 1, norm)) for norm in ("none", "instance")]
+    for y in (run_gru(clean, x, prepare_gru(unit, clean)), *(block(x) for block in blocks)):
         assert y[1, :, 0, 0].isnan().all()
         assert y[0].isfinite().all()
 

@@ -13,6 +13,7 @@ from benchmarks.results.mask_head.scores import score
 
 import semraft
 from semraft.config.recipes import STUDY
+from semraft.models.fast.attach import attach_fast_paths
 from semraft.models.update import MaskHead
 
 PRETRAINING = Objective(v1_weight=0, is_half=False, factor=0.25)
@@ -23,7 +24,7 @@ SCORED_TRAINING_CROPS = 10
 def pretrain(file: Path, crops: list[Crop]) -> MaskHead:
     """Return a head of RAFT large's width that has learned with the factor, in float32 and without V1."""
     torch.manual_seed(0)
-    head = MaskHead(crops[0].hidden.shape[1], 256)
+    head = attach_fast_paths(MaskHead(crops[0].hidden.shape[1], 256))
     if not file.exists():
         optimizer = torch.optim.AdamW(head.parameters())
         for step in range(PRETRAINING_STEPS):

@@ -9,6 +9,7 @@ import copy
 from collections.abc import Iterator
 from contextlib import nullcontext
 from functools import partial
+from typing import Any
 from unittest.mock import patch
 
 import torch
@@ -18,37 +19,52 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft import runtime
-from semraft.models.encoder import Encoder
+from semraft.models.fast import update as fast_update
+from semraft.models.fast.encoder import FastEncoder
+from semraft.models.fast.update import GateConstants
 from semraft.models.layouts import build_empty_model
 from semraft.models.raft import RAFT
-from semraft.models.update import ConvGRU, GateConstants
 from semraft.ops.kernels import conv2d
 
 DEFAULT = "default"
 
 
-class PaddedGRU(ConvGRU):
-    """A ConvGRU whose inputs and weights are filled with zeros up to a multiple of 8 channels."""
+class PaddedRAFT(RAFT):
+    """A RAFT whose ConvGRUs fill their inputs and weights with zeros up to a multiple of 8 channels."""
 
-    def prepare(self, context: Tensor) -> GateConstants:
-        constants = super().prepare(context)
-        missing = -constants.gates.weight.shape[1] % 8
-        self.zeros = conv2d.in_fast_format(torch.zeros_like(constants.gates_share[:, :missing]))
-        gates, candidate = (
-            conv2d.prepare(F.pad(kernel.weight, (0, 0, 0, 0, 0, missing)), None, context)
-            for kernel in (constants.gates, constants.candidate)
-        )
-        return constants._replace(gates=gates, candidate=candidate)
+    def _for_iterations(self, layer: nn.Module | None, context: Tensor) -> Any:
+        if layer is not self.update_block:
+            return super()._for_iterations(layer, context)
+        prepared = layer.prepare(context)
+        missing = -prepared.units[0].gates.weight.shape[1] % 8
+        zeros = conv2d.in_fast_format(torch.zeros_like(prepared.units[0].gates_share[:, :missing]))
+        prepared = prepared._replace(units=[pad_weights(unit, context) for unit in prepared.units])
 
-    def forward(self, hidden: Tensor, motion: Tensor, constants: GateConstants) -> Tensor:
-        # The zeros join the concatenation that the default has too, so that they cost no further copy.
-        gates = conv2d.convolve((hidden, motion, self.zeros), constants.gates) + constants.gates_share
-        update, reset = torch.sigmoid(gates).chunk(2, dim=1)
-        candidate = conv2d.convolve((reset * hidden, motion, self.zeros), constants.candidate)
-        return torch.lerp(hidden, torch.tanh(candidate + constants.candidate_share), update)
+        def update(*inputs: Tensor) -> Any:
+            with patch.object(fast_update, "run_gru", partial(run_padded_gru, zeros)):
+                return layer(*inputs, prepared=prepared)
+
+        return update
 
 
-class ContiguousEncoder(Encoder):
+def pad_weights(constants: GateConstants, context: Tensor) -> GateConstants:
+    missing = -constants.gates.weight.shape[1] % 8
+    gates, candidate = (
+        conv2d.prepare(F.pad(kernel.weight, (0, 0, 0, 0, 0, missing)), None, context)
+        for kernel in (constants.gates, constants.candidate)
+    )
+    return constants._replace(gates=gates, candidate=candidate)
+
+
+def run_padded_gru(zeros: Tensor, hidden: Tensor, motion: Tensor, constants: GateConstants) -> Tensor:
+    # The zeros join the concatenation that the default has too, so that they cost no further copy.
+    gates = conv2d.convolve((hidden, motion, zeros), constants.gates) + constants.gates_share
+    update, reset = torch.sigmoid(gates).chunk(2, dim=1)
+    candidate = conv2d.convolve((reset * hidden, motion, zeros), constants.candidate)
+    return torch.lerp(hidden, torch.tanh(candidate + constants.candidate_share), update)
+
+
+class ContiguousEncoder(FastEncoder):
     """An encoder whose input and weights are contiguous, like the output of its instance norms."""
 
     def forward(self, image: Tensor) -> Tensor:
@@ -65,7 +81,7 @@ class ChannelsLastNorm(nn.InstanceNorm2d):
 
 
 ALTERNATIVES = {
-    "ConvGRU padded to a multiple of 8 channels": ("update_block", PaddedGRU),
+    "ConvGRU padded to a multiple of 8 channels": ("", PaddedRAFT),
     "contiguous feature encoder": ("feature_encoder", ContiguousEncoder),
     "channels_last instance norm": ("feature_encoder", ChannelsLastNorm),
 }

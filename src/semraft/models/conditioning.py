@@ -14,10 +14,11 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.config import Conditioning
-from semraft.models.encoder import STRIDE, pad_to_multiple
+from semraft.models.encoder import STRIDE
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.classes import CLASSES
 from semraft.ops.kernels.conv2d import Convolution
+from semraft.ops.kernels.switch import is_tracing
 from semraft.sample import ClassList
 
 PREFIX = "label_conditioning."
@@ -71,3 +72,16 @@ def classes_of_logits(logits: Float[Tensor, "B N H W"], classes: ClassList = ())
 
 def _cells(pixels: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C h w"]:
     return F.avg_pool2d(pad_to_multiple(pixels, STRIDE), STRIDE)
+
+
+def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C P Q"]:
+    """Repeat the last row and column until the height and width are multiples of `multiple`.
+
+    Only the right and bottom sides are padded. Pixel (y, x) keeps its position, feature-map location (i, j)
+    covers pixels 8i..8i+7 and 8j..8j+7, and `padded[..., :H, :W]` is the input. The original RAFT code splits
+    the padding between both sides, which shifts the feature grid and can change the flow by whole pixels.
+    `inference.estimate` pads in that way, to reproduce published scores.
+    """
+    height, width = images.shape[-2:]
+    below, right = -height % multiple, -width % multiple
+    return F.pad(images, (0, right, 0, below), mode="replicate") if is_tracing() or below or right else images

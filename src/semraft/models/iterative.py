@@ -18,6 +18,9 @@ from semraft.models.conditioning import LabelConditioning, classes_of_labels, cl
 from semraft.models.correlation import in_full_precision
 from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE
+from semraft.models.fast.encoder import ignores_batching, output_channels
+from semraft.models.fast.equations import is_built_in
+from semraft.models.fast.update import upsample_convex, with_prepared
 from semraft.models.inputs import (
     check_inputs,
     check_range,
@@ -39,12 +42,16 @@ from semraft.models.refinement import (
 )
 from semraft.models.with_heads import NetworkWithHeads
 from semraft.ops.class_lists import COMMON_LIST
+from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.switch import is_tracing
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
 from semraft.system.notices import option, warn
+
+SMALL_BATCH_PX = 40_000
+"""Up to this many pixels in a batch, Python's overhead is about half of the encoder's time."""
 
 
 class IterativeNetwork(NetworkWithHeads):
@@ -246,7 +253,26 @@ class IterativeNetwork(NetworkWithHeads):
 
     def _batches_small_frames(self, images: Tensor) -> bool:
         """Return whether a CPU also encodes both frames as one batch, because they are small."""
-        return False
+        if not self.batches_frames or not has_cpu_kernel(images) or images[:, 0].numel() > SMALL_BATCH_PX:
+            return False
+        is_stock = type(self).__module__.startswith("semraft.") and is_built_in(self.features)
+        return is_stock and ignores_batching(self.get_submodule("feature_encoder"))
+
+    def _for_iterations(self, layer: nn.Module | None, context: Tensor) -> Any:
+        """Return a function that calls a layer, and does the work that all iterations share only once."""
+        return with_prepared(layer, context)
+
+    def _upsample_convex(self, cells: Tensor, mask: Tensor) -> Tensor:
+        """Compute `update.upsample_convex`, with its fast path."""
+        return (self._altered_upsampling or upsample_convex)(cells, mask)
+
+    def _checkpoint_end(self, pair: EncodedPair, function: Callable[..., Any], *inputs: object) -> Any:
+        """Call a part before or after the iterations. `pair.recompute` may drop its activations."""
+        return maybe_checkpoint(self, pair.recompute != "nothing", function, *inputs)
+
+    def _checkpoint_update(self, pair: EncodedPair) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+        """Return a decorator for one iteration, which drops its activations if everything is recomputed."""
+        return lambda update: partial(maybe_checkpoint, self, pair.recompute == "everything", update)
 
     def _padding(self, images: Tensor) -> tuple[Any, ...]:
         """Return the left, right, top and bottom padding. Whole cells are added to the right and below."""
@@ -325,6 +351,9 @@ class IterativeNetwork(NetworkWithHeads):
 
     def _feature_channels(self) -> int:
         """Return the number of channels that `features` returns."""
+        encoder = self._modules.get("feature_encoder")
+        if encoder is not None and is_built_in(self.features) and (channels := output_channels(encoder)):
+            return channels
         with torch.no_grad(), evaluation_mode(self):
             return IterativeNetwork.encode(self, reference_tensor(self).new_zeros(1, 3, 128, 128)).shape[1]
 

@@ -13,6 +13,7 @@ from torch import Tensor, nn
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
+from semraft.models.fast.attach import attach_fast_paths
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import PluginRecord
 from semraft.system.notices import option
@@ -75,6 +76,7 @@ class FlowNetwork(nn.Module):
     def __setattr__(self, name: str, value: Any) -> None:
         if isinstance(value, nn.Module):
             _reject_hidden_layer(self, name)
+            attach_fast_paths(value)
         super().__setattr__(name, value)
 
     @torch.no_grad()

@@ -1,8 +1,9 @@
-"""RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020)."""
+"""RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020).
 
-from collections.abc import Iterator, Sequence
-from functools import partial
-from typing import Literal
+`IterativeNetwork.forward` scales and pads the frames, calls `features` for each, and then calls `refine`.
+"""
+
+from collections.abc import Callable, Iterator
 
 import torch
 from jaxtyping import Float
@@ -11,26 +12,13 @@ from torch.nn import functional as F
 
 from semraft.config import CorrelationKind, Recompute
 from semraft.models.correlation import in_full_precision, make_lookup
-from semraft.models.encoder import (
-    STRIDE,
-    BottleneckBlock,
-    Encoder,
-    ResidualBlock,
-    ignores_batching,
-    output_channels,
-)
-from semraft.models.fast.update import Kernels
+from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.memory import RecomputeMode, maybe_checkpoint
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
-from semraft.models.update import MaskHead, MotionEncoder, UpdateBlock, upsample_bilinear, upsample_convex
-from semraft.ops.kernels.compiled import has_cpu_kernel
-from semraft.ops.kernels.conv2d import in_fast_format, prepare_all
-from semraft.ops.kernels.switch import fixed_shape
+from semraft.models.update import MaskHead, MotionEncoder, UpdateBlock, upsample_bilinear
 
-SMALL_BATCH_PX = 40_000
-"""Up to this many pixels in a batch, Python's overhead is about half of the encoder's time."""
+Layer = Callable[[Tensor], Tensor]
 
 
 class RAFT(IterativeNetwork):
@@ -73,89 +61,64 @@ class RAFT(IterativeNetwork):
         self.radius = radius
         self.unit_features = unit_features
 
-    def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
-        """Yield the kept iterations of `refinements`."""
-        for output in self.refinements(
-            pair.image1,
-            pair.features1,
-            pair.features2,
-            pair.classes,
-            pair.num_updates,
-            pair.flow_init,
-            pair.keep,
-            pair.recompute,
-        ):
-            yield Refinement(output[:, :2], occlusion=output[:, 2] if fixed_shape(output)[1] > 2 else None)
-
-    def refinements(
-        self,
-        image1: Float[Tensor, "B 3 P Q"],
-        features1: Float[Tensor, "B C h w"],
-        features2: Float[Tensor, "B C h w"],
-        classes: Sequence[Float[Tensor, "B K h w"]],
-        num_updates: int,
-        flow_init: Float[Tensor, "B 2 h w"] | None,
-        keep: Literal["all", "last"] | int,
-        again: RecomputeMode,
-    ) -> Iterator[Float[Tensor, "B D P Q"]]:
-        """Yield the flow of the padded frames after each kept iteration.
-
-        With the head `occlusion`, the last result has the occlusion logits as a third channel.
-        """
-        lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
-        checkpoint_outside_gru = partial(maybe_checkpoint, self, again != "nothing")
-        checkpoint_update = partial(maybe_checkpoint, self, again == "everything")
-        context = checkpoint_outside_gru(self.context_encoder, image1)
-        if self.label_conditioning is not None:
-            context = context + self.label_conditioning(*classes)
-        hidden, context = context.split(self.update_block.channels, dim=1)
-        hidden = torch.tanh(hidden)
-        constants = self.update_block.prepare(F.relu(context))
-        mask_kernels = {} if self.mask_head is None else prepare_all(self.mask_head, hidden)
-        occlusion_head = self._find_head("occlusion", OcclusionHead)
-        coords = cell_positions(features1)
-        flow = in_fast_format(torch.zeros_like(coords) if flow_init is None else flow_init.to(coords.dtype))
-
-        def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
-            hidden, delta_flow = self.update_block(hidden, constants, lookup(coords + flow), flow)
-            return hidden, flow + delta_flow
-
-        for updates_left in reversed(range(num_updates)):
-            # Detach the flow: no gradient through the lookup coordinates (as in RAFT).
-            hidden, flow = checkpoint_update(update, hidden, flow.detach())
-            if keep in ("all", num_updates - updates_left) or updates_left == 0:
-                coarse_output = STRIDE * flow
-                if updates_left == 0 and occlusion_head is not None:
-                    coarse_output = torch.cat([coarse_output, occlusion_head(hidden).to(flow.dtype)], dim=1)
-                yield checkpoint_outside_gru(self.upsample, coarse_output, hidden, mask_kernels)
-
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the matching features of an image, in full precision."""
         features = in_full_precision(self.feature_encoder(image))
         return F.normalize(features) * features.shape[1] ** 0.5 if self.unit_features else features
 
+    def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
+        """Update the flow at 1/8 resolution repeatedly, and yield it at full resolution (section 3.3)."""
+        lookup = make_lookup(
+            pair.features1, pair.features2, self.levels, self.radius, pair.num_updates, pair.correlation
+        )
+        coords = cell_positions(pair.features1)
+        hidden, context = self._encode_context(pair)
+        # These compute the same as the layers, but do the work that all iterations share only once.
+        update_block = self._for_iterations(self.update_block, context)
+        mask_head = self._for_iterations(self.mask_head, context)
+
+        @self._checkpoint_update(pair)
+        def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
+            correlation = lookup(coords + flow)
+            hidden, delta_flow = update_block(hidden, context, correlation, flow)
+            return hidden, flow + delta_flow
+
+        flow = pair.initial_flow()
+        for iteration in range(1, pair.num_updates + 1):
+            # Detach the flow: no gradient through the lookup coordinates (as in RAFT).
+            hidden, flow = update(hidden, flow.detach())
+            if pair.keeps(iteration):
+                yield self._read_out(pair, iteration, hidden, flow, mask_head)
+
     def upsample(
-        self, cells: Float[Tensor, "B C h w"], hidden: Float[Tensor, "B D h w"], kernels: Kernels
+        self, cells: Float[Tensor, "B C h w"], hidden: Float[Tensor, "B D h w"], mask_head: Layer | None
     ) -> Float[Tensor, "B C 8*h 8*w"]:
         """Upsample values from 1/8 to full resolution, with the same mask for all channels."""
-        if self.mask_head is None:
+        if mask_head is None:
             return upsample_bilinear(cells)
-        return (self._altered_upsampling or upsample_convex)(cells, self.mask_head(hidden, kernels))
+        return self._upsample_convex(cells, mask_head(hidden))
 
-    def _batches_small_frames(self, images: Tensor) -> bool:
-        if not has_cpu_kernel(images) or images[:, 0].numel() > SMALL_BATCH_PX:
-            return False
-        is_stock = type(self) is RAFT and getattr(self.features, "__func__", None) is _features_of_raft
-        return self.batches_frames and is_stock and ignores_batching(self.feature_encoder)
+    def _encode_context(self, pair: EncodedPair) -> tuple[Tensor, Tensor]:
+        """Compute the initial hidden state and the context from the first frame."""
+        encoded = self._checkpoint_end(pair, self.context_encoder, pair.image1)
+        if self.label_conditioning is not None:
+            encoded = encoded + self.label_conditioning(*pair.classes)
+        hidden, context = encoded.split(self.update_block.channels, dim=1)
+        return torch.tanh(hidden), F.relu(context)
 
-    def _feature_channels(self) -> int:
-        return output_channels(self.feature_encoder) or super()._feature_channels()
+    def _read_out(
+        self, pair: EncodedPair, iteration: int, hidden: Tensor, flow: Tensor, mask_head: Layer | None
+    ) -> Refinement:
+        """Upsample the flow. The last iteration also has the occlusion, if the network has that head."""
+        occlusion_head = self._find_head("occlusion", OcclusionHead)
+        if occlusion_head is None or iteration < pair.num_updates:
+            return Refinement(self._checkpoint_end(pair, self.upsample, STRIDE * flow, hidden, mask_head))
+        cells = torch.cat([STRIDE * flow, occlusion_head(hidden).to(flow.dtype)], dim=1)
+        pixels = self._checkpoint_end(pair, self.upsample, cells, hidden, mask_head)
+        return Refinement(pixels[:, :2], occlusion=pixels[:, 2])
 
     def _state_channels(self) -> tuple[int, int]:
         return self.update_block.channels
-
-
-_features_of_raft = RAFT.features
 
 
 def raft_large(correlation: CorrelationKind = "auto") -> RAFT:

@@ -1,7 +1,6 @@
 """SEA-RAFT: a simple, efficient and accurate RAFT (Wang, Lipson and Deng, ECCV 2024)."""
 
 from collections.abc import Iterator
-from functools import partial
 
 import torch
 from jaxtyping import Float
@@ -10,14 +9,13 @@ from torch import Tensor, nn
 from semraft.config import CorrelationKind
 from semraft.models.convnext_update import ConvNeXtUpdate
 from semraft.models.correlation import in_full_precision
-from semraft.models.encoder import STRIDE, Encoder, ResidualBlock, output_channels
-from semraft.models.fast.update import Kernels, run
+from semraft.models.encoder import STRIDE, Encoder, ResidualBlock
+from semraft.models.fast.update import prepare_layers
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.memory import maybe_checkpoint
 from semraft.models.refinement import EncodedPair, Refinement
-from semraft.models.update import MaskHead, MotionEncoder, upsample_convex
-from semraft.ops.kernels.conv2d import Convolution, in_fast_format, prepare_all
+from semraft.models.update import MaskHead, MotionEncoder
+from semraft.ops.kernels.conv2d import Convolution, in_fast_format
 
 WIDTH = 128
 """Number of channels of the hidden state, of the context and of the motion features."""
@@ -62,24 +60,27 @@ class SeaRAFT(IterativeNetwork):
 
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the initial flow and the flow of each iteration, as far as they are kept."""
-        checkpoint_ends = partial(maybe_checkpoint, self, pair.recompute != "nothing")
-        checkpoint_update = partial(maybe_checkpoint, self, pair.recompute == "everything")
-        encoded = checkpoint_ends(self.context_encoder, torch.cat([pair.image1, pair.image2], dim=1))
-        state = self.initial_state(encoded)
+        images = torch.cat([pair.image1, pair.image2], dim=1)
+        state = self.initial_state(self._checkpoint_end(pair, self.context_encoder, images))
         if self.label_conditioning is not None:
             state = state + self.label_conditioning(*pair.classes)
         hidden, context = map(in_fast_format, state.split(WIDTH, dim=1))
         lookup = pair.lookup(self.levels, self.radius)
-        constants = self.update_block.prepare(context)
-        kernels = prepare_all(self.flow_head, hidden) | prepare_all(self.mask_head, hidden)
+        update_block = self._for_iterations(self.update_block, context)
+        mask_head = self._for_iterations(self.mask_head, context)
+        flow_head = prepare_layers(self.flow_head, hidden)
         occlusion_head = self._find_head("occlusion", OcclusionHead)
 
         def read_head(hidden: Tensor) -> tuple[Tensor, Tensor]:
-            outputs = in_full_precision(run(self.flow_head, hidden, kernels))
+            outputs = in_full_precision(flow_head(hidden))
             return in_fast_format(outputs[:, :2]), outputs[:, 2:]
 
+        def upsample(cells: Tensor, hidden: Tensor) -> Tensor:
+            return self._upsample_convex(cells, mask_head(hidden))
+
+        @self._checkpoint_update(pair)
         def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-            hidden = self.update_block(hidden, constants, lookup(flow), flow)
+            hidden = update_block(hidden, context, lookup(flow), flow)
             change, mixture = read_head(hidden)
             return hidden, flow + change, mixture
 
@@ -89,19 +90,13 @@ class SeaRAFT(IterativeNetwork):
         for iteration in range(pair.num_updates + 1):
             if iteration > 0:
                 # Detach the flow: no gradient through the lookup coordinates (as in RAFT).
-                hidden, flow, mixture = checkpoint_update(update, hidden, flow.detach())
+                hidden, flow, mixture = update(hidden, flow.detach())
             if pair.keeps(iteration):
                 parts = [STRIDE * flow, mixture]
                 if iteration == pair.num_updates and occlusion_head is not None:
                     parts.append(occlusion_head(hidden).to(flow.dtype))
-                pixels = checkpoint_ends(self._upsample, torch.cat(parts, dim=1), hidden, kernels)
+                pixels = self._checkpoint_end(pair, upsample, torch.cat(parts, dim=1), hidden)
                 yield Refinement(pixels[:, :2], pixels[:, 2:6], pixels[:, 6] if len(parts) > 2 else None)
-
-    def _upsample(self, cells: Tensor, hidden: Tensor, kernels: Kernels) -> Tensor:
-        return (self._altered_upsampling or upsample_convex)(cells, self.mask_head(hidden, kernels))
-
-    def _feature_channels(self) -> int:
-        return output_channels(self.feature_encoder) or super()._feature_channels()
 
     def _state_channels(self) -> tuple[int, int]:
         return self.update_block.channels

@@ -1,8 +1,4 @@
-"""RAFT's update block, which maps correlation and flow to a flow update, and the upsampling of the flow.
-
-A layer's `_equations` are its forward pass, and an edit of them always takes effect. Until then, its base
-class computes the same values faster. `run(layers, x, kernels)` is `layers(x)` with prepared weights.
-"""
+"""RAFT's update block, which maps correlation and flow to a flow update, and the upsampling of the flow."""
 
 from itertools import pairwise
 
@@ -12,16 +8,9 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.models.encoder import STRIDE
-from semraft.models.fast.equations import has_fast_path, is_edited
-from semraft.models.fast.update import FastConvGRU, FastMotionEncoder, FastUpdateBlock, Kernels, run
-from semraft.models.fast.update import GateConstants as GateConstants
-from semraft.models.fast.update import UpdateConstants as UpdateConstants
-from semraft.ops.kernels.compiled import has_cpu_kernel
-from semraft.ops.kernels.conv2d import Convolution
-from semraft.ops.kernels.cpu import upsampling_numba
 
 
-class MotionEncoder(FastMotionEncoder):
+class MotionEncoder(nn.Module):
     """Encodes the correlation window and the current flow. The last two output channels are the flow."""
 
     def __init__(
@@ -32,29 +21,26 @@ class MotionEncoder(FastMotionEncoder):
         out_channels: int,
     ) -> None:
         super().__init__()
-        self.correlation = nn.Sequential(
-            Convolution(correlation_channels, correlation_widths[0], 1), nn.ReLU()
-        )
+        self.correlation = nn.Sequential(nn.Conv2d(correlation_channels, correlation_widths[0], 1), nn.ReLU())
         for widths in pairwise(correlation_widths):
-            self.correlation.extend([Convolution(*widths, 3), nn.ReLU()])
+            self.correlation.extend([nn.Conv2d(*widths, 3, padding=1), nn.ReLU()])
         self.flow = nn.Sequential(
-            Convolution(2, flow_widths[0], 7, reads_parts=True),
+            nn.Conv2d(2, flow_widths[0], 7, padding=3),
             nn.ReLU(),
-            Convolution(*flow_widths, 3),
+            nn.Conv2d(*flow_widths, 3, padding=1),
             nn.ReLU(),
         )
-        self.merge = Convolution(correlation_widths[-1] + flow_widths[1], out_channels - 2, 3)
+        self.merge = nn.Conv2d(correlation_widths[-1] + flow_widths[1], out_channels - 2, 3, padding=1)
         self.out_channels = out_channels
 
-    @has_fast_path
-    def _equations(
+    def forward(
         self, correlation: Float[Tensor, "B D h w"], flow: Float[Tensor, "B 2 h w"]
     ) -> Float[Tensor, "B M h w"]:
         features = torch.cat([self.correlation(correlation), self.flow(flow)], dim=1)
         return torch.cat([F.relu(self.merge(features)), flow], dim=1)
 
 
-class ConvGRU(FastConvGRU):
+class ConvGRU(nn.Module):
     """A convolutional gated recurrent unit (RAFT, section 3.3)."""
 
     def __init__(
@@ -62,12 +48,12 @@ class ConvGRU(FastConvGRU):
     ) -> None:
         super().__init__()
         self.channels = (hidden_channels, context_channels, motion_channels)
-        self.update_gate = Convolution(sum(self.channels), hidden_channels, kernel)
-        self.reset_gate = Convolution(sum(self.channels), hidden_channels, kernel)
-        self.candidate = Convolution(sum(self.channels), hidden_channels, kernel)
+        padding = (kernel[0] // 2, kernel[1] // 2)
+        self.update_gate = nn.Conv2d(sum(self.channels), hidden_channels, kernel, padding=padding)
+        self.reset_gate = nn.Conv2d(sum(self.channels), hidden_channels, kernel, padding=padding)
+        self.candidate = nn.Conv2d(sum(self.channels), hidden_channels, kernel, padding=padding)
 
-    @has_fast_path
-    def _equations(
+    def forward(
         self,
         hidden: Float[Tensor, "B H h w"],
         context: Float[Tensor, "B C h w"],
@@ -80,7 +66,7 @@ class ConvGRU(FastConvGRU):
         return hidden + update * (candidate - hidden)
 
 
-class UpdateBlock(FastUpdateBlock):
+class UpdateBlock(nn.Module):
     """A motion encoder, one ConvGRU per kernel size, and the head that predicts the flow update."""
 
     def __init__(
@@ -93,32 +79,29 @@ class UpdateBlock(FastUpdateBlock):
     ) -> None:
         super().__init__()
         self.channels = (hidden_channels, context_channels)
-        self.motion_encoder: MotionEncoder = motion_encoder
+        self.motion_encoder = motion_encoder
         self.recurrent_units = nn.ModuleList(
             ConvGRU(hidden_channels, context_channels, motion_encoder.out_channels, kernel)
             for kernel in kernels
         )
         self.flow_head = nn.Sequential(
-            Convolution(hidden_channels, head_width, 3),
+            nn.Conv2d(hidden_channels, head_width, 3, padding=1),
             nn.ReLU(),
-            Convolution(head_width, 2, 3),
+            nn.Conv2d(head_width, 2, 3, padding=1),
         )
 
     def forward(
         self,
         hidden: Float[Tensor, "B H h w"],
-        constants: UpdateConstants,
+        context: Float[Tensor, "B C h w"],
         correlation: Float[Tensor, "B D h w"],
         flow: Float[Tensor, "B 2 h w"],
     ) -> tuple[Float[Tensor, "B H h w"], Float[Tensor, "B 2 h w"]]:
-        """Return the new hidden state and the flow update, in units of 8 pixels.
-
-        `constants` is the result of `prepare(context)`.
-        """
-        motion = self.motion_encoder(correlation, flow, constants.kernels)
-        for unit, context in zip(self.recurrent_units, constants.units, strict=True):
-            hidden = unit(hidden, motion, context)
-        return hidden, run(self.flow_head, hidden, constants.kernels)
+        """Return the new hidden state and the flow update, in units of 8 pixels."""
+        motion = self.motion_encoder(correlation, flow)
+        for unit in self.recurrent_units:
+            hidden = unit(hidden, context, motion)
+        return hidden, self.flow_head(hidden)
 
 
 class MaskHead(nn.Module):
@@ -127,17 +110,17 @@ class MaskHead(nn.Module):
     def __init__(self, hidden_channels: int, width: int) -> None:
         super().__init__()
         self.layers = nn.Sequential(
-            Convolution(hidden_channels, width, 3),
+            nn.Conv2d(hidden_channels, width, 3, padding=1),
             nn.ReLU(),
-            Convolution(width, 9 * STRIDE**2, 1),
+            nn.Conv2d(width, 9 * STRIDE**2, 1),
         )
 
-    def forward(self, hidden: Float[Tensor, "B H h w"], kernels: Kernels) -> Float[Tensor, "B 576 h w"]:
+    def forward(self, hidden: Float[Tensor, "B H h w"]) -> Float[Tensor, "B 576 h w"]:
+        logits: Tensor = self.layers(hidden)
         # RAFT uses this factor to balance the gradients, and the public weights depend on it.
-        return 0.25 * run(self.layers, hidden, kernels)
+        return 0.25 * logits
 
 
-@has_fast_path
 def upsample_convex(
     cells: Float[Tensor, "B C h w"], mask: Float[Tensor, "B 576 h w"]
 ) -> Float[Tensor, "B C 8*h 8*w"]:
@@ -147,17 +130,13 @@ def upsample_convex(
     column). Neighbors outside the map are zero. Values are not scaled, so multiply a flow by 8 first (RAFT,
     appendix B).
     """
-    if has_cpu_kernel(cells) and not is_edited(upsample_convex):
-        return upsampling_numba.upsample_convex(cells, mask)
     batch, channels, height, width = cells.shape
     weights = mask.to(cells.dtype).reshape(batch, 1, 9, STRIDE**2, height * width).softmax(dim=2)
-    neighbours = F.unfold(cells, 3, padding=1).view(batch, channels, 9, 1, height * width)
-    pixels = (weights * neighbours).sum(dim=2)  # B C 64 hw
+    neighbors = F.unfold(cells, 3, padding=1).view(batch, channels, 9, 1, height * width)
+    pixels = (weights * neighbors).sum(dim=2)  # B C 64 hw
     return F.pixel_shuffle(pixels.view(batch, channels * STRIDE**2, height, width), STRIDE)
 
 
 def upsample_bilinear(cells: Float[Tensor, "B C h w"]) -> Float[Tensor, "B C 8*h 8*w"]:
     """Upsample bilinearly by 8 with aligned corners, as RAFT small was trained."""
-    if has_cpu_kernel(cells):
-        cells = cells.contiguous()  # In channels_last, two channels would leave most lanes of a vector idle.
-    return F.interpolate(cells, scale_factor=STRIDE, mode="bilinear", align_corners=True)
+    return F.interpolate(cells.contiguous(), scale_factor=STRIDE, mode="bilinear", align_corners=True)

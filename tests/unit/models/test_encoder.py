@@ -4,7 +4,8 @@ import pytest
 import torch
 from torch import nn
 
-from semraft.models.encoder import BottleneckBlock, Encoder, Norm, ResidualBlock, pad_to_multiple
+from semraft.models.conditioning import pad_to_multiple
+from semraft.models.encoder import BottleneckBlock, Encoder, Norm, ResidualBlock
 
 
 @pytest.mark.parametrize("block", [ResidualBlock, BottleneckBlock])

@@ -1,5 +1,6 @@
 """The written equations equal the fast paths, and an edit of them takes effect with any kernels."""
 
+import ast
 import functools
 import logging
 import re
@@ -12,19 +13,22 @@ import pytest
 import torch
 from torch.utils.checkpoint import checkpoint
 
-from semraft.models import convnext_update, correlation, encoder, update
+from semraft.models import convnext_update, correlation, encoder, raft, update
 from semraft.models.fast import equations
 from semraft.models.kernel_choice import use_kernels
 from tests.unit.models.networks import MODES, NETWORKS, assert_same, build, results
 
 EDITS = {
-    "ConvGRU._equations": (update, "tiny", "torch.tanh(", "F.relu("),
-    "MotionEncoder._equations": (update, "tiny", "F.relu(self.merge", "torch.cos(self.merge"),
+    "ConvGRU.forward": (update, "tiny", "torch.tanh(", "F.relu("),
+    "MotionEncoder.forward": (update, "tiny", "F.relu(self.merge", "torch.cos(self.merge"),
+    "UpdateBlock.forward": (update, "tiny", "self.flow_head(hidden)", "-self.flow_head(hidden)"),
+    "MaskHead.forward": (update, "tiny", "0.25 * logits", "25 * logits"),
     "upsample_convex": (update, "tiny", ".softmax(dim=2)", ".sigmoid()"),
-    "ResidualBlock._equations": (encoder, "tiny", "y + self.shortcut(x)", "y"),
-    "BottleneckBlock._equations": (encoder, "small", "y + self.shortcut(x)", "y"),
-    "Encoder._equations": (encoder, "tiny", "F.relu(self.stem_norm", "F.softplus(self.stem_norm"),
-    "ConvNeXtBlock._equations": (convnext_update, "sea-raft-s", "F.gelu(", "F.softplus("),
+    "ResidualBlock.forward": (encoder, "tiny", "y + self.shortcut(x)", "y"),
+    "BottleneckBlock.forward": (encoder, "small", "y + self.shortcut(x)", "y"),
+    "Encoder.forward": (encoder, "tiny", "F.relu(self.stem_norm", "F.softplus(self.stem_norm"),
+    "ConvNeXtBlock.forward": (convnext_update, "sea-raft-s", "F.gelu(", "F.softplus("),
+    "ConvNeXtUpdate.forward": (convnext_update, "sea-raft-s", "[hidden, context,", "[context, hidden,"),
     "all_pairs": (correlation, "tiny", "/ channels**0.5", "/ channels"),
     "pyramid": (correlation, "tiny", "pool_pyramid(all_pairs", "pool_pyramid(-all_pairs"),
     "pool_pyramid": (correlation, "tiny", "F.avg_pool2d", "F.max_pool2d"),
@@ -41,8 +45,7 @@ def edit_source(name, old, new, folder, monkeypatch):
     (folder / "edited.py").write_text(source.replace(old, new), "utf-8")
     owner, _, method = name.partition(".")
     edited = runpy.run_path(str(folder / "edited.py"))[owner]
-    home = "semraft.models.raft" if name == "upsample_convex" else module.__name__
-    monkeypatch.setattr(f"{home}.{name}", getattr(edited, method) if method else edited)
+    monkeypatch.setattr(f"{module.__name__}.{name}", getattr(edited, method) if method else edited)
 
 
 def test_the_fast_paths_belong_to_the_present_equations():
@@ -91,7 +94,7 @@ def test_an_edit_takes_effect_with_the_default_kernels(name, tmp_path, monkeypat
         assert_same(after, results(model, False))
 
 
-@pytest.mark.parametrize("name", ["ConvGRU._equations", "MotionEncoder._equations"])
+@pytest.mark.parametrize("name", ["ConvGRU.forward", "MotionEncoder.forward"])
 def test_an_edited_layer_works_beside_fast_ones_in_half_precision(name, tmp_path, monkeypatch):
     edit_source(name, *EDITS[name][2:], tmp_path, monkeypatch)
     with torch.autocast("cpu", torch.bfloat16):
@@ -100,18 +103,22 @@ def test_an_edited_layer_works_beside_fast_ones_in_half_precision(name, tmp_path
 
 
 def test_a_comment_is_not_an_edit_but_a_wrapper_is(tmp_path, monkeypatch):
-    edit_source("ConvGRU._equations", "  reset = ", "  # A note.\n        reset = ", tmp_path, monkeypatch)
-    assert not equations.is_edited(update.ConvGRU._equations)
-    assert equations.is_edited(functools.wraps(update.ConvGRU._equations)(lambda *_: None))
+    wrapper = functools.wraps(update.ConvGRU.forward)(lambda *_: None)
+    assert equations.is_edited(equations.has_fast_path(wrapper))
+    edit_source("ConvGRU.forward", "  reset = ", "  # A note.\n        reset = ", tmp_path, monkeypatch)
+    assert equations.digest_statements(update.ConvGRU.forward) == equations.DIGESTS["ConvGRU.forward"]
 
 
-def test_a_program_can_read_and_change_the_constants_under_plain_kernels():
-    unit = update.ConvGRU(4, 4, 4, (3, 3))
-    hidden, context, motion = torch.randn(3, 2, 4, 5, 6)
-    with use_kernels("plain"):
-        constants = unit.prepare(context)
-        closed = constants._replace(gates_share=constants.gates_share - 100)
-        torch.testing.assert_close(unit(hidden, motion, closed), hidden)
+def test_an_edited_layer_may_take_other_arguments(monkeypatch):
+    monkeypatch.setattr(update.MaskHead, "forward", lambda head, hidden, factor: factor * hidden)
+    assert raft.raft_tiny().mask_head(torch.ones(()), 3) == 3
+
+
+@pytest.mark.parametrize("module", [raft, update, encoder, convnext_update])
+def test_the_files_of_the_equations_import_no_fast_path(module):
+    nodes = ast.walk(ast.parse(Path(module.__file__).read_text("utf-8")))
+    imports = [ast.unparse(node) for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)]
+    assert [line for line in imports if re.search(r"\b(fast|kernels)\b", line)] == []
 
 
 def test_the_manual_edits_lines_that_exist():

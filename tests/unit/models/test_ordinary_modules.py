@@ -1,6 +1,7 @@
 """Every layer of every network behaves like an ordinary PyTorch module, although fast paths merge layers."""
 
 import copy
+import pickle
 from collections import defaultdict
 from functools import cache
 
@@ -14,6 +15,8 @@ import semraft
 from semraft.config.architectures import ARCHITECTURES
 from semraft.models import network
 from semraft.models.encoder import ResidualBlock
+from semraft.models.fast.attach import attach_fast_paths
+from semraft.models.update import ConvGRU
 from semraft.ops.kernels.conv2d import Convolution
 from tests.helpers import combinations_of
 from tests.unit.models.networks import MODES, NETWORKS, assert_same, build, original, results
@@ -173,9 +176,43 @@ def test_a_wrapped_encoder_or_head_is_called(arch):
     model = scaled(arch, by_weights)
     for name in ("feature_encoder", "context_encoder", "decoder", "occlusion_head"):
         setattr(model, name, Wrapper(getattr(model, name)))
+    model.update_block.motion_encoder = Wrapper(model.update_block.motion_encoder)
     assert_same(results(model, False), with_scaled_weights(arch, False))
     assert model.heads == original(arch).heads
     assert "decoder" in model.add_heads(["decoder"], 0).heads
+
+
+@pytest.mark.parametrize("is_half", [False, True])
+def test_a_recurrent_unit_can_be_replaced_by_a_subclass_with_other_equations(is_half):
+    class Closed(ConvGRU):
+        def forward(self, hidden, context, motion):
+            assert hidden.shape[1] == context.shape[1] == motion.shape[1] == 48
+            return hidden
+
+    model, expected = build("tiny"), build("tiny")
+    model.update_block.recurrent_units[0] = Closed(48, 48, 48, (3, 3))
+    expected.update_block.recurrent_units[0].update_gate.bias.data.fill_(-1000)
+    with torch.autocast("cpu", torch.bfloat16, enabled=is_half):
+        assert_same(results(model, False), results(expected, False))
+
+
+@pytest.mark.parametrize("is_in_place", [False, True])
+def test_a_hook_can_change_the_context_of_the_update_block(is_in_place):
+    def remove_context(_, inputs):
+        hidden, context, *others = inputs
+        return hidden, context.zero_() if is_in_place else 0 * context, *others
+
+    model, expected = build("tiny"), build("tiny")
+    model.update_block.register_forward_pre_hook(remove_context)
+    for layer in expected.update_block.recurrent_units[0].children():
+        layer.weight.data[:, 48:96] = 0
+    assert_same(results(model, False), results(expected, False))
+
+
+@NETWORKS
+def test_a_pickled_network_computes_the_same_bits(arch):
+    model = build(arch)
+    assert_same(results(pickle.loads(pickle.dumps(model)), False), results(model, False), tolerance=0)
 
 
 @MODES
@@ -194,7 +231,7 @@ def test_a_wrapped_encoder_or_head_is_called(arch):
     ],
 )
 def test_other_norms_and_settings_take_effect(norm, settings, trains, generator):
-    block = ResidualBlock(4, 4, 1, "none")
+    block = attach_fast_paths(ResidualBlock(4, 4, 1, "none"))
     block.norm1 = copy.deepcopy(norm)
     for name, value in settings.items():
         setattr(block.conv1, name, value)

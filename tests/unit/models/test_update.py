@@ -5,9 +5,11 @@ import torch
 from torch import Tensor
 from torch.nn import functional as F
 
+from semraft.models.fast import update as fast_update
+from semraft.models.fast.attach import attach_fast_paths
+from semraft.models.fast.update import prepare_gru, run_gru, with_prepared
 from semraft.models.raft import raft_tiny
 from semraft.models.update import ConvGRU, MaskHead, upsample_bilinear, upsample_convex
-from semraft.ops.kernels.conv2d import prepare_all
 
 
 @pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1)])
@@ -21,7 +23,9 @@ def test_recurrent_unit_is_the_plain_one(kernel: tuple[int, int], generator: tor
     update, reset = torch.sigmoid(unit.update_gate(everything)), torch.sigmoid(unit.reset_gate(everything))
     candidate = torch.tanh(unit.candidate(torch.cat([reset * hidden, context, motion], dim=1)))
     expected = (1 - update) * hidden + update * candidate
-    torch.testing.assert_close(unit(hidden, motion, unit.prepare(context)), expected)
+    torch.testing.assert_close(unit(hidden, context, motion), expected)
+    constants = prepare_gru(attach_fast_paths(unit), context)
+    torch.testing.assert_close(run_gru(hidden, motion, constants), expected)
 
 
 def test_half_precision_sees_fast_motion_as_float32_does() -> None:
@@ -36,10 +40,10 @@ def test_half_precision_sees_fast_motion_as_float32_does() -> None:
         with torch.no_grad(), torch.autocast("cpu", dtype=torch.bfloat16, enabled=half):
             constants = block.prepare(context)
             for moved in (flow, flow + 0.05):
-                motion = block.motion_encoder(seen, moved, constants.kernels)
+                motion = constants.motion_encoder(seen, moved)
                 encoded.append(motion[:, :46])
                 motion = torch.cat([encoded[0], motion[:, 46:]], dim=1)
-                states.append(block.recurrent_units[0](hidden.to(motion), motion, constants.units[0]))
+                states.append(run_gru(hidden.to(motion), motion, constants.units[0]))
         return [(after - before).float() for before, after in (encoded, states)]
 
     for found, exact in zip(answers(half=True), answers(half=False), strict=True):
@@ -52,7 +56,9 @@ def test_mask_head_is_damped() -> None:
     torch.manual_seed(0)
     head = MaskHead(6, 7)
     hidden = torch.randn(2, 6, 3, 4)
-    torch.testing.assert_close(head(hidden, prepare_all(head, hidden)), head.layers(hidden) / 4)
+    expected = head.layers(hidden) / 4
+    torch.testing.assert_close(head(hidden), expected)
+    torch.testing.assert_close(with_prepared(attach_fast_paths(head), hidden)(hidden), expected)
 
 
 def convex_in_loops(cells: Tensor, mask: Tensor) -> Tensor:
@@ -114,7 +120,7 @@ def test_compiled_upsampling_is_the_plain_one(
     try:
         for dtype in (torch.float32, torch.float64):
             leaves = tuple(value.to(dtype).requires_grad_() for value in (cells, mask))
-            fine = upsample_convex(*leaves)
+            fine = fast_update.upsample_convex(*leaves)
             results.append((fine, *torch.autograd.grad(fine, leaves, weights.to(dtype))))
     finally:
         torch.set_num_threads(used)

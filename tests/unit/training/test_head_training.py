@@ -93,8 +93,8 @@ def test_a_decoder_that_learns_on_reduced_frames_records_their_height(log2_scale
 @pytest.mark.parametrize(("along", "calls"), [("truth", 0), ("prediction", 1)])
 def test_the_iterations_run_only_for_a_loss_that_reads_them(along, calls, monkeypatch):
     seen = []
-    refinements = RAFT.refinements
-    monkeypatch.setattr(RAFT, "refinements", lambda *given: seen.append(1) or refinements(*given))
+    refine = RAFT.refine
+    monkeypatch.setattr(RAFT, "refine", lambda *given: seen.append(1) or refine(*given))
     take_step(with_only(ALONE, "segmentation:1", f"temporal-consistency:1,along={along}"))
     assert len(seen) == calls
 

@@ -1,6 +1,6 @@
 """The fast paths of SEA-RAFT's update block."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, cast
 
 import numpy as np
@@ -9,22 +9,26 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.models.fast.equations import runs_as_written
-from semraft.models.fast.update import Kernels
+from semraft.models.convnext_update import ConvNeXtBlock, ConvNeXtUpdate
+from semraft.models.fast.equations import has_fast_path, is_edited
+from semraft.models.fast.update import takes_prepared, with_prepared
 from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.conv2d import (
     Convolution,
     Kernel,
+    computed_in,
     convolve,
     has_float32_kernels,
     has_same_padding,
     is_plain_convolution,
     prepare,
-    prepare_all,
 )
 from semraft.ops.kernels.cpu import convnext_numba
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import fixed_shape
+
+for _layer in (ConvNeXtBlock, ConvNeXtUpdate):
+    has_fast_path(_layer.forward)
 
 
 class BlockConstants(NamedTuple):
@@ -37,88 +41,95 @@ class BlockConstants(NamedTuple):
     """The same for the CPU kernel, if that can be used."""
 
 
-class FastConvNeXtBlock(nn.Module):
-    """Runs a `ConvNeXtBlock` on the concatenation of several inputs.
+def prepare_block(block: nn.Module, like: Float[Tensor, "B _ h w"]) -> BlockConstants | None:
+    """Prepare a block's weights for all iterations of a pair, or return None if the block must be called.
 
-    The last three layers are linear, so `prepare` multiplies them into one matrix, which has a third of the
-    rows of `contract`.
+    The last three layers are linear, so they are multiplied into one matrix, which has a third of the rows of
+    `contract`.
     """
+    if not is_plain(block, ConvNeXtBlock) or is_edited(ConvNeXtBlock.forward) or not _has_plain_layers(block):
+        return None
+    to_hidden = cast(Convolution, block.to_hidden)
+    with without_autocast(like.device):
+        scaled = to_hidden.weight.flatten(1) * block.scale
+        weight, bias = scaled @ block.contract.weight, scaled @ block.contract.bias
+    fused = None
+    has_whole_vectors = not any(size % convnext_numba.STEP for size in fixed_shape(scaled))
+    if has_whole_vectors and has_float32_kernels(weight) and not torch.is_grad_enabled():
+        last = torch.cat([weight, to_hidden.weight.flatten(1)], dim=1)
+        last_bias = bias + cast(Tensor, to_hidden.bias)
+        fused = convnext_numba.arrange_weights(block.depthwise, block.norm, block.expand, last, last_bias)
+    return BlockConstants(
+        prepare(block.expand.weight[..., None, None], block.expand.bias, like),
+        prepare(weight[..., None, None], bias, like),
+        to_hidden.prepare(like),
+        fused,
+    )
 
-    depthwise: nn.Conv2d
-    norm: nn.LayerNorm
-    expand: nn.Linear
-    contract: nn.Linear
-    scale: nn.Parameter
-    to_hidden: Convolution
 
-    def _equations(self, x: Tensor) -> Tensor:
-        raise NotImplementedError  # The subclass in `models` holds the equations.
-
-    def prepare(self, like: Float[Tensor, "B _ h w"]) -> BlockConstants | None:
-        """Prepare the weights for all iterations of a pair, or return None if the layers must be called."""
-        if runs_as_written(type(self)._equations) or not self._has_plain_layers():
-            return None
-        with without_autocast(like.device):
-            scaled = self.to_hidden.weight.flatten(1) * self.scale
-            weight, bias = scaled @ self.contract.weight, scaled @ self.contract.bias
-        fused = None
-        has_whole_vectors = not any(size % convnext_numba.STEP for size in fixed_shape(scaled))
-        if has_whole_vectors and has_float32_kernels(weight) and not torch.is_grad_enabled():
-            last = torch.cat([weight, self.to_hidden.weight.flatten(1)], dim=1)
-            last_bias = bias + cast(Tensor, self.to_hidden.bias)
-            fused = convnext_numba.arrange_weights(self.depthwise, self.norm, self.expand, last, last_bias)
-        return BlockConstants(
-            prepare(self.expand.weight[..., None, None], self.expand.bias, like),
-            prepare(weight[..., None, None], bias, like),
-            self.to_hidden.prepare(like),
-            fused,
+def _has_plain_layers(block: ConvNeXtBlock) -> bool:
+    """Return whether all layers are plain and have the settings of a new block."""
+    return (
+        is_plain(block.depthwise, nn.Conv2d)
+        and is_plain(block.norm, nn.LayerNorm)
+        and is_plain(block.expand, nn.Linear)
+        and is_plain(block.contract, nn.Linear)
+        and is_plain_convolution(block.to_hidden)
+        and has_same_padding(block.depthwise)
+        and fixed_shape(block.depthwise.weight)[1:] == (1, 7, 7)
+        and block.to_hidden.kernel_size == (1, 1)
+        and block.expand.out_features == 4 * block.to_hidden.out_channels
+        and all(
+            layer.bias is not None for layer in (block.depthwise, block.norm, block.expand, block.contract)
         )
+    )
 
-    def _has_plain_layers(self) -> bool:
-        """Return whether all layers are plain and have the settings of a new block."""
-        return (
-            type(self).__base__ is FastConvNeXtBlock
-            and is_plain(self, type(self))  # A hook of the block may compute `scale`, as pruning does.
-            and is_plain(self.depthwise, nn.Conv2d)
-            and is_plain(self.norm, nn.LayerNorm)
-            and is_plain(self.expand, nn.Linear)
-            and is_plain(self.contract, nn.Linear)
-            and is_plain_convolution(self.to_hidden)
-            and has_same_padding(self.depthwise)
-            and fixed_shape(self.depthwise.weight)[1:] == (1, 7, 7)
-            and self.to_hidden.kernel_size == (1, 1)
-            and self.expand.out_features == 4 * self.to_hidden.out_channels
-            and all(
-                layer.bias is not None for layer in (self.depthwise, self.norm, self.expand, self.contract)
-            )
-        )
 
-    def forward(self, parts: Sequence[Tensor], constants: BlockConstants | None) -> Float[Tensor, "B H h w"]:
-        if constants is not None and constants.fused is not None:
-            return convnext_numba.apply_block(parts, constants.fused, self.norm.eps)
-        x = torch.cat(list(parts), dim=1)
-        if constants is None:
-            return self._equations(x)
-        mixed = self.norm(self.depthwise(x).permute(0, 2, 3, 1))
-        expanded = F.gelu(convolve(mixed.permute(0, 3, 1, 2), constants.expand))
-        return convolve(x, constants.from_input) + convolve(expanded, constants.from_expanded)
+def run_block(
+    block: ConvNeXtBlock, parts: Sequence[Tensor], constants: BlockConstants
+) -> Float[Tensor, "B H h w"]:
+    """Compute a block's output for the concatenation of several inputs."""
+    if constants.fused is not None:
+        return convnext_numba.apply_block(parts, constants.fused, block.norm.eps)
+    x = torch.cat(list(parts), dim=1)
+    mixed = block.norm(block.depthwise(x).permute(0, 2, 3, 1))
+    expanded = F.gelu(convolve(mixed.permute(0, 3, 1, 2), constants.expand))
+    return convolve(x, constants.from_input) + convolve(expanded, constants.from_expanded)
 
 
 class ConvNeXtConstants(NamedTuple):
     """The values that all iterations of a pair share."""
 
-    context: Tensor
-    kernels: Kernels
+    motion_encoder: Callable[..., Tensor]
     blocks: list[BlockConstants | None]
 
 
-class FastConvNeXtUpdate(nn.Module):
-    """Prepares the layers of a `ConvNeXtUpdate`."""
+class FastConvNeXtUpdate(ConvNeXtUpdate):
+    """The fast path of a `ConvNeXtUpdate`."""
 
-    motion_encoder: nn.Module
-    blocks: nn.ModuleList
+    def prepare(self, like: Float[Tensor, "B _ h w"]) -> ConvNeXtConstants:
+        """Prepare the weights for all iterations of a pair."""
+        blocks = [prepare_block(block, like) for block in self.blocks]
+        return ConvNeXtConstants(with_prepared(self.motion_encoder, like), blocks)
 
-    def prepare(self, context: Float[Tensor, "B C h w"]) -> ConvNeXtConstants:
-        """Compute the constants of a pair from its context features."""
-        blocks = [block.prepare(context) for block in cast(Iterable[FastConvNeXtBlock], self.blocks)]
-        return ConvNeXtConstants(context, prepare_all(self.motion_encoder, context), blocks)
+    def forward(
+        self,
+        hidden: Float[Tensor, "B H h w"],
+        context: Float[Tensor, "B C h w"],
+        correlation: Float[Tensor, "B D h w"],
+        flow: Float[Tensor, "B 2 h w"],
+        *,
+        prepared: ConvNeXtConstants | None = None,
+    ) -> Float[Tensor, "B H h w"]:
+        if prepared is None:
+            return super().forward(hidden, context, correlation, flow)
+        motion = prepared.motion_encoder(correlation, flow)
+        if computed_in(flow).itemsize == 2:
+            # A layer norm cannot read the flow's remainder, which a fast motion encoder appends.
+            motion = motion[:, :-4] if takes_prepared(self.motion_encoder) else motion.to(computed_in(flow))
+        for block, constants in zip(self.blocks, prepared.blocks, strict=True):
+            if constants is None:
+                hidden = block(torch.cat([hidden, context, motion], dim=1))
+            else:
+                hidden = run_block(cast(ConvNeXtBlock, block), (hidden, context, motion), constants)
+        return hidden

@@ -7,7 +7,8 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.models.fast.equations import runs_as_written
+from semraft.models.encoder import BottleneckBlock, Encoder, ResidualBlock
+from semraft.models.fast.equations import has_fast_path, is_edited, runs_as_written
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import Convolution, convolve_once, is_plain_convolution, suits_fused
 from semraft.ops.kernels.cpu.convolution.epilogue import RESIDUAL
@@ -115,61 +116,64 @@ def _rectified_sum(y: Float[Tensor, "B C H W"], other: Float[Tensor, "B C H W"])
     return F.relu(y + other if keeps_input else y.add_(other), inplace=True)
 
 
-class FastResidualBlock(nn.Module):
-    """Runs a `ResidualBlock`."""
+for _layer in (ResidualBlock, BottleneckBlock, Encoder):
+    has_fast_path(_layer.forward)
 
-    conv1: nn.Conv2d
-    norm1: nn.Module
-    conv2: nn.Conv2d
-    norm2: nn.Module
-    shortcut: nn.Module
 
-    def _equations(self, x: Tensor) -> Tensor:
-        raise NotImplementedError  # The subclass in `models` holds the equations.
+class FastResidualBlock(ResidualBlock):
+    """The fast path of a `ResidualBlock`."""
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
-        if runs_as_written(type(self)._equations):
-            return self._equations(x)
+        if runs_as_written(ResidualBlock.forward):
+            return super().forward(x)
         y = conv_norm_relu(x, self.conv1, self.norm1)
         return _end_block(y, self.conv2, self.norm2, x, self.shortcut)
 
 
-class FastBottleneckBlock(nn.Module):
-    """Runs a `BottleneckBlock`."""
-
-    conv1: nn.Conv2d
-    norm1: nn.Module
-    conv2: nn.Conv2d
-    norm2: nn.Module
-    conv3: nn.Conv2d
-    norm3: nn.Module
-    shortcut: nn.Module
-
-    def _equations(self, x: Tensor) -> Tensor:
-        raise NotImplementedError  # The subclass in `models` holds the equations.
+class FastBottleneckBlock(BottleneckBlock):
+    """The fast path of a `BottleneckBlock`."""
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
-        if runs_as_written(type(self)._equations):
-            return self._equations(x)
+        if runs_as_written(BottleneckBlock.forward):
+            return super().forward(x)
         y = conv_norm_relu(x, self.conv1, self.norm1)
         y = conv_norm_relu(y, self.conv2, self.norm2)
         return _end_block(y, self.conv3, self.norm3, x, self.shortcut)
 
 
-class FastEncoder(nn.Module):
-    """Runs an `Encoder`."""
-
-    stem: nn.Conv2d
-    stem_norm: nn.Module
-    stages: nn.Sequential
-    project: nn.Conv2d
-
-    def _equations(self, image: Tensor) -> Tensor:
-        raise NotImplementedError  # The subclass in `models` holds the equations.
+class FastEncoder(Encoder):
+    """The fast path of an `Encoder`."""
 
     def forward(self, image: Float[Tensor, "B _ H W"]) -> Float[Tensor, "B C h w"]:
-        if runs_as_written(type(self)._equations):
-            return self._equations(image)
+        if runs_as_written(Encoder.forward):
+            return super().forward(image)
         x = conv_norm_relu(image, self.stem, self.stem_norm)
         features: Tensor = self.project(self.stages(x))
         return features
+
+
+def output_channels(encoder: nn.Module) -> int | None:
+    """Return the width of an encoder's features, or None if only running the encoder can show it."""
+    if (
+        is_plain(encoder, FastEncoder)
+        and is_plain_convolution(encoder.project)
+        and not is_edited(Encoder.forward)
+    ):
+        return encoder.project.out_channels
+    return None
+
+
+def ignores_batching(encoder: nn.Module) -> bool:
+    """Return whether no layer, hook or edit can tell one batch of two frames from two calls."""
+    kind = type(encoder)
+    if kind in (FastEncoder, FastResidualBlock, FastBottleneckBlock):
+        is_known = not is_edited(cast(type[nn.Module], kind.__base__).forward)
+    else:
+        is_known = kind in (Convolution, nn.InstanceNorm2d, nn.Identity, nn.Sequential)
+    is_stateless = not encoder.__dict__.get("track_running_stats")
+    return (
+        is_known
+        and is_stateless
+        and is_plain(encoder, kind)
+        and all(map(ignores_batching, encoder.children()))
+    )

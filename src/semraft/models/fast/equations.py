@@ -16,13 +16,16 @@ from semraft.system.notices import inform
 Equations = TypeVar("Equations", bound=Callable[..., Any])
 
 DIGESTS = {
-    "ConvGRU._equations": "c48ee0100f92",
-    "MotionEncoder._equations": "fb37df02a6d3",
-    "upsample_convex": "aebdfba195dd",
-    "ResidualBlock._equations": "9ffa1772b4b1",
-    "BottleneckBlock._equations": "878c29455efa",
-    "Encoder._equations": "c5057e9ef9b6",
-    "ConvNeXtBlock._equations": "f4b0b34620f4",
+    "ConvGRU.forward": "c48ee0100f92",
+    "MotionEncoder.forward": "fb37df02a6d3",
+    "UpdateBlock.forward": "3c11d5a70b02",
+    "MaskHead.forward": "d490aa1d3f37",
+    "upsample_convex": "7c36e6ddd6cd",
+    "ResidualBlock.forward": "9ffa1772b4b1",
+    "BottleneckBlock.forward": "878c29455efa",
+    "Encoder.forward": "c5057e9ef9b6",
+    "ConvNeXtBlock.forward": "f4b0b34620f4",
+    "ConvNeXtUpdate.forward": "ffcd6f7efb0d",
     "all_pairs": "545b45690313",
     "pyramid": "d546efd8ce1d",
     "pool_pyramid": "9eb70072caa0",
@@ -30,16 +33,29 @@ DIGESTS = {
 }
 """The `digest_statements` of what the fast paths compute. Change a digest only with its fast path."""
 
+_unedited: list[Callable[..., Any]] = []
+"""The functions that have a fast path and are as they were published."""
+
 
 def has_fast_path(equations: Equations) -> Equations:
-    """Allow a fast path to replace a function, unless its statements were edited. It is not wrapped."""
-    try:
-        is_known = digest_statements(equations) == DIGESTS.get(equations.__qualname__)
-    except OSError:  # A bundled application has no source to edit.
-        is_known = True
-    # A flag would pass to a user's wrapper, because `functools.wraps` copies the attributes.
-    equations.__dict__["unedited"] = equations if is_known else None
+    """Allow a fast path to replace a function, unless its statements were edited. It is not changed."""
+    if is_built_in(equations):
+        try:
+            is_known = digest_statements(equations) == DIGESTS.get(equations.__qualname__)
+        except OSError:  # A bundled application has no source to edit.
+            is_known = True
+        if is_known:
+            _unedited.append(equations)
     return equations
+
+
+def is_built_in(function: object) -> bool:
+    """Return whether semraft has defined a function or method. The tests wrap it in a check of its types."""
+    # `functools.wraps` would copy `__module__` to a user's wrapper.
+    module: str = getattr(function, "__globals__", {}).get("__name__", "")
+    if module.startswith("jaxtyping."):
+        return is_built_in(getattr(function, "__wrapped__", None))
+    return module.startswith("semraft.")
 
 
 def digest_statements(function: Callable[..., Any]) -> str:
@@ -53,7 +69,7 @@ def digest_statements(function: Callable[..., Any]) -> str:
 
 def is_edited(equations: Callable[..., Any]) -> bool:
     """Return whether a function was edited, overridden or replaced, and report that once."""
-    if getattr(equations, "unedited", None) is equations:
+    if any(equations is known for known in _unedited):
         return False
     if not torch.compiler.is_compiling():
         _report_edit(getattr(equations, "__qualname__", type(equations).__name__))

@@ -4,15 +4,19 @@ In half precision, every convolution reads the flow split by `in_parts`, because
 px to whole pixels.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple, cast
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, NamedTuple, cast
 
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.models.fast.equations import is_edited, runs_as_written
+from semraft.models import update
+from semraft.models.fast.equations import has_fast_path, is_built_in, is_edited, runs_as_written
+from semraft.models.update import ConvGRU, MaskHead, MotionEncoder, UpdateBlock
+from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import (
     Kernel,
     computed_in,
@@ -26,14 +30,19 @@ from semraft.ops.kernels.conv2d import (
     prepare_all,
     suits_fused,
 )
+from semraft.ops.kernels.cpu import upsampling_numba
 from semraft.ops.kernels.cpu.convolution.epilogue import BLEND, GATES
 from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish
 from semraft.ops.kernels.cpu.unrolled import LANES
 from semraft.ops.kernels.plain_layers import is_plain
-from semraft.ops.kernels.switch import fixed_shape, has_observing_mode
+from semraft.ops.kernels.switch import fixed_shape
 
 Kernels = Mapping[nn.Module, Kernel]
 """Maps each plain convolution to its prepared weights (see `prepare_all`)."""
+
+for _layer in (MotionEncoder, ConvGRU, UpdateBlock, MaskHead):
+    has_fast_path(_layer.forward)
+has_fast_path(update.upsample_convex)
 
 
 def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Float[Tensor, "B D h w"]:
@@ -52,27 +61,49 @@ def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Flo
     return x
 
 
-class FastMotionEncoder(nn.Module):
-    """Runs a `MotionEncoder`. In half precision, the flow at the end of its output takes six channels."""
+def prepare_layers(layers: nn.Module, like: Float[Tensor, "B _ h w"]) -> Callable[[Tensor], Tensor]:
+    """Return a function that applies a sequence of layers to maps of this size, with prepared weights."""
+    return partial(run, layers, kernels=prepare_all(layers, like))
 
-    correlation: nn.Sequential
-    flow: nn.Sequential
-    merge: nn.Conv2d
 
-    def _equations(self, correlation: Tensor, flow: Tensor) -> Tensor:
-        raise NotImplementedError  # The subclass in `models` holds the equations.
+def takes_prepared(layer: object) -> bool:
+    """Return whether calling a layer runs its fast path, which takes prepared weights. It may have hooks."""
+    kind: Any = type(layer)
+    if not kind.__module__.startswith("semraft.models.fast.") or "forward" in layer.__dict__:
+        return False
+    equations = kind.__base__.forward
+    return not runs_as_written(equations) and (torch.compiler.is_compiling() or is_built_in(kind.forward))
+
+
+def with_prepared(layer: Any, context: Float[Tensor, "B C h w"]) -> Any:
+    """Return a function that calls a layer of the iterations with its constants for a pair.
+
+    Anything that has no fast path is returned as it is.
+    """
+    return partial(layer, prepared=layer.prepare(context)) if takes_prepared(layer) else layer
+
+
+class FastMotionEncoder(MotionEncoder):
+    """The fast path of a `MotionEncoder`. In half precision, the flow in its output takes six channels."""
+
+    def prepare(self, like: Float[Tensor, "B _ h w"]) -> Kernels:
+        """Prepare the weights for all iterations of a pair."""
+        return prepare_all(self, like)
 
     def forward(
-        self, correlation: Float[Tensor, "B D h w"], flow: Float[Tensor, "B 2 h w"], kernels: Kernels
+        self,
+        correlation: Float[Tensor, "B D h w"],
+        flow: Float[Tensor, "B 2 h w"],
+        *,
+        prepared: Kernels | None = None,
     ) -> Float[Tensor, "B M h w"]:
-        if runs_as_written(type(self)._equations):
-            motion = self._equations(correlation, flow)
-            return torch.cat([motion[:, :-2].to(computed_in(flow)), in_parts(motion[:, -2:])], dim=1)
-        parts = in_parts(flow)
-        seen = run(self.correlation, correlation, kernels)
-        moved = run(self.flow, parts if self._reads_parts(kernels) else flow, kernels)
-        if self.merge in kernels:
-            merged = convolve((seen, moved), kernels[self.merge], rectify=True)
+        if prepared is None:
+            return super().forward(correlation, flow)
+        parts = in_parts(in_fast_format(flow))
+        seen = run(self.correlation, correlation, prepared)
+        moved = run(self.flow, parts if self._reads_parts(prepared) else flow, prepared)
+        if self.merge in prepared:
+            merged = convolve((seen, moved), prepared[self.merge], rectify=True)
         else:
             merged = F.relu(self.merge(torch.cat([seen, moved], dim=1)))
         return torch.cat([merged, parts], dim=1)
@@ -93,80 +124,51 @@ class GateConstants(NamedTuple):
     candidate_share: Tensor
 
 
-class _ConstantsWithContext(GateConstants):
-    """The constants under plain kernels. The equations read the context, but a subclass may read the rest."""
+def prepare_gru(unit: nn.Module, context: Float[Tensor, "B C h w"]) -> GateConstants | None:
+    """Compute a ConvGRU's constants for a pair, or return None if the unit must be called.
 
-    context: Tensor
-
-
-class FastConvGRU(nn.Module):
-    """Runs a `ConvGRU`.
-
-    A convolution is linear in its input channels, and the context is the same in every iteration. The
-    context's contribution to the three convolutions, including the biases, is therefore computed once by
-    `prepare` and added in each iteration.
+    A convolution is linear in its input channels, and the context is the same in every iteration. Its
+    contribution to the three convolutions, including the biases, is therefore computed once.
     """
+    if not is_plain(unit, ConvGRU) or is_edited(ConvGRU.forward):
+        return None
+    convolutions = (unit.update_gate, unit.reset_gate, unit.candidate)
+    if not all(map(is_plain_convolution, convolutions)):
+        return None
+    if any(layer.kernel_size != unit.candidate.kernel_size for layer in convolutions):
+        return None
+    weight = torch.cat([convolution.weight for convolution in convolutions])
+    bias = torch.cat([convolution.bias for convolution in convolutions if convolution.bias is not None])
+    of_hidden, of_context, of_motion = torch.split(weight, list(unit.channels), dim=1)
+    share = convolve_once(context, of_context, bias)
+    of_features, of_flow = torch.split(of_motion, [unit.channels[2] - 2, 2], dim=1)
+    changing = torch.cat([of_hidden, of_features, for_parts(of_flow, context)], dim=1)
+    gates = 2 * unit.channels[0]
+    return GateConstants(
+        prepare(changing[:gates], None, context),
+        in_fast_format(share[:, :gates]),
+        prepare(changing[gates:], None, context),
+        in_fast_format(share[:, gates:]),
+    )
 
-    channels: tuple[int, int, int]
-    update_gate: nn.Conv2d
-    reset_gate: nn.Conv2d
-    candidate: nn.Conv2d
 
-    def _equations(self, hidden: Tensor, context: Tensor, motion: Tensor) -> Tensor:
-        raise NotImplementedError  # The subclass in `models` holds the equations.
-
-    def prepare(self, context: Float[Tensor, "B C h w"]) -> GateConstants | Tensor:
-        """Compute the constants of a pair. If the layers must be called, that is the context itself."""
-        if is_edited(type(self)._equations):
-            return context
-        if has_observing_mode() and type(self).__base__ is FastConvGRU:  # It would count the unused share.
-            return context
-        convolutions = (self.update_gate, self.reset_gate, self.candidate)
-        if not all(map(is_plain_convolution, convolutions)):
-            return context
-        if any(layer.kernel_size != self.candidate.kernel_size for layer in convolutions):
-            return context
-        weight = torch.cat([convolution.weight for convolution in convolutions])
-        bias = torch.cat([convolution.bias for convolution in convolutions if convolution.bias is not None])
-        of_hidden, of_context, of_motion = torch.split(weight, list(self.channels), dim=1)
-        share = convolve_once(context, of_context, bias)
-        of_features, of_flow = torch.split(of_motion, [self.channels[2] - 2, 2], dim=1)
-        changing = torch.cat([of_hidden, of_features, for_parts(of_flow, context)], dim=1)
-        gates = 2 * self.channels[0]
-        constants = GateConstants(
-            prepare(changing[:gates], None, context),
-            in_fast_format(share[:, :gates]),
-            prepare(changing[gates:], None, context),
-            in_fast_format(share[:, gates:]),
-        )
-        if runs_as_written(type(self)._equations) and not torch.compiler.is_compiling():
-            constants = _ConstantsWithContext(*constants)
-            constants.context = context
-        return constants
-
-    def forward(
-        self,
-        hidden: Float[Tensor, "B H h w"],
-        motion: Float[Tensor, "B M h w"],
-        constants: GateConstants | Tensor,
-    ) -> Float[Tensor, "B H h w"]:
-        constants = getattr(constants, "context", constants)
-        if isinstance(constants, Tensor):
-            # Only prepared weights can read the remainder of `in_parts`.
-            return self._equations(hidden, constants, motion[:, : self.channels[2]])
-        if _suits_epilogues(hidden, motion, constants):
-            gates = _finish((hidden, motion), constants.gates, GATES, constants.gates_share, hidden)
-            update, reset_hidden = gates.chunk(2, dim=1)
-            operands = constants.candidate_share, hidden, update
-            return _finish((reset_hidden, motion), constants.candidate, BLEND, *operands)
-        gates = convolve((hidden, motion), constants.gates) + constants.gates_share
-        update, reset = torch.sigmoid(gates).chunk(2, dim=1)
-        candidate = convolve((reset * hidden, motion), constants.candidate) + constants.candidate_share
-        return torch.lerp(hidden, torch.tanh(candidate), update)
+def run_gru(
+    hidden: Float[Tensor, "B H h w"], motion: Float[Tensor, "B M h w"], constants: GateConstants
+) -> Float[Tensor, "B H h w"]:
+    """Compute a ConvGRU's new state. The flow at the end of `motion` has been split by `in_parts`."""
+    if _suits_epilogues(hidden, motion, constants):
+        gates = _finish((hidden, motion), constants.gates, GATES, constants.gates_share, hidden)
+        update_gate, reset_hidden = gates.chunk(2, dim=1)
+        operands = constants.candidate_share, hidden, update_gate
+        return _finish((reset_hidden, motion), constants.candidate, BLEND, *operands)
+    gates = convolve((hidden, motion), constants.gates) + constants.gates_share
+    update_gate, reset = torch.sigmoid(gates).chunk(2, dim=1)
+    candidate = convolve((reset * hidden, motion), constants.candidate) + constants.candidate_share
+    return torch.lerp(hidden, torch.tanh(candidate), update_gate)
 
 
 def _suits_epilogues(hidden: Tensor, motion: Tensor, constants: GateConstants) -> bool:
-    """Return whether the convolutions can apply the gates. A subclass may have replaced any constant."""
+    """Return whether the convolutions can apply the gates."""
     gates, gates_share, candidate, candidate_share = constants
     if gates.spectrum is None or candidate.spectrum is None or torch.is_grad_enabled():
         return False
@@ -186,21 +188,70 @@ def _finish(parts: tuple[Tensor, Tensor], kernel: Kernel, kind: int, *operands: 
 
 
 class UpdateConstants(NamedTuple):
-    """The values that all iterations of a pair share: prepared weights and each ConvGRU's constants."""
+    """The values that all iterations of a pair share. `units` holds for this `context` only."""
 
-    kernels: Kernels
-    units: list[GateConstants | Tensor]
+    context: Tensor
+    motion_encoder: Callable[..., Tensor]
+    units: list[GateConstants | None]
+    flow_head: Callable[[Tensor], Tensor]
 
 
-class FastUpdateBlock(nn.Module):
-    """Prepares the layers of an `UpdateBlock`."""
-
-    motion_encoder: nn.Module
-    recurrent_units: nn.ModuleList
-    flow_head: nn.Sequential
+class FastUpdateBlock(UpdateBlock):
+    """The fast path of an `UpdateBlock`."""
 
     def prepare(self, context: Float[Tensor, "B C h w"]) -> UpdateConstants:
         """Compute the constants of a pair from its context features."""
-        units = [unit.prepare(context) for unit in cast(Iterable[FastConvGRU], self.recurrent_units)]
-        kernels = prepare_all(self.motion_encoder, context) | prepare_all(self.flow_head, context)
-        return UpdateConstants(kernels, units)
+        # A hook that precedes the call could change the context in place.
+        is_constant = not self._forward_pre_hooks
+        return UpdateConstants(
+            context,
+            with_prepared(self.motion_encoder, context),
+            [prepare_gru(unit, context) if is_constant else None for unit in self.recurrent_units],
+            prepare_layers(self.flow_head, context),
+        )
+
+    def forward(
+        self,
+        hidden: Float[Tensor, "B H h w"],
+        context: Float[Tensor, "B C h w"],
+        correlation: Float[Tensor, "B D h w"],
+        flow: Float[Tensor, "B 2 h w"],
+        *,
+        prepared: UpdateConstants | None = None,
+    ) -> tuple[Float[Tensor, "B H h w"], Float[Tensor, "B 2 h w"]]:
+        if prepared is None or context is not prepared.context:
+            return super().forward(hidden, context, correlation, flow)
+        motion = split_motion = prepared.motion_encoder(correlation, flow)
+        if computed_in(flow).itemsize == 2:
+            if takes_prepared(self.motion_encoder):
+                motion = motion[:, :-4]  # Only prepared weights can read the remainder of `in_parts`.
+            else:
+                split_motion = torch.cat([motion[:, :-2].to(computed_in(flow)), in_parts(motion[:, -2:])], 1)
+        for unit, constants in zip(self.recurrent_units, prepared.units, strict=True):
+            if constants is None:
+                hidden = unit(hidden, context, motion)
+            else:
+                hidden = run_gru(hidden, split_motion, constants)
+        return hidden, prepared.flow_head(hidden)
+
+
+class FastMaskHead(MaskHead):
+    """The fast path of a `MaskHead`."""
+
+    def prepare(self, like: Float[Tensor, "B _ h w"]) -> Kernels:
+        """Prepare the weights for all iterations of a pair."""
+        return prepare_all(self, like)
+
+    def forward(
+        self, hidden: Float[Tensor, "B H h w"], *, prepared: Kernels | None = None
+    ) -> Float[Tensor, "B 576 h w"]:
+        return super().forward(hidden) if prepared is None else 0.25 * run(self.layers, hidden, prepared)
+
+
+def upsample_convex(
+    cells: Float[Tensor, "B C h w"], mask: Float[Tensor, "B 576 h w"]
+) -> Float[Tensor, "B C 8*h 8*w"]:
+    """Compute `update.upsample_convex`, with the CPU's kernel if that can be used."""
+    if has_cpu_kernel(cells) and not is_edited(update.upsample_convex):
+        return upsampling_numba.upsample_convex(cells, mask)
+    return update.upsample_convex(cells, mask)
