@@ -33,7 +33,9 @@ def normalized_range(image: Tensor) -> Literal["", "-1..1", "0..1"]:
 def has_scaled_levels(image: Tensor) -> bool:
     """Return whether an image consists of many gray levels divided by 255, as `ToTensor` returns them."""
     levels = 255 * image.float()
-    return bool((levels - levels.round()).abs().max() < 1e-3) and len(levels.round().unique()) >= MIN_LEVELS
+    return (
+        bool((levels - levels.round()).abs().max() < 1e-3) and len(torch.unique(levels.round())) >= MIN_LEVELS
+    )
 
 
 def describe_range(name: str, value_range: str) -> str:
