@@ -21,7 +21,7 @@ PREDICT = "predict frames --out out"
 def frames(tmp_path, monkeypatch):
     """Write five frames, and boxes for every second one. Jobs stop before their first pair."""
 
-    def stop(job):
+    def stop(job, done):
         raise ValueError("stopped")
 
     monkeypatch.setattr(Job, "_check", stop)
