@@ -33,8 +33,6 @@ def has_own_form(path: Path, kind: Kind) -> bool:
             case "weights":
                 is_converted = re.match(_CHECKPOINT, content) and b"X\x04\0\0\0step" not in content
                 return bool(is_converted or re.match(_SAFETENSORS, content))
-            case "graph":
-                return content.startswith(b"PK") and b"semraft." in content and b"FlowOfFrames" in content
             case "camera":
                 return _is_camera(content)
             case "report":
