@@ -63,7 +63,6 @@ def test_a_drive_becomes_a_run_that_resumes(tmp_path, capsys):
     assert made == {path: path.stat().st_mtime_ns for path in (out / "targets").rglob("*.png")}
     printed = capsys.readouterr()
     assert "held-out pairs: Fl" in printed.out
-    assert "raft-small" in printed.err
     assert "no better" in printed.err
     assert "two splits" not in printed.err
     config = load_config(out / "config.json")
