@@ -11,7 +11,7 @@ Each cause is considered after certain symptoms:
   saturated upsampling that has no other cause.
 - `too-little-training`: no set is clearly better than zero flow, and training is stable.
 - `validation-differs`: a validation set gets worse or does not beat zero flow.
-- `overfitting`: a validation set gets worse.
+- `overfitting`: a validation set gets worse, and the training error does not.
 - `too-few-refinements`: `refinements-undone`.
 - `hard-batches`: a spike or a rise.
 - `half-precision`: an unstable training error.

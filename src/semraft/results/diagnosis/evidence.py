@@ -202,6 +202,17 @@ def share(record: Record, term: str) -> Iterator[Fact]:
         yield Fact(text, bool(shares_pct.max() > HEAVY_SHARE_PCT))
 
 
+def loss_share(record: Record, term: str) -> Iterator[Fact]:
+    """Report a term's part of the loss in the first batches, if its gradient has not been measured."""
+    _, weights, values, flow_losses = with_truth(record.pulse, f"weight_{term}", f"value_{term}", "flow_loss")
+    weighted = (weights * values)[:SPIKE_LINES].sum()
+    if weighted > 0 and not len(record.health.known(f"share_pct_{term}")[0]):
+        share_pct = float(100 * weighted / (weighted + flow_losses[:SPIKE_LINES].sum()))
+        yield Fact(
+            f"{term} has {share_pct:.0f}% of the loss in the first batches", share_pct > HEAVY_SHARE_PCT
+        )
+
+
 def floor(record: Record, term: str) -> Iterator[Fact]:
     """Report whether a term is lower on the prediction than on the ground truth."""
     measured = lines_with_floor(record.health, record.pulse, term)

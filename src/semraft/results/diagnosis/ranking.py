@@ -20,6 +20,7 @@ from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 from semraft.runs.evidence import DIVERGENCE
+from semraft.runs.outcome import BROKEN
 from semraft.runs.schema import TRAIN_SUFFIX
 
 
@@ -140,7 +141,7 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
         dead = findings.get("dead-term")
         cause = findings.get("term-too-heavy") or findings.get("term-biased")
         # A term that has flattened the flow has reached its minimum, where it has no gradient either.
-        if dead and not (cause and cause.first_step <= dead.first_step):
+        if dead and "term-too-heavy" not in findings:
             yield "dead-term", [Fact(dead.evidence, True)], term, False
         if cause:
             # The finding already states the term's gradient fraction and its value on the ground truth.
@@ -155,6 +156,8 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
             yield "term-too-heavy", [], term, False
         else:
             heavy = list(evidence.share(record, term))
+            if verdict.outcome.kind in BROKEN and any(fact.supports for fact in evidence.floor(record, term)):
+                heavy += evidence.loss_share(record, term)
             facts = [Fact(finding.evidence, True) for finding in findings.values()]
             dominates = bool(verdict.symptoms) and any(fact.supports for fact in heavy)
             facts += [*heavy, *evidence.floor(record, term), *agreement]
@@ -183,11 +186,15 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
         if (split := _split_of(symptom)) in record.validation and not _is_in_domain(record, split)
     ]
     onset = next((symptom.first_step for symptom in unstable if symptom.name != "oversized-updates"), None)
+    recovery = list(evidence.recovery(record, onset))
+    if verdict.outcome.knows_training and (seen(DIVERGENCE) or verdict.outcome.kind == "collapsed"):
+        worse = failed = []
+        stable = recovery = [Fact("the run fails on its fixed training pairs too", False)]
     return {
         "rate-too-high": _rate_too_high(record, verdict, unstable, [*seen("worse-than-start"), *above_floor]),
         "too-little-training": _too_little_training(record, above_floor, unstable),
         "hasty-start": _facts_of(seen("inactive-context")) or list(evidence.active_context(record)),
-        "hard-batches": list(evidence.recovery(record, onset)),
+        "hard-batches": recovery,
         "half-precision": _if(bool(unstable), evidence.numeric_precision(record)),
         "overfitting": list(_overfitting(record, worse)) if worse else stable,
         "validation-differs": list(_differs(record, failed)) if failed else stable,

@@ -1,6 +1,6 @@
 """The text that ends a study and fits on one screen: the answer, one table and the warnings."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 
 from semraft.metrics import split_metric_name
@@ -25,20 +25,21 @@ def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
     if note := numbers.get("note"):
         lines.append(wrap(note, "Note:     "))
     if shown := select_rows(table_rows(numbers)):
-        with_intervals = _has_room_for_intervals(shown)
+        titles = numbers["split_titles"]
+        with_intervals = _has_room_for_intervals(shown, titles)
         legend = " ".join(_legend(numbers, shown, with_intervals))
         notes = footnotes(entry.get("remark", "") for entry in shown)
-        lines += ["", align(_cells(shown, with_intervals), to_left=True), *notes, "", wrap(legend)]
+        lines += ["", align(_cells(shown, titles, with_intervals), to_left=True), *notes, "", wrap(legend)]
     lines += [wrap(text, "! ") for text in warning_texts(runs, numbers)]
     return "\n".join(lines)
 
 
-def _has_room_for_intervals(entries: Sequence[Entry]) -> bool:
-    table = align(_cells(entries, with_intervals=True), to_left=True)
+def _has_room_for_intervals(entries: Sequence[Entry], titles: Mapping[str, str]) -> bool:
+    table = align(_cells(entries, titles, with_intervals=True), to_left=True)
     return max(map(len, table.splitlines())) <= WIDTH
 
 
-def _cells(entries: Sequence[Entry], with_intervals: bool) -> list[list[str]]:
+def _cells(entries: Sequence[Entry], titles: Mapping[str, str], with_intervals: bool) -> list[list[str]]:
     """Return the rows of the table. Each validation set has a heading, because its metrics may differ."""
     rows: list[list[str]] = []
     for split, group in groupby(entries, key=lambda entry: entry["split"]):
@@ -46,7 +47,7 @@ def _cells(entries: Sequence[Entry], with_intervals: bool) -> list[list[str]]:
         metrics = _metrics(split_entries)
         if rows:
             rows.append([])
-        rows.append([f"on {split}", "against", *map(metric_label, metrics)])
+        rows.append([f"on {titles.get(split, split)}", "against", *map(metric_label, metrics)])
         for entry in split_entries:
             texts = {change["metric"]: _cell(change, with_intervals) for change in stated_changes(entry)}
             rows.append([entry["variant"], entry["against"], *(texts.get(name, "-") for name in metrics)])

@@ -20,6 +20,7 @@ from semraft.system.quoting import split_command
 from tests.unit.results.diagnosis.made_runs import (
     CONFIG,
     ONSET,
+    fixed_pairs,
     health,
     pulse,
     set_from,
@@ -32,6 +33,21 @@ HEALTHY = [line | {"zero_flow_epe": 4.0} for line in validation([2.0, 1.8, 1.7, 
 
 def named(found: Diagnosis, name: str) -> RankedCause:
     return next(cause for cause in found.causes if cause.name == name)
+
+
+def test_a_short_divergence_is_blamed_on_its_heavy_term_and_not_on_overfitting(tmp_path: Path) -> None:
+    """The run has ended before its gradients were measured per term."""
+    errors = [1.0, 2.0, 3.0, 4.0, 4.0, 4.0, 4.0]
+    run = write_run(
+        tmp_path / "run",
+        pulses=set_from(pulse(), 1, weight_matching=200.0, value_matching=0.1),
+        healths=[{"step": 1, "floor_matching": 0.3, "value_matching": 0.1}],
+        metrics=[line | {"split": "world-val"} for line in fixed_pairs(errors)],
+        fixed=fixed_pairs(errors),
+    )
+    found = diagnose(run)
+    assert found.likely[0].title == "term too heavy (matching)"
+    assert {"overfitting", "validation-differs"} <= {cause.name for cause in found.ruled_out}
 
 
 def test_a_healthy_run_has_no_suspected_cause(tmp_path: Path) -> None:

@@ -108,13 +108,13 @@ def test_a_step_that_moved_no_weight_leaves_its_line(run: Path, state: TrainingS
 
 def test_ranges_are_of_the_training_alone(run: Path, state: TrainingState) -> None:
     monitor = monitor_of(run, state, replace(CONFIG, health_every=2))
-    image = torch.rand(1, 3, 64, 64)
+    image = 5 * torch.rand(1, 3, 64, 64).round()
     seen = []
     for step in (1, 2, 3):
         state.model.train()
         state.model(image, image, 1)
         state.model.eval()
-        state.model(255 * image, image, 1)
+        state.model(51 * image, image, 1)
         seen.append({name: value.tolist() for name, value in monitor.ranges._largest.items()})
         observe(monitor, step, 1.0, gradients=separated(state))
     assert [found.keys() for found in seen] == [
