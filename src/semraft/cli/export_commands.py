@@ -13,6 +13,7 @@ from semraft.runs.outputs.checks import require_writable
 from semraft.system.notices import inform, warn
 
 MIX_FRAC = 0.7
+FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".png", ".npz", ".npy")
 
 
 def convert(
@@ -26,19 +27,30 @@ def convert(
 ) -> None:
     """Convert weights to another layout or file format, and verify that the flow does not change.
 
+    A flow file is drawn in the Middlebury colors instead, as in `semraft convert a.flo a.png`.
+
     With --mix-with, write a weighted mean of two networks. Weights that were fine-tuned on synthetic data
     stay more accurate on real frames if they are mixed with the weights that they started from.
 
     Args:
         source: A name that `semraft weights` lists, or a weights file or training checkpoint from semraft,
-            the authors of RAFT or SEA-RAFT, torchvision, ptlflow or Hugging Face.
-        out: The file to write: .pth, .pt or .safetensors.
+            the authors of RAFT or SEA-RAFT, torchvision, ptlflow or Hugging Face. Or a flow file.
+        out: The file to write: .pth, .pt or .safetensors, and for a flow file .png or .jpg.
         layout: The naming scheme of the tensors: semraft, princeton (the authors' code of RAFT and
             SEA-RAFT) or torchvision.
         mix_with: Weights of the same architecture to mix with, given in the same way as the source.
         mix_frac: The fraction of the --mix-with weights in the mean, from 0 to 1.
         drop_heads: Remove the decoder and the occlusion head, also from the --mix-with weights.
     """
+    if Path(source).suffix.lower() in FLOW_SUFFIXES:
+        if mix_with or drop_heads or layout != "semraft":
+            raise ValueError(f"{source} is a flow file: omit --layout, --mix-with and --drop-heads")
+        require_writable(out, "image", source)
+        from semraft.export.flow_image import draw_flow_file
+
+        draw_flow_file(Path(source), out)
+        print(f"image: {out}")
+        return
     require_writable(out, "weights", source, mix_with)
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")

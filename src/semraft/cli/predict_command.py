@@ -126,8 +126,8 @@ def predict(
     image gets NAME_labels.png and NAME_overlay.png.
 
     Args:
-        inputs: Two images, a folder of frames, one or more videos, or a folder of videos. The numbers in the
-            file names give the order of the frames. A weights file or a run folder may come first.
+        inputs: Two images, a folder of frames or its files, one or more videos, or a folder of videos. The
+            numbers in the file names order the frames. A weights file or a run folder may come first.
         out: The folder to write to. It is optional with --overlay.
         overlay: Write a video (.mp4, .webm or .avi) that shows the flow over the frames and outlines moving
             objects. The outputs of heads get their own panels. With several videos, the name of each is added

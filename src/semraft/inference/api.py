@@ -84,6 +84,7 @@ def predict(
         model: A network from `load`, or any module whose `forward(image1, image2, num_updates)` takes RGB
             tensors in 0..255 and returns a list of flows (B, 2, H, W).
         image1: A path, a Pillow image, an RGB array (H, W, 3), or an RGB tensor (3, H, W) or (B, 3, H, W).
+            Gray and RGBA images are converted.
             The values are uint8, or floats in 0..255, which are rounded. The pairs of a batch are predicted
             one after another.
         image2: The second image, of the same size.

@@ -52,7 +52,10 @@ class PillowImage(Protocol):
 
 
 AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
-"""An RGB array (H, W, 3) or tensor (3, H, W) or (B, 3, H, W) in 0..255, a path, or a Pillow image."""
+"""An RGB array (H, W, 3) or tensor (3, H, W) or (B, 3, H, W) in 0..255, a path, or a Pillow image.
+
+Gray images with or without a channel axis, and RGBA images, are converted as their files are.
+"""
 
 
 def to_image_pairs(
@@ -76,6 +79,7 @@ def to_images(name: str, image: object, max_side: int | None = None) -> list[Ima
         pixels = read_image(os.fspath(image), upright=True)
         _require_size(name, pixels.shape[:2], max_side)
         return [pixels]
+    image = _to_rgb(image)
     if isinstance(image, Tensor):
         has_levels = image.dtype == torch.uint8 or image.is_floating_point()
         if not has_levels or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):
@@ -105,6 +109,16 @@ def to_images(name: str, image: object, max_side: int | None = None) -> list[Ima
     # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
     copy = np.array(image, image.dtype.newbyteorder("="), order="C")
     return [copy if copy.dtype == np.uint8 else _to_gray_levels(name, torch.from_numpy(copy)).numpy()]
+
+
+def _to_rgb(image: object) -> object:
+    """Repeat the channel of a gray array or tensor, or drop the alpha channel. Anything else stays."""
+    if isinstance(image, np.ndarray) and image.ndim >= 2 and image.shape[2:] in ((), (1,), (4,)):
+        return np.broadcast_to(np.atleast_3d(image)[..., :3], (*image.shape[:2], 3))
+    if isinstance(image, Tensor) and image.ndim >= 2 and image.shape[-3:-2] in ((), (1,), (4,)):
+        planes = image[None] if image.ndim == 2 else image[..., :3, :, :]
+        return planes.expand(*planes.shape[:-3], 3, -1, -1)
+    return image
 
 
 def _require_size(name: str, size: tuple[int, ...], max_side: int | None) -> None:

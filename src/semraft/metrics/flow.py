@@ -69,7 +69,7 @@ Division = tuple[str | None, ...]
 
 
 def evaluate_flow(
-    flow: Flow | TensorLike, flow_gt: Flow | TensorLike, valid: Mask | TensorLike
+    flow: Flow | TensorLike, flow_gt: Flow | TensorLike, valid: Mask | TensorLike | None = None
 ) -> dict[str, float]:
     """Score a flow against the ground truth on the valid pixels.
 
@@ -79,7 +79,8 @@ def evaluate_flow(
     Args:
         flow: The prediction in pixels, as an array (H, W, 2) or a tensor (2, H, W) or (B, 2, H, W).
         flow_gt: The ground truth, in one of the same forms.
-        valid: A bool mask (H, W) or (B, H, W). With tensors it may also be a float mask.
+        valid: A bool mask (H, W) or (B, H, W). With tensors it may also be a float mask. Default: all
+            pixels, as for a dense ground truth.
 
     Returns:
         `epe` in pixels; `1px`, `3px` and `5px`, the fractions of pixels with an error below that threshold;
@@ -93,6 +94,9 @@ def evaluate_flow(
         >>> semraft.evaluate_flow(torch.zeros(2, 4, 6), flow_gt, torch.ones(4, 6))["epe"]
         5.0
     """
+    if valid is None:
+        shape = np.shape(flow_gt)
+        valid = np.ones((*shape[:-3], *shape[-2:]) if isinstance(flow_gt, TensorLike) else shape[:-1], bool)
     arrays: tuple[Any, Any, Any] = flow, flow_gt, valid
     if any(isinstance(value, TensorLike) for value in arrays):
         arrays = _to_arrays(*arrays)

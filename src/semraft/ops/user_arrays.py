@@ -23,14 +23,17 @@ MIN_RAMP_FRAC = 0.15
 
 
 def flow_to_image(
-    flow: np.ndarray | Tensor, valid: np.ndarray | Tensor | None = None, max_px: float | None = None
+    flow: np.ndarray | Tensor | tuple[np.ndarray, np.ndarray],
+    valid: np.ndarray | Tensor | None = None,
+    max_px: float | None = None,
 ) -> Any:
     """Convert a flow to an RGB image in the Middlebury color code.
 
     The hue shows the direction and the saturation shows the length. Zero flow is white.
 
     Args:
-        flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
+        flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels, or the result of
+            `read_flow`.
         valid: A mask (H, W) or (B, H, W). Invalid and non-finite pixels are black, and so are pixels with
             a component above 1e9, which is Middlebury's mark for unknown flow.
         max_px: The length that gets full saturation. Default: the largest in the batch, and at least 1 px.
@@ -46,6 +49,9 @@ def flow_to_image(
         >>> semraft.flow_to_image(flow)[:, 0, 0].tolist()
         [255, 0, 0]
     """
+    if isinstance(flow, tuple):
+        flow, stored_valid = flow
+        valid = stored_valid if valid is None else valid
     flows = _to_batch("flow", flow, channels=2).detach().float().cpu()
     batch, _, height, width = flows.shape
     mask = None if valid is None else _to_masks(valid, flow).cpu().reshape(-1, width).numpy()

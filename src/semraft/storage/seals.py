@@ -11,7 +11,7 @@ import re
 from pathlib import Path
 from typing import BinaryIO, Literal, NamedTuple
 
-Kind = Literal["camera", "graph", "list", "overlay", "report", "scores", "submission", "weights"]
+Kind = Literal["camera", "graph", "image", "list", "overlay", "report", "scores", "submission", "weights"]
 """What an output file holds. An output replaces only a file of its own kind."""
 
 HEAD_BYTES = 2**25

@@ -80,11 +80,11 @@ def test_predict_refines_as_often_as_the_weights_were_validated_with(rng: np.ran
     [
         np.zeros((70, 93, 3), np.uint16),
         np.full((70, 93, 3), np.nan),
-        np.zeros((70, 93), np.uint8),
+        np.zeros((70, 93, 2), np.uint8),
         np.zeros((3, 70, 93), np.uint8),
         torch.zeros(70, 93, 3),
     ],
-    ids=["16 bits", "NaN", "grey", "channels first", "tensor"],
+    ids=["16 bits", "NaN", "two channels", "channels first", "tensor"],
 )
 def test_images_that_are_no_pictures_are_refused(
     model: torch.nn.Module, rng: np.random.Generator, image: object

@@ -97,3 +97,29 @@ def test_the_limits_apply_to_the_size_that_max_side_leaves():
     assert to_images("image1", strip, max_side=1000)[0].shape == strip.shape
     with pytest.raises(ValueError, match="33534x64"):  # No side is reduced below 64 px.
         to_images("image1", strip[:64], max_side=1000)
+
+
+def test_gray_and_rgba_images_equal_their_rgb_images():
+    gray = frame(0)[..., 1]
+    rgba = np.dstack([frame(0), gray])
+    plane = torch.tensor(gray)
+    for image in (gray, gray[..., None], np.float32(gray), plane, plane[None], plane[None, None]):
+        np.testing.assert_array_equal(to_images("a", image), [np.dstack([gray] * 3)])
+    for image in (rgba, torch.tensor(rgba).permute(2, 0, 1), torch.tensor(rgba).permute(2, 0, 1)[None]):
+        np.testing.assert_array_equal(to_images("a", image), [frame(0)])
+
+
+@pytest.mark.parametrize("name", ["a.flo", "a.npy"])
+def test_a_tensor_can_be_written_drawn_and_scored(name, tmp_path, rng):
+    flow = rng.normal(size=(5, 7, 2)).astype(np.float32)
+    valid = flow[..., 0] > 0
+    tensor = torch.tensor(flow, requires_grad=True).permute(2, 0, 1)
+    for given in ((tensor, torch.tensor(valid)), (tensor[None], torch.tensor(valid)[None].float())):
+        assert semraft.write_flow(tmp_path / name, *given) == valid.sum()
+        stored = semraft.read_flow(tmp_path / name)
+        np.testing.assert_equal(stored, (flow * valid[..., None] + 0, valid))
+    np.testing.assert_array_equal(semraft.flow_to_image(stored), semraft.flow_to_image(flow, valid))
+    with pytest.raises(ValueError, match="one pair"):
+        semraft.write_flow(tmp_path / name, torch.stack([tensor, tensor]))
+    for truth in (flow + np.float32([3, 4]), tensor[None] + torch.tensor([3, 4]).view(2, 1, 1)):
+        assert semraft.evaluate_flow(flow, truth)["epe"] == pytest.approx(5)

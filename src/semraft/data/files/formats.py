@@ -13,6 +13,7 @@ from typing import Any, Literal, get_args
 
 import numpy as np
 from jaxtyping import Bool, Float, Float32
+from torch import Tensor
 
 from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
@@ -106,24 +107,25 @@ def read_flow(
 
 def write_flow(
     path: Path | str,
-    flow: Float[np.ndarray, "H W C"],
-    valid: Bool[np.ndarray, "H W"] | None = None,
+    flow: Float[np.ndarray, "H W C"] | Tensor,
+    valid: Bool[np.ndarray, "H W"] | Tensor | None = None,
     encoding: Encoding | None = None,
 ) -> int:
-    """Write flow of shape `(H, W, 2)`, and return the number of pixels that were written as valid.
+    """Write a flow, and return the number of pixels that were written as valid.
 
-    The formats .flo, .flo5 and .pfm store float32 exactly. A KITTI PNG is accurate to 1/128 px. A Virtual
-    KITTI PNG is accurate to (W - 1) / 65535 px in u and (H - 1) / 65535 px in v. A VIPER .npz file stores
-    float16, which is accurate to 1/8 px below 512 px.
+    The formats .flo, .flo5, .pfm and .npy store float32 exactly. A KITTI PNG is accurate to 1/128 px. A
+    Virtual KITTI PNG is accurate to (W - 1) / 65535 px in u and (H - 1) / 65535 px in v. A VIPER .npz file
+    stores float16, which is accurate to 1/8 px below 512 px.
 
     Flow that the format cannot represent is written as invalid, because clipping would falsify it. The limits
     are -512 to 511.984 px for KITTI, W - 1 and H - 1 for Virtual KITTI, and 65504 px for float16. Invalid
-    pixels are marked with 1e10 in .flo, with NaN in .flo5, .pfm and .npz, and with a third channel of 0 in
-    PNG files.
+    pixels are marked with 1e10 in .flo, with a third channel of 0 in PNG files, and with NaN in the other
+    formats.
 
     Args:
         path: The file to write, which is replaced if it exists. Its suffix selects the format.
-        flow: The flow in pixels, with u to the right and v down.
+        flow: The flow in pixels, with u to the right and v down, as an array (H, W, 2) or a tensor (2, H, W)
+            or (1, 2, H, W).
         valid: The pixels whose flow is known. Default: all pixels with finite flow.
         encoding: `kitti` or `virtual-kitti`. Required for PNG files.
 
@@ -138,12 +140,15 @@ def write_flow(
     path = user_path(path)
     flow, valid = _check_flow(flow, valid)
     match suffix := path.suffix.lower():
-        case ".flo" | ".flo5" | ".pfm":
+        case ".flo" | ".flo5" | ".pfm" | ".npy":
             valid &= _largest_component(flow) <= UNKNOWN_FLOW_PX
             flow[~valid] = 1e10 if suffix == ".flo" else np.nan  # The array is a copy.
             if suffix == ".flo":
                 size = struct.pack("<ii", *reversed(valid.shape))
                 write_bytes(path, b"".join([b"PIEH", size, np.ascontiguousarray(flow, "<f4").data]))
+            elif suffix == ".npy":
+                with atomic_write(path) as stream:
+                    np.save(stream, flow)
             elif suffix == ".pfm":
                 write_pfm(path, np.dstack([flow, np.zeros(valid.shape, np.float32)]))
             else:
@@ -168,7 +173,7 @@ def write_flow(
                 np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
         case _:
             raise ValueError(
-                f"{path}: flow can be written as .flo, .flo5, .pfm, .png or .npz, not {path.suffix!r}"
+                f"{path}: flow can be written as .flo, .flo5, .pfm, .png, .npz or .npy, not {path.suffix!r}"
             )
     return int(valid.sum())
 
@@ -297,12 +302,18 @@ def _largest_component(flow: Float[np.ndarray, "H W 2"]) -> Float[np.ndarray, "H
 
 
 def _check_flow(
-    flow: Float[np.ndarray, "H W C"], valid: Bool[np.ndarray, "H W"] | None
+    flow: np.ndarray | Tensor, valid: np.ndarray | Tensor | None
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+    if isinstance(flow, Tensor):
+        if flow.shape[:-2] not in ((2,), (1, 2)):
+            raise ValueError(f"flow: shape {tuple(flow.shape)}, expected the tensor (2, H, W) of one pair")
+        flow = flow.detach().float().cpu().reshape(flow.shape[-3:]).permute(1, 2, 0).numpy()
+    if isinstance(valid, Tensor):
+        valid = ((valid.squeeze(0) if valid.ndim == 3 else valid).float() >= 0.5).cpu().numpy()
     arrays: dict[str, object] = {"flow": flow} if valid is None else {"flow": flow, "valid": valid}
     for name, array in arrays.items():
         if not isinstance(array, np.ndarray):
-            raise ValueError(f"{name}: expected a NumPy array, got {type(array).__name__}")
+            raise ValueError(f"{name}: expected a NumPy array or a tensor, got {type(array).__name__}")
     if flow.ndim != 3 or flow.shape[2] != 2 or flow.size == 0:
         raise ValueError(f"flow: shape {flow.shape}, expected (H, W, 2)")
     finite = np.isfinite(flow[..., 0]) & np.isfinite(flow[..., 1])

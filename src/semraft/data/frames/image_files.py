@@ -1,5 +1,6 @@
 """Name, pair and read the frames that are stored as image files."""
 
+import os
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -24,7 +25,8 @@ from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import WHOLE, Cut
 from semraft.sample import DamagedFile, Image
-from semraft.system.notices import option
+from semraft.storage.paths import absolute_path
+from semraft.system.notices import join_some, option
 
 _ORDERED_WORDS = (
     ("before pre prev previous earlier old", "cur curr current now", "after post next later new"),
@@ -59,6 +61,10 @@ def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
     if labels:
         example = labels[0].relative_to(folder)
         notices.append(f"skipped {len(labels)} images that hold labels or measurements, such as {example}")
+    return _name_below(folder, frames)
+
+
+def _name_below(folder: Path, frames: Sequence[Path]) -> dict[Path, str]:
     stems = {path: path.relative_to(folder).with_suffix("").as_posix() for path in frames}
     counts = Counter(stems.values())
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
@@ -67,7 +73,38 @@ def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
 def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> FramePairs:
     """Pair the selected frames of each sequence in a folder, and report gaps and unpaired frames."""
     pair_source = FramePairs(frames=0, count=0)
-    names = name_frames(folder, pair_source.notices)
+    return _pair_frames(pair_source, folder, name_frames(folder, pair_source.notices), frames_per_s, cut)
+
+
+def listed_pairs(files: Sequence[Path], frames_per_s: float | None, cut: Cut = WHOLE) -> FramePairs:
+    """Pair some image files as if their folder held no others.
+
+    Their numbers order them, because a shell lists frame 10 before frame 9.
+
+    Raises:
+        ValueError: The names do not number consecutive frames.
+    """
+    folder = common_folder(files)
+    names = _name_below(folder, sorted(set(map(absolute_path, files))))
+    pair_source = _pair_frames(FramePairs(frames=0, count=0), folder, names, frames_per_s, cut)
+    if not pair_source.count:
+        raise ValueError(
+            f"the names of {join_some(files, 3)} do not number consecutive frames: pass two images, or "
+            "number the files"
+        )
+    require_order(pair_source)
+    return pair_source
+
+
+def common_folder(files: Sequence[Path]) -> Path:
+    """Return the lowest folder that holds all of some files."""
+    return Path(os.path.commonpath([absolute_path(file).parent for file in files]))
+
+
+def _pair_frames(
+    pair_source: FramePairs, folder: Path, names: dict[Path, str], frames_per_s: float | None, cut: Cut
+) -> FramePairs:
+    """Fill `pair_source` with the pairs of some named frames below a folder, and return it."""
     images = list(names)
     numbered = numbered_pairs(images)
     sequences = [[(frame1.path, frame2.path) for frame1, frame2 in pairs] for pairs in numbered if pairs]

@@ -15,6 +15,7 @@ from semraft.data.frames.image_files import (
     ImageReader,
     files_in_range,
     folder_pairs,
+    listed_pairs,
     name_files,
     name_frames,
     read_pairs,
@@ -31,7 +32,7 @@ MAX_NAMED_PAIRS = 5
 
 
 def frame_pairs(inputs: Sequence[PathName], cut: Cut = WHOLE) -> FramePairs:
-    """Return the frame pairs of two images, a folder, or a video.
+    """Return the frame pairs of two or more images, a folder, or a video.
 
     In a folder, the numbers in the file names define the sequences and the order of their frames. Each
     subfolder holds one or more sequences. The pairs are the consecutive frames in `cut`, which counts the
@@ -67,7 +68,7 @@ def open_pairs(
     `track` selects a video track, and `frames_per_s` replaces the times that the input itself states.
     With `chapters`, several videos are one recording.
     """
-    if _is_video(inputs, cut, chapters):
+    if _is_video(inputs, cut, chapters, may_be_listed=True):
         return _video_pairs(join_chapters([index_video(path, track, frames_per_s) for path in inputs]), cut)
     if len(inputs) == 2 and all(path.is_file() and not is_video(path) for path in inputs):
         files = list(dict.fromkeys(inputs))  # The same file may be given twice.
@@ -83,7 +84,14 @@ def open_pairs(
         pair_source = folder_pairs(inputs[0], frames_per_s, cut)
         require_order(pair_source)
         return pair_source
-    raise _unknown_inputs("two images", inputs)
+    if are_listed_frames(inputs):
+        return listed_pairs(inputs, frames_per_s, cut)
+    raise _unknown_inputs("two images or numbered frames", inputs)
+
+
+def are_listed_frames(inputs: Sequence[Path]) -> bool:
+    """Return whether some inputs are more image files than a pair, as from a wildcard."""
+    return len(inputs) > 2 and all(path.suffix.lower() in IMAGES and path.is_file() for path in inputs)
 
 
 def single_frames(inputs: Sequence[PathName], cut: Cut = WHOLE) -> Frames:
@@ -175,7 +183,7 @@ def is_video(path: Path) -> bool:
     return path.is_file() and (suffix in VIDEOS or (suffix not in IMAGES and holds_video(path)))
 
 
-def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
+def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False, may_be_listed: bool = False) -> bool:
     """Check the arguments, and return whether the input is a single video or its chapters."""
     for path in inputs:
         if not path.exists():
@@ -189,7 +197,7 @@ def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
     is_folder = len(inputs) == 1 and inputs[0].is_dir()
     if chapters and not is_one_video:
         raise ValueError(f"{option('chapters')} can be used only with a video")
-    if not (is_one_video or is_folder) and cut != WHOLE:
+    if not (is_one_video or is_folder or (may_be_listed and are_listed_frames(inputs))) and cut != WHOLE:
         raise ValueError(f"{option('cut')} can be used only with a video or a folder")
     if cut.first < 0:
         raise ValueError(f"{option('cut')}: the first frame is {cut.first}, but frames are counted from 0")

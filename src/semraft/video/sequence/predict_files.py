@@ -100,8 +100,8 @@ def predict_files(
 
     Args:
         model: A network, as for `predict`.
-        inputs: Two image files, a folder of frames, one or more videos, or a folder of videos. A network
-            with a decoder also segments single images, and a folder of unrelated images.
+        inputs: Two image files, a folder of frames or its files, one or more videos, or a folder of videos.
+            A network with a decoder also segments single images, and a folder of unrelated images.
         out: The folder to write to. It is created if necessary.
         formats: The files to write. Default: flo, kitti and color, with sheet for one pair and pairs for a
             drive.

@@ -246,7 +246,7 @@ class Stream:
             ValueError: An argument has a wrong type or size. The frame is then ignored.
         """
         time_s = to_stamp(time_s)
-        image, *extra_images = map(np.array, to_images("frame", _to_rgb(frame), self._feed.settings.max_side))
+        image, *extra_images = map(np.array, to_images("frame", frame, self._feed.settings.max_side))
         if extra_images:
             raise ValueError(f"frame: expected one image, got a batch of {len(extra_images) + 1}")
         if objects is None and self._detect is not None:
@@ -351,10 +351,3 @@ class Stream:
         lens, self._lens = self._lens, None
         if lens is not None and lens.candidate:
             self._change_lens(lens.assumed)
-
-
-def _to_rgb(frame: AnyImage) -> AnyImage:
-    """Convert an array with one channel or four, as cameras deliver it, and return anything else as it is."""
-    if not isinstance(frame, np.ndarray) or frame.ndim < 2 or frame.shape[2:] not in ((), (1,), (4,)):
-        return frame
-    return np.broadcast_to(np.atleast_3d(frame)[..., :3], (*frame.shape[:2], 3))

@@ -3,7 +3,7 @@
 import pytest
 
 from semraft.data.files.pictures import write_image
-from semraft.data.frames import frame_pairs, single_frames
+from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.data.frames.image_files import folder_pairs
 from tests.unit.data.streets import frame
 
@@ -47,3 +47,14 @@ def test_running_numbers_hashes_and_fractions_are_not_reported_as_reversed(tmp_p
             (tmp_path / name / f"{stem}.jpg").touch()
     found = folder_pairs(tmp_path, None)
     assert (found.count, found.notices) == (10, [])
+
+
+def test_listed_frames_are_paired_as_their_folder_is(tmp_path):
+    files = [tmp_path / f"left_{number}.png" for number in range(8, 12)]
+    for number, file in enumerate([*files, tmp_path / "left_12.png"]):
+        write_image(file, frame(0, number))
+    assert [pair.name for pair in frame_pairs(sorted(files)).pairs] == ["left_8", "left_9", "left_10"]
+    assert frame_pairs(sorted(files), Cut(1, 2)).files == [(files[1], files[2])]
+    unnumbered = [file.rename(tmp_path / f"{name}.png") for file, name in zip(files, "abcd", strict=True)]
+    with pytest.raises(ValueError, match=r"a\.png.*number"):
+        frame_pairs(unnumbered)

@@ -14,8 +14,8 @@ import numpy as np
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
 from semraft.data.file_names import in_order
 from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, FramePairs, files_below
-from semraft.data.frames.image_files import folder_pairs
-from semraft.data.frames.reading import is_video, name_selected, open_pairs, pairs_at
+from semraft.data.frames.image_files import common_folder
+from semraft.data.frames.reading import are_listed_frames, is_video, name_selected, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.drive.scene.correspondence.dense import opencv_flow
@@ -44,7 +44,7 @@ class Clip:
     """One input and its pairs.
 
     Args:
-        inputs: Two images, a folder of frames, or a video or its chapters.
+        inputs: Two or more images, a folder of frames, or a video or its chapters.
         options: The options that select the frames.
         name: For a video, the start of the names of its files. Default: the video's name.
 
@@ -59,7 +59,7 @@ class Clip:
         self.frame_pairs = frame_pairs = open_pairs(
             inputs, options.cut, options.track, options.frames_per_s, options.chapters
         )
-        path = absolute_path(inputs[0])
+        path = common_folder(inputs) if are_listed_frames(inputs) else absolute_path(inputs[0])
         video = frame_pairs.video
         self.name = name or (path.name if path.is_dir() else path.stem)
         self.files = list(frame_pairs.names) if video is None else list(inputs)
@@ -118,7 +118,7 @@ class Clip:
         """The pairs of a folder without the limits of the selected range."""
         if self.cut.first == 0 and self.cut.last is None:
             return self.frame_pairs
-        whole = folder_pairs(self.inputs[0], self._stated_rate)
+        whole = open_pairs(self.inputs, frames_per_s=self._stated_rate)
         if self.cut.every == 1:
             return whole
         # Every Nth frame is counted from the range's start, so the whole must start in step with it.
@@ -127,7 +127,7 @@ class Clip:
         while frames[-1] in preceding:
             frames.append(preceding[frames[-1]])
         start = whole.frame_numbers[frames[:: self.cut.every][-1]]
-        return folder_pairs(self.inputs[0], self._stated_rate, Cut(start, None, self.cut.every))
+        return open_pairs(self.inputs, Cut(start, None, self.cut.every), frames_per_s=self._stated_rate)
 
     def _report_timing(self, writes_seconds: bool) -> None:
         rate, source = self.frame_pairs.timing
