@@ -84,7 +84,7 @@ function rowOf(line, index) {
   const spread = line.spread.length ? ` ± ${+line.spread[index]?.toPrecision(3)}` : "";
   const ends = line.interval?.map((end) => end[index]?.toPrecision(3));
   const interval = ends?.[0] ? ` (${ends.join(" to ")})` : "";
-  const row = make("div", { className: line.kind });
+  const row = make("div", { className: line.kind === "variant" ? "" : "seed" });
   row.append(
     make("span", { className: `key c${line.color % 7} d${Math.floor(line.color / 7)}` }),
     line.label,
@@ -124,7 +124,7 @@ class Chart {
       this.bands.push({ series: [upper, upper + 1], fill: () => `${css(`--c${line.color % 7}`)}24` });
       for (let edge = 0; edge < 2; edge++) this.series.push({ variant: line.color, points: { show: false } });
     }
-    const seed = line.kind === "seed";
+    const seed = line.kind !== "variant";
     const color = () => css(`--c${line.color % 7}`) + Math.round(255 * (seed ? 0.45 : (line.opacity ?? 1))).toString(16);
     this.series.push({
       variant: line.color,
@@ -216,8 +216,8 @@ class Chart {
       return placeBeside(this.tip, this.figure, plot.over.getBoundingClientRect().left + x);
     };
     // In a small window, a variant's mean stands for its seeds, unless that variant is highlighted.
-    const hasMean = (seed) => lines.some((line) => line.kind !== "seed" && line.color === seed.color);
-    if (!show(lines)) show(lines.filter((line) => line.kind !== "seed" || line.color === highlighted || !hasMean(line)));
+    const hasMean = (seed) => lines.some((line) => line.kind === "variant" && line.color === seed.color);
+    if (!show(lines)) show(lines.filter((line) => line.kind === "variant" || line.color === highlighted || !hasMean(line)));
   }
 
   point(index) {

@@ -10,7 +10,7 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from jaxtyping import Float64, Shaped
 
-from semraft.results.analysis.runs import Run
+from semraft.results.analysis.runs import Run, is_finished
 from semraft.results.analysis.variants import definition
 
 MAX_POINTS = 240
@@ -28,7 +28,7 @@ MAX_ITERATION_POINTS = 60
 
 
 class Curve(NamedTuple):
-    """The values of one metric in one run (kind `seed`), or their mean over seeds (kind `variant`).
+    """The values of one metric in one run (kind `seed` or `unfinished`), or their mean (kind `variant`).
 
     `color` is the index of the variant. `spread` is the standard deviation over seeds, and is empty for a
     single run. `opacity` tells apart the curves of one variant's iterations. `interval` holds the lower and
@@ -39,7 +39,7 @@ class Curve(NamedTuple):
     color: int
     x: Shaped[np.ndarray, " points"]
     y: Float64[np.ndarray, " points"]
-    kind: Literal["seed", "variant"] = "variant"
+    kind: Literal["seed", "unfinished", "variant"] = "variant"
     spread: Float64[np.ndarray, " points"] = np.empty(0)
     opacity: float = 1.0
     interval: tuple[Float64[np.ndarray, " points"], ...] = ()
@@ -118,19 +118,25 @@ def _rounded(value: float) -> float | None:
 
 
 def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) -> list[Curve]:
-    """Return a metric's curve for every run, and each variant's mean at the steps that its runs share."""
+    """Return a metric's curve for every run, and each variant's mean at the steps that its runs share.
+
+    If a variant has a finished run, its unfinished runs are left out of the mean, which would end with them.
+    """
     curves: list[Curve] = []
     for color, (variant, runs) in enumerate(groups.items()):
-        if len(runs) == 1:
-            run_curves = [Curve(variant, color, *runs[0].curve(split, metric))]
-        else:
-            run_curves = [
-                Curve(f"{variant} seed {r.seed}", color, *r.curve(split, metric), "seed") for r in runs
-            ]
-        run_curves = [curve for curve in run_curves if curve.x.size]
-        curves += run_curves
-        if len(run_curves) > 1:
-            curves.append(_mean_curve(f"{variant} mean of {len(run_curves)}", run_curves))
+        finished = [run for run in runs if run.result_step or is_finished(run)] or runs
+        seeds = []
+        for run in runs:
+            curve = Curve(f"{variant} seed {run.seed}", color, *run.curve(split, metric), "seed")
+            if not any(run is other for other in finished):
+                curve = curve._replace(label=f"{curve.label} (unfinished)", kind="unfinished")
+            elif len(finished) == 1:
+                curve = curve._replace(label=variant, kind="variant")
+            if curve.x.size:
+                seeds.append(curve)
+        curves += seeds
+        if len(counted := [seed for seed in seeds if seed.kind == "seed"]) > 1:
+            curves.append(_mean_curve(f"{variant} mean of {len(counted)}", counted))
     return curves
 
 

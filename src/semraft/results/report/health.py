@@ -1,13 +1,17 @@
 """Show the outcome of each run in the report's table of health and in its curves."""
 
+import os
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import quote
 
 from semraft.results.analysis.conclusion import capitalize
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run
 from semraft.results.report.figures import INITIAL_COLOR, Mark
+from semraft.results.report.page import DIAGNOSIS
 
 STYLES = {"sound": "well", "recovered": "well", "unfinished": ""}
 """The CSS class of each outcome that is not `ill`."""
@@ -37,6 +41,13 @@ class HealthRow(NamedTuple):
         if not (self.outcome["finished"] or is_broken(self.outcome)):
             texts.append("It is unfinished, and has not failed.")
         return texts
+
+    def link(self, folder: Path, is_served: bool) -> str:
+        """Return the address of the run's diagnosis from a page in a folder, or "" if it cannot be opened."""
+        page = self.run.path.resolve() / DIAGNOSIS
+        if page.is_relative_to(folder) and (is_served or page.is_file()):
+            return quote(os.fsencode(page.relative_to(folder).as_posix()))
+        return ""
 
 
 def health_rows(groups: Mapping[str, Sequence[Run]], numbers: Summary) -> Iterator[HealthRow]:

@@ -94,6 +94,7 @@ def write_report(
     metric: str | None = None,
     step: int | None = None,
     details: bool = True,
+    served_from: Path | None = None,
 ) -> str:
     """Write the page or the table that compares runs, and return the text version of the report.
 
@@ -109,6 +110,7 @@ def write_report(
         step: Compare the validations at this step instead of the last ones. This includes a study's
             unfinished runs, and leaves its summary.json unchanged.
         details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
+        served_from: The folder of the viewer that will serve the page, and with it each run's diagnosis.
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
@@ -148,7 +150,7 @@ def write_report(
         if out.suffix.lower() not in PAGE_SUFFIXES:
             suffixes = list_words(list(TABLE_FORMATS), "or")
             warn(f"{out} is an HTML page: name it .html, or get a table with {suffixes}")
-        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished)
+        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from)
     return final_table(runs, numbers) if details else short_summary(runs, numbers)
 
 
@@ -171,6 +173,7 @@ def write_page(
     out: Path,
     scored: Sequence[Run] = (),
     unfinished: Sequence[Run] = (),
+    served_from: Path | None = None,
 ) -> None:
     """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
 
@@ -241,6 +244,7 @@ def write_page(
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
         "health": health,
+        "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],
         "answer": answer_lines(numbers),
         "highlight": choose_highlight(runs, numbers["against"]),
         "pairs": list(pair_pictures(runs, numbers, scored)),

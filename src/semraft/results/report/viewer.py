@@ -182,7 +182,7 @@ class Pages:
             study = read_study(folder)
             references = {study["base"], *study["against"].values()}
             folder = folder if references & variants(finished_runs(folder)).keys() else folder / RUNS
-        return _read_back(partial(write_report, [folder]))
+        return _read_back(partial(write_report, [folder], served_from=self.folder))
 
 
 def _send(file: Path, request: Request) -> Response:

@@ -11,6 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from semraft.ops.class_lists import COMMON_LIST, class_records
+from semraft.results.analysis.answer import entries_of
 from semraft.results.analysis.conclusion import format_change, format_interval
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.diagnosis.diagnose import diagnose
@@ -47,6 +48,15 @@ def study(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def report(study: Path) -> Path:
     write_report([study], study / "report.html")
     return study / "report.html"
+
+
+@pytest.fixture(scope="module")
+def marked_report(study: Path, report: Path) -> Path:
+    """Write the report of a summary in which v1-seed1 has diverged."""
+    numbers = json.loads((study / "summary.json").read_text("utf-8"))
+    (outcome,) = (entry for entry in numbers["run_outcomes"] if entry["run"] == "v1-seed1")
+    outcome.update(kind="diverged", first_step=300)
+    return render(study, numbers, "marked.html")
 
 
 @pytest.fixture
@@ -173,11 +183,12 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
         else:
             decimals = len(plain.partition(".")[2])
             assert float(plain) == pytest.approx(value, abs=0.5000001 * 10**-decimals)
-    sentences = page.locator(".verdict").all_inner_texts()
-    for said, sentence in zip(numbers["verdict"]["variants"], sentences, strict=True):
-        for change in said["changes"]:
-            assert format_change(change, change["difference"]) in sentence
-            assert format_interval(change) in sentence
+    (card,) = page.locator(".verdict").all_inner_texts()
+    (row,) = entries_of(numbers, "v1", SPLIT)
+    assert row["changes"]
+    for change in row["changes"]:
+        assert format_change(change, change["difference"]) in card
+        assert format_interval(change) in card
     assert page.evaluate("JSON.parse(document.getElementById('summary').textContent)") == numbers
 
 
@@ -294,15 +305,15 @@ def split_in_x(points: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
     return points[points[:, 0] < middle], points[points[:, 0] >= middle]
 
 
-def test_without_scripts_tables_hold_the_numbers_of_the_curves(browser: Any, report: Path) -> None:
+def test_without_scripts_tables_hold_the_numbers_of_the_curves(browser: Any, marked_report: Path) -> None:
     context = browser.new_context(java_script_enabled=False)
     page = context.new_page()
-    page.goto(report.as_uri())
+    page.goto(marked_report.as_uri())
     assert page.locator(".chart table:visible").count() == page.locator(".chart").count() > 8
     rows = page.locator(".chart").first.locator("tr").all_inner_texts()
     assert rows[0].split() == ["step", "100", "200", "300", "400"]
     assert rows[4].split() == ["base", "mean", "of", "3", "5.01", "4.01", "3.01", "2.01"]
-    assert "300: v1 seed 1: worse from here" in rows[-1]
+    assert "300: v1 seed 1: diverged from here" in rows[-1]
     context.close()
 
 
@@ -392,11 +403,12 @@ def test_bands_lie_around_means_of_seeds(page: Any) -> None:
     assert with_bands > page.evaluate(light, figure) + 50
 
 
-def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any) -> None:
+def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any, marked_report: Path) -> None:
+    page.goto(marked_report.as_uri())
     rows = [" ".join(row.split()) for row in page.locator("#health tbody tr").all_inner_texts()]
     assert len(rows) == 6
-    assert rows[4] == "v1-seed1 worse 300 gradient conflict <cosine> -0.4 sound"
-    assert rows[5] == "v1-seed2 finished - - sound"
+    assert rows[4] == "v1-seed1 diverged 400 of 400 300 gradient conflict <cosine> -0.4"
+    assert rows[5] == "v1-seed2 sound 400 of 400 - -"
     assert marks_of(page) > 4
     page.evaluate("charts[0].pickOut(2)")  # This fades both variants, but not the marker.
     (at,) = np.unique(ink(page, 0, 1)[:, 0].round(-1))
@@ -404,7 +416,7 @@ def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any) -> None:
     page.locator(".chart").first.focus()
     for _ in range(3):
         page.keyboard.press("ArrowRight")
-    assert "v1 seed 1: worse from here" in page.locator(".chart .tip").first.inner_text()
+    assert "v1 seed 1: diverged from here" in page.locator(".chart .tip").first.inner_text()
 
 
 def marks_of(page: Any) -> int:

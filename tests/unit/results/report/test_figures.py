@@ -108,12 +108,14 @@ def test_a_variant_is_drawn_as_its_seeds_and_their_mean(tmp_path: Path) -> None:
     runs = [
         load_run(make_run(tmp_path / "a", seed=0, epe=2.0)),
         load_run(make_run(tmp_path / "b", seed=42, epe=3.0, validated=(400,))),
+        load_run(make_run(tmp_path / "stopped", seed=7, epe=9.0, steps=(200,), validated=(200,))),
         load_run(make_run(tmp_path / "c", "world-semantic-v1", epe=1.0)),
     ]
     curves = {curve.label: curve for curve in step_curves(variants(runs), SPLIT, "epe")}
     assert {label: (c.kind, c.color, c.y.tolist()) for label, c in curves.items()} == {
         "world-base seed 0": ("seed", 0, [3.0, 2.0]),
         "world-base seed 42": ("seed", 0, [3.0]),
+        "world-base seed 7 (unfinished)": ("unfinished", 0, [9.0]),
         "world-base mean of 2": ("variant", 0, [2.5]),  # Only steps that both seeds have.
         "world-semantic-v1": ("variant", 1, [2.0, 1.0]),
     }

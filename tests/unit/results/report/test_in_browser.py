@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 from playwright.sync_api import expect
 
+from semraft.cli import main
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report import gallery
 from semraft.results.report.report import write_page, write_report
@@ -53,6 +54,7 @@ def report(tmp_path_factory):
 def read_tip(chart, presses):
     """Move the cursor of a chart with the keyboard, and return the numbers in each row of its tooltip."""
     chart.blur()
+    chart.evaluate("(figure) => figure.scrollIntoView({block: 'center', behavior: 'instant'})")
     chart.focus()
     for _ in range(presses):
         chart.press("ArrowRight")
@@ -176,6 +178,61 @@ def test_the_viewer_updates_only_after_a_change_and_keeps_the_state(browser, tmp
                 page.clock.run_for(POLL_MS)
             expect(page.locator(".legend")).to_contain_text("v2")
             assert page.evaluate(state) == before
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_health_lists_a_stopped_run_and_links_to_its_diagnosis(browser, tmp_path, width):
+    study = make_noisy_study(tmp_path, seeds=3)
+    log = study / "runs" / "v1-seed2" / "metrics.jsonl"
+    lines = log.read_text("utf-8").splitlines(keepends=True)
+    log.write_text("".join(line for line in lines if json.loads(line)["step"] <= 150))
+    with serving(study) as site:
+        for page in opened(browser, site, width):
+            row = page.locator("#health tr", has_text="v1-seed2")
+            expect(row).to_contain_text(re.compile("unfinished.*150 of 400.*has not failed"))
+            chart = page.locator(f"#curves .chart[aria-label^='{SPLIT}-epe ']")
+            assert "v1 seed 2 (unfinished)" in read_tip(chart, 1)
+            assert "v1 mean of 2" in read_tip(chart, 4)
+            assert page.evaluate("document.documentElement.scrollWidth") == width
+            boxes = page.locator("#health .scroll, .verdict .scroll")
+            assert boxes.evaluate_all("boxes => boxes.every((box) => box.scrollWidth <= box.clientWidth)")
+            row.get_by_role("link").click()
+            expect(page.locator("h1")).to_have_text("v1-seed2")
+            page.get_by_role("link", name="main page").click()
+            expect(page.locator("#health")).to_be_visible()
+
+
+def test_the_report_and_its_diagnosis_name_the_same_heavy_term(browser, tmp_path):
+    command = (
+        "train world-base --weights small --loss.terms semantic-v1:200 --optim.learning-rate 1e-3 "
+        "--optim.steps 60 --optim.batch 1 --data.crop 64 96 --data.world.size 64 96 --data.world.scenes 8 "
+        "--data.validation-pairs 2 --data.validate-on-train --data.workers 0 --num-updates 2 "
+        "--validation-updates 2 --validate-every 20 --health-every 4 --device cpu --precision float32"
+    )
+    assert main.run([*command.split(), "--out", str(tmp_path / "run")]) == 1
+    with serving(tmp_path / "run") as site:
+        for page in opened(browser, site):
+            expect(page.locator("#health tbody")).to_contain_text("term too heavy (semantic-v1)")
+            page.locator("#health a").click()
+            expect(page.locator(".verdict")).to_contain_text("term too heavy (semantic-v1)")
+            expect(page.locator("body")).not_to_contain_text(re.compile("has no effect|does not come from"))
+
+
+def test_the_card_of_a_variant_without_a_gain_claims_none(browser, tmp_path):
+    study = make_study(tmp_path, {"base": (0.0,) * 3, "semantic": (0.05, -0.05, 0.02)})
+    write_report([study], study / "report.html")
+    for page in opened(browser, study / "report.html"):
+        expect(page.locator(".verdict")).to_contain_text("significant")
+        expect(page.locator(".verdict")).not_to_contain_text(re.compile(r"\bgain"))
+
+
+def test_a_stored_report_links_only_to_diagnoses_that_exist(browser, tmp_path):
+    study = make_noisy_study(tmp_path)
+    assert main.run(["diagnose", str(study / "runs" / "v1-seed1")]) == 0
+    write_report([study], study / "report.html")
+    for page in opened(browser, study / "report.html"):
+        page.locator("#health a").click()
+        expect(page.locator("h1")).to_have_text("v1-seed1")
 
 
 def test_a_wrong_address_links_home(browser, tmp_path, capfd):
