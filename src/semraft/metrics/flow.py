@@ -95,7 +95,7 @@ def evaluate_flow(
         5.0
     """
     if valid is None:
-        shape = np.shape(flow_gt)
+        shape = tuple(getattr(flow_gt, "shape", ()))
         valid = np.ones((*shape[:-3], *shape[-2:]) if isinstance(flow_gt, TensorLike) else shape[:-1], bool)
     arrays: tuple[Any, Any, Any] = flow, flow_gt, valid
     if any(isinstance(value, TensorLike) for value in arrays):
