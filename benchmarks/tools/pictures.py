@@ -27,8 +27,9 @@ from semraft.cli import demo_drive
 from semraft.cli.main import run
 from semraft.drive.hints import Hints
 from semraft.drive.scene.cars import stage
-from semraft.drive.scene.choice.proposals import add_labels, propose
+from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose
 from semraft.drive.scene.correspondence.dense import opencv_flow
+from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.types import SceneOptions
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import FlowSample
@@ -127,7 +128,8 @@ def stages(index: int) -> None:
     sample = render_street(index)
     images, objects = (sample.image1, sample.image2), objects_of_sample(sample)
     input_flow = np.asarray(semraft.predict(semraft.load(), *images, finish="none"))
-    plain, _ = propose(*images, input_flow, objects > 0, Hints(), SceneOptions())
+    matched = match_pair(SceneInputs(*images, input_flow, objects, Hints()), SceneOptions())
+    plain = propose(matched, Hints(), SceneOptions())
     proposals = add_labels(plain, objects, Hints(), SceneOptions())
     _, _, static, road, _, near = (
         (targets - proposals.pair.pixels).transpose(1, 2, 0) for targets in proposals.candidates

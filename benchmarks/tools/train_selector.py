@@ -36,10 +36,11 @@ from semraft.drive.scene.choice.evidence import (
     collect_evidence,
     describe_pair,
 )
-from semraft.drive.scene.choice.proposals import add_labels, propose, rate_candidates
+from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose, rate_candidates
 from semraft.drive.scene.choice.ratings import to_cells
 from semraft.drive.scene.choice.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
 from semraft.drive.scene.correspondence.matching import HALF, length
+from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.types import SceneOptions
 
 BATCH, CROP = 4, (56, 136)
@@ -61,10 +62,10 @@ def make_example(case: selector_inputs.Input, rng: np.random.Generator) -> Examp
     sample = case.sample
     # The selector must also work with a stage turned off.
     options = SceneOptions(**({str(rng.choice(STAGES)): False} if rng.random() < 0.08 else {}))
-    labeled = None if case.objects is None else case.objects > 0
     levels = measure_picture(sample.image1, sample.image2)
     images = [standardize(image, levels) for image in (sample.image1, sample.image2)]
-    proposals, _ = propose(*images, case.flow, labeled, replace(case.hints, levels=levels), options)
+    inputs = SceneInputs(*images, case.flow, case.objects, replace(case.hints, levels=levels))
+    proposals = propose(match_pair(inputs, options), inputs.hints, options)
     if case.objects is not None:
         proposals = add_labels(proposals, case.objects, case.hints, options)
     if (road := proposals.geometry.road) is not None:  # Real ground has a camber, curbs and slopes.

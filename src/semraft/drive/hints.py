@@ -22,6 +22,10 @@ class RoadMotion:
     plane: Float[np.ndarray, " 3"]
     """The vector n for which the road has the inverse depth `n @ inv(K) @ (x, y, 1)`, as in `Scene`."""
 
+    def warped(self, pixel_map: Matrix) -> "RoadMotion":
+        """Return the same motion for images that are cropped or resized by an affine map of their pixels."""
+        return RoadMotion(self.camera.warped(pixel_map), self.plane)
+
     def reversed(self) -> "RoadMotion":
         """Return the motion from image 2 to image 1."""
         rotation, translation = self.camera.rotation, self.camera.translation
@@ -39,6 +43,8 @@ class Hints:
     """The pixels that are fixed to the camera. They get zero flow and are excluded from the fits."""
     road: RoadMotion | None = None
     """The road as fitted to a sequence. It replaces the search for the road in the pair."""
+    likely_road: RoadMotion | None = None
+    """Without `road`, the road that the pair's own patches suggest. It counts if the flow has lost it."""
     veiled: Region | None = None
     """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
     is_stationary: bool = False
@@ -79,7 +85,8 @@ class Hints:
             unseen=None if self.unseen is None else warp(self.unseen),
             veiled=None if self.veiled is None else warp(self.veiled),
             dropped=None if self.dropped is None else warp(self.dropped),
-            road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
+            road=self.road and self.road.warped(pixel_map),
+            likely_road=self.likely_road and self.likely_road.warped(pixel_map),
             bodies=tuple(
                 body and body._replace(intrinsics=pixel_map @ body.intrinsics) for body in self.bodies
             ),

@@ -32,7 +32,6 @@ class DrivePair(NamedTuple):
     describes_objects: bool = True
     is_pipelined: bool = False
     """Whether other pairs are solved meanwhile, so that no core is spare."""
-    has_intrinsics: bool = True
 
 
 class FrameLabels(NamedTuple):

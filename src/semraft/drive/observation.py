@@ -121,10 +121,14 @@ def follow_camera(
     rectified = pinhole.rectify_pair(pair.frames, levels)
     images = rectified.image1, rectified.image2
     camera = observer.camera
-    if pair.is_alone:
+    follower = replace(CameraFollower.of(pinhole, max_side=pair.max_side), levels=levels)
+    if not pair.has_geometry:
         motion = Step(pinhole.hints, is_scene_change(*images, pinhole.hints.fixed))
+    elif pair.is_alone:
+        with _precomputing(pair, rectified, levels, None):
+            motion = follower.observe_alone(*images)
     else:
-        follower = replace(CameraFollower.of(pinhole, camera, pair.max_side), levels=levels)
+        follower.state = camera
         is_consecutive = observer.is_warm or rectified.name == observer.next_name
         with _precomputing(pair, rectified, levels, camera):
             motion = follower.observe(*images, is_consecutive, rectified.duration_s)

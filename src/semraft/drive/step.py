@@ -18,6 +18,7 @@ from semraft.drive.depth_map import keep_measured_depth
 from semraft.drive.description import describe_motions, find_moving_regions
 from semraft.drive.history import Corrected, apply_known_depth, recall_cars, remember
 from semraft.drive.inputs import DrivePair, FrameLabels, InputFlow
+from semraft.drive.lost_road import adopt_likely_road
 from semraft.drive.objects.facts import Outlook
 from semraft.drive.objects.marks import confirm_moving, mark_tracked
 from semraft.drive.objects.motions import ObjectMotion
@@ -28,6 +29,7 @@ from semraft.drive.scene.draft import Draft, Proposed, build_scene
 from semraft.drive.scene.inputs import SceneInputs
 from semraft.drive.scene.stages import (
     mark_moving,
+    match_picture,
     propose_flows,
     restore_hidden_parts,
     select_flow,
@@ -90,17 +92,26 @@ def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tu
 def propose(views: Views, predict_flow: FlowSource) -> tuple[InputFlow, Proposed | None]:
     """Compute the candidate flows from the first input flow that shows a rigid scene, or from the last.
 
-    The candidates are the input flow, OpenCV's DIS, the static scene from a search along the epipolar lines,
-    the road's plane, and the motions of objects. There are none if the input flow is to stay unrefined.
+    There are no candidates if the input flow is to stay unrefined.
     """
     pair = views.seen.pair
     for input_flow in predict_flow(views):
         proposed = None
         if pair.has_geometry and input_flow.is_finite:
-            proposed = propose_flows(views.with_flow(input_flow), pair.options)
+            proposed = _propose_from(views.with_flow(input_flow), pair.options)
             if not proposed.is_rejected:
                 break
     return input_flow, proposed
+
+
+def _propose_from(inputs: SceneInputs, options: SceneOptions) -> Proposed:
+    # Each point gets the better match of the input flow and of OpenCV's DIS.
+    picture, matched = match_picture(inputs, options)
+    # Without a known speed, the road that the patches suggest counts only if these matches lag behind it.
+    picture, matched = adopt_likely_road(picture, matched)
+    # The matches give the pair's own camera. The candidates are the two dense flows, the static scene from a
+    # search along the epipolar lines, the road's plane, and the motions of what the static scene leaves over.
+    return propose_flows(picture, matched)
 
 
 def follow_traffic(traffic: Traffic, seen: Observation, proposed: Proposed) -> tuple[Proposed, Traffic]:
@@ -166,6 +177,6 @@ def _refine_backward(views: Views, input_flow: InputFlow, forward: Flow) -> Flow
 
 def refine_scene(inputs: SceneInputs, options: SceneOptions = SceneOptions()) -> Scene:
     """Run the stages that need no state, as the flow from image 2 to image 1 does."""
-    draft = choose(propose_flows(inputs, options))
+    draft = choose(_propose_from(inputs, options))
     with sharing_work(draft.picture):
         return build_scene(shape_near_cars(draft, {})[0])

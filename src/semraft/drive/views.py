@@ -44,7 +44,8 @@ class Views(NamedTuple):
         """Return the working pair from image 2 to image 1. The refined `forward` flow may move its labels."""
         image1, image2, _, objects, hints = self.working
         # The tracks describe the forward motion.
-        hints = replace(hints, road=hints.road and hints.road.reversed(), bodies=(), dropped=None)
+        road, likely_road = (road and road.reversed() for road in (hints.road, hints.likely_road))
+        hints = replace(hints, road=road, likely_road=likely_road, bodies=(), dropped=None)
         if (objects2 := self.seen.labels.objects2) is not None:
             rectified = self.seen.pinhole.rectify_objects(objects2)
             _, hints = split_objects(rectified, replace(hints, incomplete=frozenset()))
@@ -102,7 +103,6 @@ def build_views(seen: Observation) -> Views:
     masks = [mask for mask in (hints.fixed, stated.fixed) if mask is not None]
     hints = replace(
         hints,
-        intrinsics=hints.intrinsics if seen.pair.has_intrinsics or pinhole.rectifier else None,
         fixed=masks[0] | masks[-1] if masks else None,
         unseen=stated.unseen,
         levels=seen.levels,

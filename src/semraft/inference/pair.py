@@ -5,7 +5,7 @@ from functools import partial
 
 from semraft.data.frames import FramePair
 from semraft.drive.inputs import DrivePair, FrameLabels, InputFlow
-from semraft.drive.optics.frames import FrameShape, assume_camera
+from semraft.drive.optics.frames import FrameShape, assume_camera, camera_with_angle
 from semraft.drive.optics.pinhole import Pinhole
 from semraft.drive.state import State
 from semraft.drive.step import FlowSource, StepResult, step
@@ -15,7 +15,7 @@ from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.sample import Estimate, Image
+from semraft.sample import Estimate, Image, Mask
 
 
 def estimate_pair(
@@ -63,19 +63,26 @@ def _step_alone(
 ) -> StepResult:
     # The caller may change its arrays later, so the stages share their work through views.
     image1, image2 = (image if cache_of(image) is not None else image.view() for image in pair[:2])
-    camera = assume_camera(FrameShape.of(image1), is_fisheye=False) if stated is None else stated.camera
     drive_pair = DrivePair(
         FramePair("0", image1, image2, "1"),
-        Pinhole(camera, pair.fixed) if stated is None or pair.fixed is not None else stated,
+        _find_pinhole(image1, pair.fixed, request, stated),
         replace(request.options, car_shape=settings.car_shape),
         settings.max_side,
         is_alone=True,
         measures_lens=stated is None and request.measures_lens,
         describes_objects=False,
-        has_intrinsics=stated is not None,
     )
     result, _ = step(State(), drive_pair, predict_flow, lambda _: FrameLabels(pair.objects))
     return result
+
+
+def _find_pinhole(image: Image, fixed: Mask | None, request: Request, stated: Pinhole | None) -> Pinhole:
+    if stated is not None:
+        return stated if fixed is None else Pinhole(stated.camera, fixed)
+    shape = FrameShape.of(image)
+    if request.measures_lens:
+        return Pinhole(assume_camera(shape, is_fisheye=False), fixed)
+    return Pinhole(camera_with_angle(shape, request.options.field_of_view_deg, is_fisheye=False), fixed)
 
 
 def _needs_decoder_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:

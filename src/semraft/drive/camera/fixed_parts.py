@@ -93,18 +93,18 @@ def find_fixed_parts(
     kept = x * x + y * y
     persistence = kept / (exposure.gradients + np.float32(EDGE_NOISE**2))
     needed = needed_persistence(exposure.frames)
-    rows, columns = np.indices(kept.shape, np.float32)
-    focus = (camera.intrinsics @ camera.translation).astype(np.float32)
-    along = focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
+    along = _direction_of_flow(camera, kept.shape)
     across = is_across(x, y, along)
     outlines = (persistence > needed) & (kept > DARK_GRADIENT**2) & (across | (np.abs(x) < 0.02 * np.abs(y)))
     is_ahead = np.hypot(*along) < CLEAR_VIEW * camera.intrinsics[0, 0]
     hood = np.zeros_like(is_ahead)
     if exposure.frames >= MIN_FRAMES or exposure.agreement.any():
         hood = find_hood(exposure, along, bool(is_ahead.any()), rectifier)
-    fixed = hood | _find_dark_parts(exposure, outlines, is_ahead)
+    fixed = hood
     reflection = np.zeros_like(kept)
+    # In a few frames, the shadow under a bridge is as constant as a dark part.
     if exposure.frames >= MIN_FRAMES:
+        fixed = hood | _find_dark_parts(exposure, outlines, is_ahead)
         is_clear = _may_hold_text(exposure.gray, camera) & ~is_ahead & ~dilate(fixed, 5)
         fixed |= _find_text(x, y, (persistence > 0.75) & is_clear)
         lasting = across & (persistence > 2 * needed) & ~dilate(fixed, 9)
@@ -115,11 +115,24 @@ def find_fixed_parts(
         is_found_again = fixed[support > 0].mean() > FOUND_AGAIN_FRAC
         if is_found_again or shows_road(support > 0, exposure.agreement):
             support[:] = 0
-    # In a few frames, the shadow under a bridge is as constant as a dark part. The first search has seen
-    # too little of the road to recognize a reflection.
+    # The first search has seen too little of the road to recognize a reflection.
     if exposure.frames > FIRST_SEARCHES[0]:
-        support[fixed if exposure.frames >= MIN_FRAMES else hood] = 1
+        support[fixed] = 1
     return FixedParts(dilate(fixed | (support > 0), 3), reflection, support)
+
+
+def outline_hood(grays: list[Gray], road: RoadMotion) -> Region:
+    """Find what may be a hood in a single pair. Any faint edge that an encoder has copied persists too."""
+    exposure = expose(expose(None, grays[0]), grays[1])
+    exposure = replace(exposure, agreement=add_agreement(exposure, grays, road), frames=FIRST_SEARCHES[0])
+    return find_hood(exposure, _direction_of_flow(road.camera, grays[0].shape), True, None)
+
+
+def _direction_of_flow(camera: CameraMotion, size: tuple[int, ...]) -> tuple[Map, Map]:
+    """Return the x and y of the static scene's flow at each pixel, up to a factor."""
+    rows, columns = np.indices(size, np.float32)
+    focus = (camera.intrinsics @ camera.translation).astype(np.float32)
+    return focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
 
 
 def find_veiled_road(parts: FixedParts, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:

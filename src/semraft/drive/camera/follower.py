@@ -13,7 +13,7 @@ from semraft.drive.camera import speed
 from semraft.drive.camera.cadence import Cadence
 from semraft.drive.camera.fixed_parts import FixedParts
 from semraft.drive.camera.repeats import ASSUMED_STEP_S, Repeats, measure_change
-from semraft.drive.camera.state import DriveState, Step, find_road, update_speed, update_state
+from semraft.drive.camera.state import DriveState, Step, find_road, suggest_road, update_speed, update_state
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels, standardize
 from semraft.drive.optics.pinhole import Pinhole
@@ -102,6 +102,18 @@ class CameraFollower:
         if duration_s is None:
             travel = replace(travel, duration_s=None)
         return step._replace(hints=replace(hints, intrinsics=self.intrinsics), travel=travel)
+
+    def observe_alone(self, image1: Image, image2: Image) -> Step:
+        """Return the estimates of a pair that is no part of a drive. It has at most a likely road."""
+        hints = Hints(fixed=self.fixed, intrinsics=self.intrinsics)
+        size = image1.shape[:2]
+        if min(size) < MIN_SIDE_PX:
+            return Step(hints, is_scene_change(image1, image2, self.fixed))
+        state, pair = self._track(image1, image2, follows=True, duration_s=None)
+        if _is_cut(pair, image1, image2):
+            return Step(hints, is_cut=True)
+        road = suggest_road(state, pair)
+        return Step(replace(hints, likely_road=road and road.warped(scaling(pair.ignored.shape, size))))
 
     def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
         """Look ahead at the first pairs of a clip, up to a cut, and set the state to start the clip with.

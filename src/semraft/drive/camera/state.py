@@ -10,6 +10,7 @@ from semraft.drive.camera.cadence import Cadence
 from semraft.drive.camera.exposure import Exposure
 from semraft.drive.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
 from semraft.drive.camera.heading import Heading, observe_heading
+from semraft.drive.camera.likely_road import find_likely_road
 from semraft.drive.camera.measurements import Measurements, measure_pair
 from semraft.drive.camera.mounting import Fault, Mounting, check_mounting
 from semraft.drive.camera.odometry import Odometry, Prior, distance_ratio
@@ -123,7 +124,19 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
 
     only_rocks = bool(np.trace(measured.stationary.rotation) > 3 - ROCKING**2)
     hints = Hints(road=road, veiled=veiled, is_stationary=state.is_stationary and only_rocks)
+    if road is None and not is_slow:
+        likely_road = find_likely_road(pair, measured, state.tilt, state.exposure, distance_m)
+        hints = replace(hints, likely_road=likely_road)
     return state, Step(hints, travel=_travel(state, measured), is_resampled=state.cadence.is_resampled)
+
+
+def suggest_road(state: DriveState, pair: GrayPair) -> RoadMotion | None:
+    """Return the likely road of a pair that no other pair follows, so that its speed needs no filter."""
+    distance_m = _rough_distance_m(state, pair.step_s)
+    heading = observe_heading(state.heading, pair, distance_m, is_stationary=False)
+    prior = Prior(heading.direction, heading.std, distance_m, may_reverse=True)
+    measured = measure_pair(pair, prior, state.tilt, state.exposure, state.belief)
+    return find_likely_road(pair, measured, state.tilt, state.exposure, distance_m)
 
 
 def update_speed(

@@ -5,7 +5,7 @@ import numpy as np
 
 from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.cars.stage import is_car_shape_enabled, shape_cars
-from semraft.drive.scene.choice.proposals import Proposals, propose
+from semraft.drive.scene.choice.proposals import MatchedPair, Proposals, match_pair, propose
 from semraft.drive.scene.choice.selection import Selection, select
 from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
 from semraft.drive.scene.corrections.labels import apply_labels
@@ -24,13 +24,17 @@ OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
 
 
-def propose_flows(inputs: SceneInputs, options: SceneOptions) -> Proposed:
-    """Crop a pair, fit its geometry, and compute the candidate flows."""
+def match_picture(inputs: SceneInputs, options: SceneOptions) -> tuple[Picture, MatchedPair]:
+    """Crop a pair, and match its points with the input flow and DIS."""
     picture = crop_picture(inputs, options)
-    image1, image2, flow, objects, hints = picture.working
     with sharing_work(picture):
-        labeled = None if objects is None else objects > 0
-        return Proposed(picture, *propose(image1, image2, flow, labeled, hints, options))
+        return picture, match_pair(picture.working, options)
+
+
+def propose_flows(picture: Picture, matched: MatchedPair) -> Proposed:
+    """Fit the geometry of a matched pair, and compute the candidate flows."""
+    with sharing_work(picture):
+        return Proposed(picture, propose(matched, picture.working.hints, picture.options), matched.flow)
 
 
 def select_flow(proposed: Proposed) -> Draft:

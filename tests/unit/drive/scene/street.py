@@ -7,7 +7,8 @@ import cv2
 import numpy as np
 
 from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.choice.proposals import add_labels, propose
+from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose
+from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.types import CameraMotion, SceneOptions
 
 HEIGHT, WIDTH, FOCAL_PX, CAMERA_HEIGHT_M = 160, 384, 260.0, 1.6
@@ -113,9 +114,11 @@ def degraded(scene):
     return (cv2.GaussianBlur(flow, (0, 0), 3) + 1.5 * noise).astype(np.float32)
 
 
+def propose_for(image1, image2, flow, objects, hints, options):
+    return propose(match_pair(SceneInputs(image1, image2, flow, objects, hints), options), hints, options)
+
+
 def proposals_of(scene, flow, objects=None, hints=Hints()):
     options = SceneOptions(dis=False)
-    plain, _ = propose(
-        scene.image1, scene.image2, flow, None if objects is None else objects > 0, hints, options
-    )
+    plain = propose_for(scene.image1, scene.image2, flow, objects, hints, options)
     return plain if objects is None else add_labels(plain, objects, hints, options)

@@ -10,11 +10,10 @@ from benchmarks.tools.footage import Dashcam, Footage, drive
 import semraft
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.choice.proposals import propose
 from semraft.drive.scene.choice.selection import _rate_raised_ground
 from semraft.drive.scene.correspondence.matching import length
 from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import PIXELS, ROAD, street
+from tests.unit.drive.scene.street import PIXELS, ROAD, propose_for, street
 from tests.unit.inference.corridor import corridor
 
 pytestmark = pytest.mark.extended
@@ -22,7 +21,7 @@ pytestmark = pytest.mark.extended
 
 def road_error_px(images, given, road):
     scene = street()
-    found, _ = propose(*images, given, None, Hints(road=road), SceneOptions())
+    found = propose_for(*images, given, None, Hints(road=road), SceneOptions())
     return np.median(length(found.candidates.road - scene.targets)[60:])
 
 
@@ -43,7 +42,7 @@ def test_a_textured_road_corrects_the_sequence(yaw, speed):
 def test_the_road_of_a_pair_ends_at_the_horizon_of_its_sequence():
     known = replace(ROAD, plane=ROAD.plane - [0, 0, 0.05 * ROAD.plane[1]])
     assert road_error_px(street()[:2], street().flow, known) < 0.5
-    found, _ = propose(*street()[:2], street().flow, None, Hints(road=known), SceneOptions())
+    found = propose_for(*street()[:2], street().flow, None, Hints(road=known), SceneOptions())
     horizon = known.camera.intrinsics[1] @ [0, -known.plane[2] / known.plane[1], 1]
     assert found.pair.pixels[1][found.geometry.road > 0].min() > horizon - 1
 
@@ -51,7 +50,7 @@ def test_the_road_of_a_pair_ends_at_the_horizon_of_its_sequence():
 @pytest.mark.parametrize(("compression", "road", "support"), [(0.0, None, 0), (1.0, None, 1), (1.0, ROAD, 0)])
 def test_raised_ground_needs_no_matches_in_a_compressed_single_pair(compression, road, support):
     hints = Hints(road=road, levels=Levels(compression=compression))
-    found, _ = propose(*street()[:2], street().flow, None, hints, SceneOptions())
+    found = propose_for(*street()[:2], street().flow, None, hints, SceneOptions())
     unmatched = found._replace(matched=np.zeros_like(found.matched))
     assert _rate_raised_ground(unmatched, 0.8 * found.geometry.road).max() == support
 
@@ -66,7 +65,7 @@ def test_faint_texture_is_matched_unless_it_is_compressed():
     is_faint = (PIXELS[1] > 100)[..., None]
     images = [np.where(is_faint, 80 + image // 14, image) for image in street()[:2]]
     plain, compressed = (
-        propose(*images, street().flow, None, Hints(levels=Levels(compression=degree)), SceneOptions())[0]
+        propose_for(*images, street().flow, None, Hints(levels=Levels(compression=degree)), SceneOptions())
         for degree in (0.0, 1.0)
     )
     assert plain.matched[55:65].mean() > 0.5 > 0.1 > compressed.matched[55:65].mean()
@@ -74,7 +73,7 @@ def test_faint_texture_is_matched_unless_it_is_compressed():
 
 def test_a_match_does_not_end_on_unseen_pixels():
     unseen = PIXELS[0] > 330
-    found, _ = propose(*street()[:2], street().flow, None, Hints(unseen=unseen), SceneOptions())
+    found = propose_for(*street()[:2], street().flow, None, Hints(unseen=unseen), SceneOptions())
     assert found.matched[street().targets[0] > 334].mean() < 0.01
 
 

@@ -11,6 +11,8 @@ import semraft
 from semraft.drive.hints import Hints
 from semraft.drive.scene.bare_road import replace_lost_road
 from semraft.drive.scene.correspondence.matching import HALF, dilate, prepare_pair
+from semraft.drive.scene.cropping import crop_picture
+from semraft.drive.scene.draft import Proposed
 from semraft.drive.scene.ego_motion.two_view import estimate_two_view
 from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.types import SceneOptions
@@ -28,8 +30,9 @@ def lose_road(scene):
 def repair(scene, flow, objects=None, **changes):
     hints = replace(Hints(road=ROAD), **changes)
     inputs = SceneInputs(scene.image1, scene.image2, flow, objects, hints)
-    proposals, repaired = replace_lost_road(proposals_of(scene, flow, hints=hints), inputs)
-    return proposals.candidates.input, repaired.flow
+    proposed = Proposed(crop_picture(inputs, SceneOptions()), proposals_of(scene, flow, hints=hints), flow)
+    picture, proposals, _ = replace_lost_road(proposed)
+    return proposals.candidates.input, picture.full.flow
 
 
 def blank(scene, region):

@@ -12,8 +12,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive.camera import speed
 from semraft.drive.camera.follower import CameraFollower
 from semraft.drive.hints import Hints
-from semraft.drive.scene.choice.proposals import propose
-from tests.unit.drive.scene.street import HEIGHT, WIDTH, street, texture
+from tests.unit.drive.scene.street import HEIGHT, WIDTH, propose_for, street, texture
 
 
 @cache
@@ -119,7 +118,9 @@ def test_small_walkers_that_the_given_flow_misses_keep_their_flow():
 def test_a_section_of_a_tram_is_not_matched_with_the_next_one():
     tram = [(np.tile(wall(9)[:70, :51], (1, 5, 1)), 30, 60, 5)]
     first, flow = film(tram, 0)
-    found, _ = propose(first, film(tram, 1)[0], flow, None, Hints(is_stationary=True), semraft.SceneOptions())
+    found = propose_for(
+        first, film(tram, 1)[0], flow, None, Hints(is_stationary=True), semraft.SceneOptions()
+    )
     assert np.abs(found.candidates.affine - found.pair.pixels).max() < 10
 
 

@@ -9,17 +9,16 @@ import pytest
 from semraft.drive.body import Body
 from semraft.drive.hints import Hints
 from semraft.drive.scene.choice.overrides import favor_agreement
-from semraft.drive.scene.choice.proposals import propose
 from semraft.drive.scene.corrections.labels import _find_accepted
 from semraft.drive.scene.draft import build_scene
 from semraft.drive.scene.ego_motion.lag import is_lagging
 from semraft.drive.scene.inputs import SceneInputs
-from semraft.drive.scene.stages import propose_flows
+from semraft.drive.scene.stages import match_picture, propose_flows
 from semraft.drive.scene.traffic.seeds import KnownObject, to_seed
 from semraft.drive.scene.traffic.stage import add_traffic
 from semraft.drive.step import choose
 from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import CROSSING, LENS, PIXELS, ROAD, street, texture
+from tests.unit.drive.scene.street import CROSSING, LENS, PIXELS, ROAD, propose_for, street, texture
 
 pytestmark = pytest.mark.extended
 
@@ -33,7 +32,7 @@ def remember(region, flow):
 
 def refine(images, given, traffic=(), labels=None, hints=Hints(road=ROAD), options=NO_SEARCH):
     """Solve a pair that follows some traffic, or a pair that is alone if that is None."""
-    proposed = propose_flows(SceneInputs(*images[:2], given, labels, hints), options)
+    proposed = propose_flows(*match_picture(SceneInputs(*images[:2], given, labels, hints), options))
     if traffic is not None:
         proposals, traffic = add_traffic(proposed.proposals, traffic)
         proposed = proposed._replace(proposals=proposals)
@@ -126,7 +125,7 @@ def test_a_fence_that_also_matches_one_slat_further_is_forgotten():
 @pytest.mark.parametrize("is_confirmed", [False, True])
 def test_a_tracked_label_loses_the_part_of_a_confirmed_object_that_it_covers(is_confirmed):
     scene = street(car_m=CROSSING)
-    found, _ = propose(*scene[:2], scene.flow, None, Hints(road=ROAD), NO_SEARCH)
+    found = propose_for(*scene[:2], scene.flow, None, Hints(road=ROAD), NO_SEARCH)
     car = scene.objects[::2, ::2] == 1
     x, y = found.pair.pixels
     label = np.hypot(x - 95, y - 92) < 35
@@ -142,7 +141,7 @@ def test_a_tracked_label_loses_the_part_of_a_confirmed_object_that_it_covers(is_
 def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it(has_two_flows):
     blank = np.full((128, 128, 3), 90, np.uint8)
     flow = np.full((128, 128, 2), 5, np.float32)
-    found, _ = propose(blank, blank, flow, None, Hints(is_stationary=True), NO_SEARCH)
+    found = propose_for(blank, blank, flow, None, Hints(is_stationary=True), NO_SEARCH)
     found = found._replace(on_object=np.pad(np.ones((20, 20), bool), 22))
     if has_two_flows:
         found = found._replace(candidates=found.candidates._replace(dis=found.candidates.input.copy()))
@@ -170,6 +169,6 @@ def test_the_part_of_a_car_that_drives_behind_a_sign_keeps_its_motion(is_labeled
 
 def test_a_remembered_object_turns_with_the_camera():
     scene = street("turning")
-    found, _ = propose(*scene[:2], scene.flow, None, Hints(intrinsics=LENS), NO_SEARCH)
+    found = propose_for(*scene[:2], scene.flow, None, Hints(intrinsics=LENS), NO_SEARCH)
     seed = to_seed(found, KnownObject(np.float32([[192], [70]]), np.float32([[5], [0]])))
     np.testing.assert_allclose((seed.targets - seed.points)[:, 0], (5 - 0.04 * LENS[0, 0], 0), atol=1)

@@ -12,7 +12,9 @@ from semraft.drive.scene.choice.proposals import Candidates, Proposals
 from semraft.drive.scene.correspondence.matches import can_distinguish
 from semraft.drive.scene.correspondence.matching import (
     MATCHED_COST,
+    ImagePair,
     Map,
+    Positions,
     Region,
     dilate,
     length,
@@ -90,11 +92,18 @@ def _keep_outlined(blank: Region, outlines: Region) -> Region:
 
 def favor_hood(weights: Weights, proposals: Proposals) -> None:
     """Favor DIS on a strip along the bottom whose texture is stationary where the road would have to move."""
-    pair = proposals.pair
-    box = slice(round((1 - HOOD_FRAC) * len(weights)), None), slice(None)
-    pixels = pair.pixels[:, *box]
-    road = proposals.candidates.road[:, *box]
-    is_slow = 3 * np.maximum(length(proposals.candidates.dis[:, *box] - pixels), 1) < length(road - pixels)
+    hood = find_still_strip(proposals.pair, proposals.candidates.dis, proposals.candidates.road)
+    if hood.any():
+        weights[..., _DIS] += np.float32(HOOD_GAIN) * hood
+        _normalize(weights)
+
+
+def find_still_strip(pair: ImagePair, dis: Positions, road: Positions) -> Region:
+    """Find a strip along the whole bottom whose texture is stationary where the road would have to move."""
+    hood = np.zeros(pair.texture.shape, bool)
+    box = slice(round((1 - HOOD_FRAC) * len(hood)), None), slice(None)
+    pixels, dis, road = (positions[:, *box] for positions in (pair.pixels, dis, road))
+    is_slow = 3 * np.maximum(length(dis - pixels), 1) < length(road - pixels)
     is_slow = local_mean(is_slow.astype(np.float32), 5) > 0.5
     strip = np.logical_and.accumulate(is_slow[::-1])[::-1]
     is_matched = pair.local_cost(pixels, 5, box) < MATCHED_COST
@@ -102,8 +111,8 @@ def favor_hood(weights: Weights, proposals: Proposals) -> None:
     if is_stationary.any(axis=0).mean() > MIN_HOOD_WIDTH_FRAC:
         # DIS is also slow on the flat asphalt above the hood's outline.
         outline = dilate(local_mean(is_stationary.astype(np.float32), 3) > 0.5, 1, 9)
-        weights[*box, _DIS] += np.float32(HOOD_GAIN) * (strip & np.logical_or.accumulate(outline))
-        _normalize(weights)
+        hood[box] = strip & np.logical_or.accumulate(outline)
+    return hood
 
 
 def favor_better_matches(weights: Weights, proposals: Proposals, costs: list[Map]) -> None:

@@ -33,9 +33,10 @@ from semraft.drive.scene.ego_motion.two_view import MIN_POINTS, TwoView, estimat
 from semraft.drive.scene.foreground.boxes import find_background, rate_boxes
 from semraft.drive.scene.foreground.objects import move_objects
 from semraft.drive.scene.foreground.unlabeled import Discovery, find_unlabeled_objects
+from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.types import SceneOptions
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
-from semraft.sample import Flow, Image
+from semraft.sample import Flow
 
 MAX_UNEXPLAINED_FRAC = 0.2
 """The camera's motion is fitted again without the labeled objects if it misses more of the other matches."""
@@ -91,23 +92,30 @@ class Proposals(NamedTuple):
     """The objects that are regions of a class map or a plain mask, or that were split from one."""
 
 
-def propose(
-    image1: Image,
-    image2: Image,
-    flow: Flow | None,
-    labeled: Region | None,
-    hints: Hints,
-    options: SceneOptions,
-) -> tuple[Proposals, Flow]:
-    """Compute the proposals without labels, and return them with the input flow, or with DIS if it is None.
+class MatchedPair(NamedTuple):
+    """A pair with its two dense flows, and the better match of each point."""
 
-    The pixels `labeled` matter only if they mislead the estimate of the camera's motion.
-    """
+    pair: ImagePair
+    flow: Flow
+    """The input flow, or DIS if there is none."""
+    input_targets: Positions
+    dis: Positions
+    labeled: Region
+    """These points matter only if they mislead the estimate of the camera's motion."""
+    fixed: Region
+    matches: Matches
+
+
+def match_pair(inputs: SceneInputs, options: SceneOptions, earlier: MatchedPair | None = None) -> MatchedPair:
+    """Match the points of a pair. An `earlier` result for other hints saves the dense flows."""
+    image1, image2, flow, objects, hints = inputs
     closed = hints.fixed
     if hints.unseen is not None:
         closed = hints.unseen if closed is None else closed | hints.unseen
     pair = prepare_pair(image1, image2, closed, hints.levels or Levels())
-    if flow is None:
+    if earlier is not None:
+        flow, input_targets, dis = earlier.flow, earlier.input_targets, earlier.dis
+    elif flow is None:
         # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
         flow = dense_inverse_search(*pair.grays, is_rough=hints.road is not None)
         input_targets = dis = pair.targets_of(flow)
@@ -115,13 +123,19 @@ def propose(
         input_targets = pair.targets_of(flow)
         dis = pair.targets_of(opencv_flow(image1, image2, start=flow)) if options.dis else input_targets
     nowhere = np.zeros(pair.texture.shape, bool)
-    ids = np.zeros(nowhere.shape, np.int32)
-    labeled = nowhere if labeled is None else labeled[HALF]
+    labeled = nowhere if objects is None else objects[HALF] > 0
     fixed = nowhere if closed is None else closed[HALF]
     if hints.veiled is not None and options.road:
         fixed = fixed | (hints.veiled[HALF] & ~labeled)  # A reflection is excluded from the fits too.
-
     matches = find_matches(pair, input_targets, dis, fixed, options.min_texture)
+    return MatchedPair(pair, flow, input_targets, dis, labeled, fixed, matches)
+
+
+def propose(matched_pair: MatchedPair, hints: Hints, options: SceneOptions) -> Proposals:
+    """Fit the geometry, and compute the proposals without labels."""
+    pair, _, input_targets, dis, labeled, fixed, matches = matched_pair
+    nowhere = np.zeros_like(fixed)
+    ids = np.zeros(fixed.shape, np.int32)
     geometry, matches = _fit_camera(pair, matches, labeled, hints, options)
     if hints.is_trial and geometry.is_close_call:
         geometry = geometry._replace(status="not rigid", motion=None)
@@ -150,7 +164,7 @@ def propose(
             pair, geometry, static, matches.targets, movable, proposals.is_road_known
         )
         proposals = add_discoveries(proposals, discoveries)
-    return proposals._replace(rated=tuple(rating_task.result())), flow
+    return proposals._replace(rated=tuple(rating_task.result()))
 
 
 def find_movable(proposals: Proposals) -> Region:

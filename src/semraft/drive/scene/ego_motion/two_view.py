@@ -232,7 +232,8 @@ def _fit_drive(matched: _Matched, use: Region, start: CameraMotion | None = None
     return TwoView("driving", reason, camera, motion, fit_frac=fit.inlier_frac)
 
 
-def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
+def from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
+    """Return the geometry that a road's motion gives, without a fit."""
     motion = known.camera
     camera = to_parallax_model(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
     plane = transform(np.linalg.solve(motion.intrinsics.T, known.plane)[None], pair.pixels)[0]
@@ -241,7 +242,7 @@ def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
 
 def _fit_with_known_road(matched: _Matched, flowing: Region, known: RoadMotion) -> TwoView:
     """Fit the pair's own camera, and let the images choose between it and the sequence's."""
-    known_road_task = SideTask(_from_known_road, matched.pair, known)
+    known_road_task = SideTask(from_known_road, matched.pair, known)
     drive = _fit_drive(matched, flowing, known.camera)
     hinted = known_road_task.result()
     if drive is None or drive.fit_frac <= MIN_DRIVE_FRAC:

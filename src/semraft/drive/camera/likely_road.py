@@ -1,0 +1,41 @@
+"""The road that a single pair makes likely, for a pair whose speed is not known.
+
+One pair seldom proves a speed, so this road is only a candidate. `drive/lost_road.py` decides on it.
+"""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from semraft.drive.camera import speed
+from semraft.drive.camera.exposure import Exposure
+from semraft.drive.camera.measurements import Measurements, measure_pair
+from semraft.drive.camera.odometry import Prior
+from semraft.drive.camera.road import LEVELS, Tilt, ground_axes
+from semraft.drive.hints import RoadMotion
+from semraft.drive.scene.correspondence.corners import GrayPair
+
+AHEAD_STD = 0.05
+"""The standard deviation of a front camera's heading around its optical axis, in radians."""
+
+
+def find_likely_road(
+    pair: GrayPair, measured: Measurements, tilt: Tilt, exposure: Exposure | None, distance_m: float
+) -> RoadMotion | None:
+    """Return the road whose patches match best, or None if none matches better than chance.
+
+    The corners of one pair confuse a turn with a heading, so a camera that looks ahead is tried too.
+    """
+    prior = Prior(np.array([0, 0, 1.0]), AHEAD_STD, distance_m, may_reverse=True)
+    ahead = measure_pair(pair, prior, tilt, exposure, speed.Belief())
+    rated = [rating for rival in (measured, ahead) for rating in _rate_best_road(rival, tilt, pair.step_s)]
+    return max(rated, key=lambda rating: rating[0])[1] if rated else None
+
+
+def _rate_best_road(measured: Measurements, tilt: Tilt, step_s: float) -> Iterator[tuple[float, RoadMotion]]:
+    best = int(measured.evidence.argmax())
+    if measured.road is not None and measured.evidence[best] > 0:
+        level = float(LEVELS[best])
+        down = ground_axes(measured.camera, tilt.corrected(measured.road, level, step_s))[:, 2]
+        support = measured.road.log_likelihood()
+        yield float(support[best] - np.median(support)), RoadMotion(measured.camera, level * down)

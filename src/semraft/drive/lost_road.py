@@ -1,0 +1,91 @@
+"""The decision between a pair's likely road and the road that its dense matches give.
+
+The matches are more exact where they follow the road. On blank or compressed asphalt, they stay behind it.
+"""
+
+from dataclasses import replace
+
+import numpy as np
+
+from semraft.drive.camera.fixed_parts import outline_hood
+from semraft.drive.hints import RoadMotion
+from semraft.drive.imaging.levels import standardize
+from semraft.drive.scene.choice.overrides import find_still_strip
+from semraft.drive.scene.choice.proposals import MatchedPair, match_pair
+from semraft.drive.scene.correspondence.corners import MIN_SIDE_PX, WORKING_PIXELS
+from semraft.drive.scene.correspondence.matching import MATCHED_COST, Positions, Region, length
+from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
+from semraft.drive.scene.ego_motion.known_road import NEAR_FRAC
+from semraft.drive.scene.ego_motion.lag import is_lagging
+from semraft.drive.scene.ego_motion.road import static_matches
+from semraft.drive.scene.ego_motion.two_view import MIN_FLOWING_PX, TwoView, from_known_road
+from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.sample import required
+
+MIN_LOST_FRAC = 0.6
+"""The matches have lost the road if they lag on this fraction of its near part. Copied texture halves it."""
+LOST_PX = 3.0
+"""A match that is nearer to the road's flow is right."""
+OUTLINE_TEXTURE = 5.0
+"""The standard deviation of the gray levels on a hood's outline. Reflections on the road are fainter."""
+_SOME = np.s_[::3, ::3]
+
+
+def adopt_likely_road(picture: Picture, matched: MatchedPair) -> tuple[Picture, MatchedPair]:
+    """Treat the likely road as known, and the hood as fixed, if the matches have lost that road."""
+    likely = picture.working.hints.likely_road
+    if likely is None or not picture.options.road:
+        return picture, matched
+    geometry = from_known_road(matched.pair, likely)
+    road = geometry.camera.targets(required(geometry.road).clip(0))
+    if not (_is_lost(matched, geometry, road, matched.fixed) and _explains_matches(matched, geometry)):
+        return picture, matched
+    hood = _find_hood(picture, matched, likely, road)
+    if not _is_lost(matched, geometry, road, matched.fixed | resize_mask(hood, matched.fixed.shape)):
+        return picture, matched
+
+    hints = replace(picture.uncropped.hints, road=picture.uncropped.hints.likely_road)
+    if hood.any():
+        fixed = np.zeros(picture.uncropped.size, bool) if hints.fixed is None else hints.fixed.copy()
+        fixed[picture.box] |= hood
+        hints = replace(hints, fixed=fixed)
+    picture = crop_picture(picture.uncropped._replace(hints=hints), picture.options)
+    with sharing_work(picture):
+        return picture, match_pair(picture.working, picture.options, matched) if hood.any() else matched
+
+
+def _is_lost(matched: MatchedPair, geometry: TwoView, road: Positions, hidden: Region) -> bool:
+    """Return whether the matches lag behind much of the near road that is not `hidden`."""
+    pair = matched.pair
+    parallax = required(geometry.road)[_SOME] * ~hidden[_SOME]
+    is_near = parallax > max(NEAR_FRAC * parallax.max(), 0)
+    pixels, targets, road = (points[:, *_SOME] for points in (pair.pixels, matched.matches.targets, road))
+    lags = is_lagging(targets - pixels, road - pixels) & (length(targets - road) > LOST_PX)
+    least_frac = MIN_LOST_FRAC * (1 - pair.levels.copied_texture / 2)
+    return bool(np.count_nonzero(lags & is_near) > least_frac * np.count_nonzero(is_near))
+
+
+def _explains_matches(matched: MatchedPair, geometry: TwoView) -> bool:
+    """Return whether most flowing matches fit the road's camera. Patches also match a side view by chance."""
+    pixels = matched.pair.pixels
+    targets = matched.matches.targets
+    flowing = matched.matches.voters & (length(targets - pixels) > MIN_FLOWING_PX)
+    _, _, on_line = static_matches(pixels, geometry.camera, targets)
+    return bool(2 * np.count_nonzero(flowing & on_line) > np.count_nonzero(flowing))
+
+
+def _find_hood(picture: Picture, matched: MatchedPair, likely: RoadMotion, road: Positions) -> Region:
+    """Find the hood by a clear outline that does not move, or by motionless texture along the bottom."""
+    pair = matched.pair
+    small = reduced_size(pair.size, WORKING_PIXELS, MIN_SIDE_PX)
+    levels = pair.levels.without_amplified_artifacts()
+    grays = [standardize(shrink(to_gray(image), small), levels) for image in picture.full[:2]]
+    outlined = outline_hood(grays, likely.warped(scaling(pair.size, small)))
+    inside = resize_mask(outlined, pair.texture.shape)
+    outline = np.diff(inside, axis=0, prepend=False) & inside
+    limit = np.minimum(pair.local_cost(road, 3), MATCHED_COST)
+    is_still = (pair.texture > OUTLINE_TEXTURE) & (pair.local_cost(pair.pixels, 3) < limit)
+    is_confirmed = 2 * np.count_nonzero(outline & is_still) > np.count_nonzero(outline)
+    strip = find_still_strip(pair, matched.dis, road)
+    return resize_mask(outlined & is_confirmed, picture.full.size) | resize_mask(strip, picture.full.size)
