@@ -3,6 +3,7 @@
     python -m benchmarks.results.dashcams --data FOLDER [--weights raft-sintel.pth ...] [--store]
 
 A video is predicted as `semraft predict` does it, on a range of four pairs that ends with the scored one.
+The default also gets other lengths, because its result must not depend on where a range begins.
 A score is the mean over the regions of a kind. `benchmarks/results/planes.py` reads the ground truth.
 """
 
@@ -27,6 +28,7 @@ from semraft.models.network import FlowNetwork
 from semraft.sample import Flow
 
 RANGE_PAIRS = 4
+OTHER_RANGE_PAIRS = 2, 9
 NETWORK_UPDATES = 12
 COLUMNS = {"method": ""} | {f"{kind}: Fl": ".1f" for kind in KINDS} | {"road: EPE": ".1f"}
 Method = Callable[[PlanePair], Flow]
@@ -50,6 +52,8 @@ def list_methods(weights: list[str]) -> Iterator[tuple[str, Method]]:
     yield "DIS", predict_dis
     yield "the default, as a single pair", partial(included, count=1, independent=True)
     yield "the default", included
+    for count in OTHER_RANGE_PAIRS:
+        yield f"the default, on a range of {count} pairs", partial(included, count=count)
     yield "`--fast`", partial(included, fast=True)
     for source in weights:
         given = partial(predict_range, model=semraft.load(source), num_updates=NETWORK_UPDATES)

@@ -124,7 +124,8 @@ def find_lane_direction(gray: Gray, intrinsics: Matrix) -> Values | None:
     residuals = (right * np.cos(normal) + down * np.sin(normal)) / (LINE_ANGLE * np.hypot(right, down) + 2)
     votes = np.maximum(1 - residuals**2, 0) * (down > 0.03 * height)
     scores = np.sqrt((votes * (right < 0)).sum(axis=1) * (votes * (right > 0)).sum(axis=1))
-    if scores.max() < MIN_VOTES:
+    # Lines that meet outside the searched window, such as reflections, have their most votes on its border.
+    if scores.max() < MIN_VOTES or scores.max() > scores.reshape(32, 32)[1:-1, 1:-1].max():
         return None
     point = np.average(places[..., 0], axis=1, weights=np.maximum(scores - 0.8 * scores.max(), 0))
     ray = np.linalg.solve(intrinsics, (*point, 1))

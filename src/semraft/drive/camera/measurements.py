@@ -71,8 +71,8 @@ def measure_pair(
     if odometry is not None:  # The parallax of the corners needs a certain distance.
         lowest = min(odometry.lowest_level(), LEVELS[-1])
         evidence -= speed.MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / lowest, 0, 1)
-    elif still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving)):
-        evidence -= np.minimum((distances_m / speed.CREEP_M) ** 2, min(still - 1, 2 * speed.MAX_EVIDENCE))
+    else:
+        evidence -= np.minimum((distances_m / speed.CREEP_M) ** 2, _weigh_landmarks(still, moving, was_slow))
 
     camera = CameraMotion(pair.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
     road = None
@@ -88,6 +88,19 @@ def measure_pair(
         evidence += _weigh_road(road, pair, lowest, may_be_drag)
     stationary = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
     return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic)
+
+
+def _weigh_landmarks(still: int, moving: int, was_slow: bool) -> float:
+    """Return the evidence for a stop in nats, from the numbers of regions with each kind of landmarks.
+
+    Raindrops and reflections imitate a few landmarks. Unless the camera was slow, only the others count, so
+    that one pair with barely enough landmarks decides nothing.
+    """
+    if not was_slow:
+        nats = still - (MIN_LANDMARKS - 1)
+    else:
+        nats = still - 1 if still >= min(MIN_LANDMARKS, max(KEPT_LANDMARKS, 2 * moving)) else 0
+    return float(np.clip(nats, 0, 2 * speed.MAX_EVIDENCE))
 
 
 def _subtract_mean(pair: GrayPair, exposure: Exposure | None) -> list[Map]:

@@ -27,6 +27,8 @@ Landmarks: if the corners show no ego-motion and n regions have motionless landm
 have moved them are penalized:
 
     -min((d / CREEP_M)^2, n - 1, 2 * MAX_EVIDENCE)
+
+A camera that was not slow counts only the regions beyond the few that raindrops can imitate.
 """
 
 from dataclasses import dataclass, field

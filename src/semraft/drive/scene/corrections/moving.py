@@ -7,10 +7,13 @@ from semraft.drive.scene.choice.proposals import Proposals
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.correspondence.matching import Box, Map, Positions, Region, close_gaps, dilate
 from semraft.drive.scene.ego_motion.consistency import FOOT_FRAC, MOVING_PX, is_not_static
+from semraft.drive.scene.ego_motion.road import static_matches
 from semraft.drive.scene.foreground.objects import object_masks
 
 MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
 """A moving camera needs more evidence, because errors of the flow and the road also look like motion."""
+MIN_GROUNDED_FRAC = 0.1
+"""The fraction of a moving region that must lie below the horizon, or off its epipolar lines."""
 _MIN_REGION = 3
 _MAX_GAP = 7
 
@@ -30,6 +33,8 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
         unlabeled = close_gaps(unlabeled, _MAX_GAP)
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
+    if road is not None and moving.any():
+        moving = _drop_beyond_sky(proposals, targets, moving, road)
     for box, mask in object_masks(objects):
         moves = deviates[box][mask].mean() > 0.5
         if not moves and road is not None:
@@ -37,6 +42,17 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
         if moves:
             moving[box] |= mask
     return np.asarray(moving)
+
+
+def _drop_beyond_sky(proposals: Proposals, targets: Positions, moving: Region, road: Map) -> Region:
+    """Unmark the regions above the horizon whose only fault is to seem farther than infinite depth.
+
+    A jolt of a rolling shutter moves distant trees in that way. Receding traffic also reaches the road.
+    """
+    _, _, on_line = static_matches(proposals.pair.pixels, proposals.geometry.camera, targets)
+    count, parts = cv2.connectedComponents(moving.view(np.uint8))
+    grounded = np.bincount(parts[moving & ((road > 0) | ~on_line)], minlength=count)
+    return np.asarray((grounded > MIN_GROUNDED_FRAC * np.bincount(parts[moving], minlength=count))[parts])
 
 
 def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:

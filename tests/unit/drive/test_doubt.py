@@ -1,0 +1,71 @@
+"""A doubtful finding decides nothing, on the real clips in which one did."""
+
+import csv
+from itertools import pairwise
+
+import numpy as np
+import pytest
+from benchmarks.results import dashcams, planes
+from benchmarks.results.real_pairs import read_video
+
+import semraft
+from semraft.data.frames import Cut
+from semraft.drive.camera.follower import CameraFollower
+from semraft.drive.camera.heading import find_lane_direction
+from semraft.drive.camera.measurements import MIN_LANDMARKS
+from semraft.geometry.lens import centered_intrinsics
+from tests.helpers import REAL_DATA, needs_real_data
+
+pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
+
+
+@needs_real_data
+def test_the_road_does_not_depend_on_the_first_frame_of_a_range():
+    pair = next(pair for pair in planes.read_pairs(REAL_DATA) if pair.name == "reflections-80")
+    flow = dashcams.predict_range(pair, semraft.load(), count=9)
+    assert max(region.score(flow)[0] for region in pair.regions if region.kind == "road") < 20
+
+
+@pytest.mark.parametrize(("row", "is_found"), [(130, True), (55, False)])
+def test_lines_that_meet_outside_the_searched_window_give_no_heading(row, is_found):
+    rows, columns = np.indices((270, 480))
+    lane = np.uint8(60 + 100 * (np.abs(columns - 240) < rows - row))
+    assert (find_lane_direction(lane, centered_intrinsics(lane.shape)) is not None) == is_found
+
+
+@needs_real_data
+def test_a_dark_bridge_keeps_its_flow():
+    frames, rate = read_video(REAL_DATA / "dashcams/freeway.mp4", 71, 75)
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=rate, field_of_view=80)
+    for result in list(map(stream.push, frames))[1:]:
+        assert np.median(np.linalg.norm(np.asarray(result.flow)[130:201, 6:76], axis=2)) > 0.5
+
+
+@needs_real_data
+def test_one_pair_with_barely_enough_landmarks_stops_no_car_in_the_rain(monkeypatch):
+    frames, rate = read_video(REAL_DATA / "dashcams/rain.mp4", 55, 60)
+    counts = iter([3, MIN_LANDMARKS, 3, 3])
+    monkeypatch.setattr(
+        "semraft.drive.camera.measurements.count_still_landmarks", lambda *_: (next(counts), 0)
+    )
+    monkeypatch.setattr("semraft.drive.camera.state.find_likely_road", lambda *_: None)
+    follower = CameraFollower()
+    for images in pairwise(frames):
+        assert follower.observe(*images, True, 1 / rate).travel.distance_m is None
+
+
+@needs_real_data
+@pytest.mark.slow
+def test_a_car_in_the_rain_has_no_speed_of_zero(tmp_path):
+    options = {"fast": True, "camera_height": 1.3, "formats": ["pairs"], "cut": Cut(0, 62)}
+    semraft.predict_files(semraft.load(), REAL_DATA / "dashcams/rain.mp4", tmp_path, **options)
+    rows = csv.DictReader((tmp_path / "rain_pairs.csv").read_text("utf-8").splitlines())
+    assert {(row["status"], row["speed_m_s"]) for row in rows} == {("unknown", "")}
+
+
+@needs_real_data
+def test_trees_are_not_marked_as_moving_while_the_camera_jolts():
+    frames, rate = read_video(REAL_DATA / "dashcams/hills.mp4", 30, 43)
+    stream = semraft.Stream(semraft.load(), frames_per_s=rate)
+    results = list(map(stream.push, frames))[-3:]
+    assert max(result.scene.moving.mean() for result in results) < 0.01
