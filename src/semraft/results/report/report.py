@@ -103,7 +103,7 @@ def write_report(
 
     Args:
         paths: Run directories, folders of runs, or the directory of one study.
-        out: The file to write. The suffixes .csv, .md and .tex give tables, and any other gives the page.
+        out: The file to write. The suffixes .csv, .md and .tex give tables, and .html gives the page.
         without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
         metric: The deciding metric of runs that are not a study. Default: `epe`, or the main score of the
             heads if the flow is frozen.
@@ -114,11 +114,15 @@ def write_report(
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
-            run has a validation set in `without_pictures`, or there is no validation at `step`.
+            run has a validation set in `without_pictures`, there is no validation at `step`, or `out` has
+            the suffix of another format.
     """
     if not paths:
         raise ValueError("a report needs at least one run directory")
     format_table = TABLE_FORMATS.get(out.suffix.lower())
+    if format_table is None and out.suffix.lower() not in PAGE_SUFFIXES:
+        suffixes = list_words(list(TABLE_FORMATS), "or")
+        raise ValueError(f"{option('out', out)}: a report ends in .html for the page, or in {suffixes}")
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
         if metric:
             raise ValueError(
@@ -147,9 +151,6 @@ def write_report(
         table = format_table(numbers)
         write_text(out, table if out.suffix.lower() == ".csv" else seal_text(table, "report", out.suffix))
     else:
-        if out.suffix.lower() not in PAGE_SUFFIXES:
-            suffixes = list_words(list(TABLE_FORMATS), "or")
-            warn(f"{out} is an HTML page: name it .html, or get a table with {suffixes}")
         write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from)
     return final_table(runs, numbers) if details else short_summary(runs, numbers)
 

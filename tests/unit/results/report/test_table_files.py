@@ -94,12 +94,12 @@ def test_the_latex_table_compiles_without_packages(tmp_path):
         assert name == "odd" or b"Overfull" not in log
 
 
-@pytest.mark.parametrize(("name", "warns"), [("scores.pdf", True), ("page.HTM", False), ("page", False)])
-def test_another_suffix_gives_the_page(tmp_path, capsys, name, warns):
+@pytest.mark.parametrize(("name", "code"), [("scores.pdf", 2), ("page.HTM", 0), ("page", 0)])
+def test_the_page_is_not_written_under_the_suffix_of_another_format(tmp_path, capsys, name, code):
     run = make_run(tmp_path / "run")
-    assert main.run(["report", str(run), "--out", str(tmp_path / name)]) == 0
-    assert "<html" in (tmp_path / name).read_text("utf-8")
-    assert (".csv, .md or .tex" in capsys.readouterr().err) == warns
+    assert main.run(["report", str(run), "--out", str(tmp_path / name)]) == code
+    assert (tmp_path / name).exists() == (code == 0)
+    assert (".csv, .md or .tex" in capsys.readouterr().err) == bool(code)
 
 
 def test_a_table_follows_the_step_and_spares_the_records_of_a_run(tmp_path):
