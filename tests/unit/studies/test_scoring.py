@@ -103,7 +103,7 @@ def test_runs_that_cannot_be_scored_are_named(capsys):
     assert "base-seed1" in left_out[1]
     with pytest.warns(SemraftWarning, match="seed1") as notices:
         evaluations = semraft.evaluate("st", "files", root="yard", json="scores.json")
-    assert len(notices) == 2
+    assert sum("left out" in str(notice.message) for notice in notices) == 2
     assert [Path(name).name for name in evaluations] == ["base-seed0", "weighted-seed0"]
     assert [read("scores.json")[key] for key in ("missing", "without_checkpoint")] == [
         ["weighted-seed1"],

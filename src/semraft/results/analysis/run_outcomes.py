@@ -12,6 +12,7 @@ from semraft.results.diagnosis.diagnose import diagnose
 from semraft.runs.directory import PULSE
 from semraft.runs.evidence import collect_evidence, find_halt, read_fixed_pairs
 from semraft.runs.outcome import BROKEN, DOUBTFUL, Outcome, explain, find_outcome
+from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.storage.records import DamagedFile
 
 DOUBTS = {"unlearned": "did not beat zero flow", "suspected": "got worse"}
@@ -48,7 +49,9 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
     record = describe_missing(run.name, variant, run.seed)
     record["kind"] = "unfinished" if outcome.kind == "sound" and not has_finished else outcome.kind
     record["first_step"] = outcome.first_step
-    record["splits"] = list(outcome.splits) if len(outcome.splits) < len(run.splits) else []
+    held_out = [split for split in run.splits if not split.endswith(TRAIN_SUFFIX)]
+    every = held_out if outcome.kind in BROKEN else run.splits
+    record["splits"] = list(outcome.splits) if len(outcome.splits) < len(every) else []
     record["finished"] = has_finished
     record["reason"] = explain(outcome) if outcome.kind != "sound" else ""
     if outcome.kind in (*BROKEN, "suspected") or run.verdict.get("state", "healthy") != "healthy":

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 
-from semraft.results.diagnosis.invariants import HALF_RANGE
+from semraft.results.diagnosis.invariants import HALF_RANGE, HEAVY_SHARE_PCT, largest_loss_share_pct
 from semraft.results.diagnosis.record import (
     Record,
     Series,
@@ -37,8 +37,6 @@ HARD_TIMES = 1.5
 CHANGED_FRAC = 0.05
 """Minimum relative change of the training error that counts as evidence."""
 NEAR_RANGE_FRAC = 0.25
-HEAVY_SHARE_PCT = 45.0
-"""Percentage of the gradient above which a term has as much influence as the flow loss."""
 EARLY_FRAC, LATE_FRAC = 0.5, 0.2
 """The fraction of the peak learning rate above which it may be too high, and below which it cannot be."""
 COSINE = 0.05
@@ -203,14 +201,10 @@ def share(record: Record, term: str) -> Iterator[Fact]:
 
 
 def loss_share(record: Record, term: str) -> Iterator[Fact]:
-    """Report a term's part of the loss in the first batches, if its gradient has not been measured."""
-    _, weights, values, flow_losses = with_truth(record.pulse, f"weight_{term}", f"value_{term}", "flow_loss")
-    weighted = (weights * values)[:SPIKE_LINES].sum()
-    if weighted > 0 and not len(record.health.known(f"share_pct_{term}")[0]):
-        share_pct = float(100 * weighted / (weighted + flow_losses[:SPIKE_LINES].sum()))
-        yield Fact(
-            f"{term} has {share_pct:.0f}% of the loss in the first batches", share_pct > HEAVY_SHARE_PCT
-        )
+    """Report a term's part of the loss, if its gradient has not been measured."""
+    share_pct = largest_loss_share_pct(record, term)
+    if share_pct and not len(record.health.known(f"share_pct_{term}")[0]):
+        yield Fact(f"{term} has had up to {share_pct:.0f}% of the loss", share_pct > HEAVY_SHARE_PCT)
 
 
 def floor(record: Record, term: str) -> Iterator[Fact]:

@@ -221,6 +221,9 @@ def normalization(record: Record) -> Check | None:
 PULLING_SHARE_PCT = 12.0
 PULL = 1.25
 """A term's value on the ground truth must exceed its value on the prediction by this factor to count."""
+HEAVY_SHARE_PCT = 45.0
+"""Percentage of the gradient or the loss above which a term has as much influence as the flow loss."""
+LOSS_LINES = 10
 RULED = 0.05
 """A term dominates the flow if it falls below this fraction of its value on the ground truth."""
 LINES_PER_PULL, MAX_PULLS = 10, 10
@@ -239,17 +242,31 @@ def heavy_term(record: Record) -> Iterator[Finding]:
         names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
         steps, share, floor, value = lines_with_floor(record.health, record.pulse, term).finite(*names)
         pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
-        ruled = (value < RULED * floor) & pulls
+        # A term that has flattened the flow between two measurements has no gradient left to measure.
+        loss_pct = largest_loss_share_pct(record, term)
+        ruled = (value < RULED * floor) & (pulls | ((steps > 1) & (loss_pct > HEAVY_SHARE_PCT)))
         starts = [at for at in (first(ruled), _lasting_pull(record, steps, pulls)) if at is not None]
         if not starts:
             continue
         place, since = starts[0], min(starts)
         name = "term-too-heavy" if ruled.any() else "term-biased"
+        part = f"{share[place]:.0f}% of the gradient" if pulls[place] else f"had {loss_pct:.0f}% of the loss"
         evidence = (
-            f"{term} has {share[place]:.0f}% of the gradient and pulls away from the ground truth: its value "
+            f"{term} has {part} and pulls away from the ground truth: its value "
             f"is {floor[place]:.3g} on the ground truth and {value[place]:.3g} on the prediction"
         )
         yield Finding(name, _weight_since(record, term, int(steps[since])), evidence, term)
+
+
+def largest_loss_share_pct(record: Record, term: str) -> float:
+    """Return the largest part that a term has had of its sum with the flow loss, over LOSS_LINES lines."""
+    _, weights, values, flow_losses = with_truth(record.pulse, f"weight_{term}", f"value_{term}", "flow_loss")
+    if len(values) < LOSS_LINES:
+        return 0.0
+    weighted, flow = (
+        np.convolve(part, np.ones(LOSS_LINES), "valid") for part in (weights * values, flow_losses)
+    )
+    return float(np.max(100 * weighted / np.maximum(weighted + flow, 1e-12)))
 
 
 def _lasting_pull(

@@ -21,7 +21,7 @@ from semraft.results.diagnosis.zero_flow import oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
 from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import Halt, Outcome, find_outcome
-from semraft.runs.schema import Environment
+from semraft.runs.schema import TRAIN_SUFFIX, Environment
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
@@ -166,5 +166,5 @@ def validation_notes(run: Path) -> tuple[str, ...]:
         f"{split}: {count} of {len(entry.get('ids', ()))} validation pairs are also training pairs, so "
         "their error does not measure generalization"
         for split, entry in recorded.get("data", {}).get("validation", {}).items()
-        if (count := entry.get("trained_on", 0))
+        if (count := entry.get("trained_on", 0)) and not split.endswith(TRAIN_SUFFIX)
     )

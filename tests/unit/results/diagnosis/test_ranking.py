@@ -50,6 +50,19 @@ def test_a_short_divergence_is_blamed_on_its_heavy_term_and_not_on_overfitting(t
     assert {"overfitting", "validation-differs"} <= {cause.name for cause in found.ruled_out}
 
 
+@pytest.mark.parametrize(("weight", "is_blamed"), [(200.0, True), (1.0, False)])
+def test_a_term_that_flattened_the_flow_before_its_first_measurement(tmp_path, weight, is_blamed):
+    pulses = set_from(
+        set_from(pulse(), 1, weight_matching=weight, value_matching=0.1), 30, value_matching=0.0
+    )
+    flat = {"share_pct_matching": 0.0, "gradient_norm_matching": 0.0, "value_matching": 0.0}
+    healths = [{"step": step, "floor_matching": 0.3, **flat} for step in (40, 80, 120)]
+    titles = [
+        cause.title for cause in diagnose(write_run(tmp_path / "run", pulses=pulses, healths=healths)).likely
+    ]
+    assert (titles == ["term too heavy (matching)"]) == is_blamed
+
+
 def test_a_healthy_run_has_no_suspected_cause(tmp_path: Path) -> None:
     run = write_run(tmp_path / "run", pulses=pulse(), healths=health(share_pct=60), metrics=HEALTHY)
     found = diagnose(run)
