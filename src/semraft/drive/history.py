@@ -11,7 +11,6 @@ from semraft.drive.imaging.levels import standardize
 from semraft.drive.observation import Observation
 from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.choice.walls import find_walls
 from semraft.drive.scene.correspondence.matching import Box
 from semraft.drive.scene.picture.bars import find_picture
 from semraft.drive.state import Memory
@@ -60,12 +59,10 @@ def apply_known_depth(
     hints = views.rectified.hints
     images: tuple[Image, Image] = views.working.image1, views.working.image2
     picture = find_picture(*images)
-    on_object, on_wall = (
-        _pad_bars(mask, picture, size) for mask in (proposals.on_object, find_walls(proposals))
-    )
+    on_object = _pad_bars(proposals.on_object, picture, size)
     fixed = resize_mask(_mark_bars(hints.fixed, picture, size), scene.moving.shape)
     first, second = (standardize(image, seen.levels.without_amplified_artifacts()) for image in images)
-    corrected, depth = use_known_depth(memory.depth, scene, first, second, fixed, on_object, on_wall)
+    corrected, depth = use_known_depth(memory.depth, scene, first, second, fixed, on_object)
     sources = DepthSources(
         first, fixed, hints.road, seen.motion.travel.distance_m, seen.objects, seen.readings
     )

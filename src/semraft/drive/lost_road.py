@@ -18,7 +18,7 @@ from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
 from semraft.drive.scene.ego_motion.known_road import NEAR_FRAC
 from semraft.drive.scene.ego_motion.lag import is_lagging
 from semraft.drive.scene.ego_motion.road import static_matches
-from semraft.drive.scene.ego_motion.two_view import MIN_FLOWING_PX, TwoView, from_known_road
+from semraft.drive.scene.ego_motion.two_view import MIN_FLOWING_PX, TwoView, from_known_road, is_only_noise
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.sample import required
@@ -40,6 +40,8 @@ def adopt_likely_road(picture: Picture, matched: MatchedPair) -> tuple[Picture, 
     geometry = from_known_road(matched.pair, likely)
     road = geometry.camera.targets(required(geometry.road).clip(0))
     if not (_is_lost(matched, geometry, road, matched.fixed) and _explains_matches(matched, geometry)):
+        return picture, matched
+    if is_only_noise(matched.pair, matched.matches.targets, matched.matches.voters):
         return picture, matched
     hood = _find_hood(picture, matched, likely, road)
     if not _is_lost(matched, geometry, road, matched.fixed | resize_mask(hood, matched.fixed.shape)):

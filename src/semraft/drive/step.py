@@ -31,7 +31,6 @@ from semraft.drive.scene.stages import (
     mark_moving,
     match_picture,
     propose_flows,
-    restore_hidden_parts,
     select_flow,
     shape_near_cars,
 )
@@ -131,9 +130,8 @@ def choose(proposed: Proposed) -> Draft:
         proposed = replace_lost_road(proposed)
         # A small network weighs the candidates by their matching costs. Labels only act near their objects.
         draft = select_flow(proposed)
-        # Blank road and reflections get the road's flow, and what becomes hidden moves with its object.
+        # Blank road and reflections in the windshield get the road's flow.
         draft = restore_bare_road(draft)
-        draft = restore_hidden_parts(draft)
         # A pixel moves independently if no static point could have its flow.
         return mark_moving(draft)
 

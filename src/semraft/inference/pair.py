@@ -3,10 +3,13 @@
 from dataclasses import replace
 from functools import partial
 
+import numpy as np
+
 from semraft.data.frames import FramePair
 from semraft.drive.inputs import DrivePair, FrameLabels, InputFlow
 from semraft.drive.optics.frames import FrameShape, assume_camera, camera_with_angle
 from semraft.drive.optics.pinhole import Pinhole
+from semraft.drive.scene.picture.bars import find_picture
 from semraft.drive.state import State
 from semraft.drive.step import FlowSource, StepResult, step
 from semraft.geometry.derived import cache_of
@@ -15,7 +18,7 @@ from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.sample import Estimate, Image, Mask
+from semraft.sample import Estimate, Image
 
 
 def estimate_pair(
@@ -65,7 +68,7 @@ def _step_alone(
     image1, image2 = (image if cache_of(image) is not None else image.view() for image in pair[:2])
     drive_pair = DrivePair(
         FramePair("0", image1, image2, "1"),
-        _find_pinhole(image1, pair.fixed, request, stated),
+        _find_pinhole(pair._replace(image1=image1, image2=image2), request, stated),
         replace(request.options, car_shape=settings.car_shape),
         settings.max_side,
         is_alone=True,
@@ -76,13 +79,19 @@ def _step_alone(
     return result
 
 
-def _find_pinhole(image: Image, fixed: Mask | None, request: Request, stated: Pinhole | None) -> Pinhole:
+def _find_pinhole(pair: PairInputs, request: Request, stated: Pinhole | None) -> Pinhole:
+    """Return the stated pinhole, or else that of a camera whose picture lies between the black bars."""
     if stated is not None:
-        return stated if fixed is None else Pinhole(stated.camera, fixed)
-    shape = FrameShape.of(image)
+        return stated if pair.fixed is None else Pinhole(stated.camera, pair.fixed)
+    rows, columns = find_picture(pair.image1, pair.image2)
+    size = rows.stop - rows.start, columns.stop - columns.start
+    shape = FrameShape(size, size, pixel_aspect=1.0)
     if request.measures_lens:
-        return Pinhole(assume_camera(shape, is_fisheye=False), fixed)
-    return Pinhole(camera_with_angle(shape, request.options.field_of_view_deg, is_fisheye=False), fixed)
+        camera = assume_camera(shape, is_fisheye=False)
+    else:
+        camera = camera_with_angle(shape, request.options.field_of_view_deg, is_fisheye=False)
+    shift = np.array([[1.0, 0, columns.start], [0, 1, rows.start], [0, 0, 1]])
+    return Pinhole(camera.warped(shift, pair.image1.shape[:2]), pair.fixed)
 
 
 def _needs_decoder_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:

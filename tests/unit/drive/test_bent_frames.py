@@ -9,7 +9,6 @@ import pytest
 
 import semraft
 from semraft.drive.camera import fixed_parts
-from semraft.drive.camera.depth_alignment import align_depth
 from semraft.drive.camera.exposure import expose
 from semraft.drive.camera.fixed_parts import FixedParts, find_fixed_parts
 from semraft.drive.optics.bending import with_bending
@@ -42,23 +41,3 @@ def test_a_stream_passes_its_lens_to_the_search_for_the_hood():
         for frame in corridor("lens120", 5).frames:
             stream.push(frame)
     assert isinstance(search.call_args.args[3], Rectifier)
-
-
-def apparent_inverse_depth(start, end, bending):
-    """Return the inverse depths before and after a step forward, from the two radii of a point."""
-    first, second = (np.arctan(bending * radius) for radius in (start, end))
-    return np.float32(1 - first / second), np.float32(second / first - 1)
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("bending", [0.01, 1.0])
-def test_the_known_depth_reaches_the_corners_of_an_uncorrected_lens(bending):
-    pixels = np.indices((60, 200), np.float32)[::-1]
-    x, y = (pixels[0] - 99.5) / 100, (pixels[1] - 29.5) / 100
-    radius = np.tan(bending * np.hypot(x, y)) / bending
-    true = np.maximum(0.2 * np.abs(x), 0.5 * y) * np.random.default_rng(0).uniform(0.6, 1, x.shape)
-    _, carried = apparent_inverse_depth(radius / (1 + true), radius, bending)
-    depth, _ = apparent_inverse_depth(radius, radius / (1 - true), bending)
-    stays = np.abs(x) < 0.8
-    aligned = align_depth(carried, depth * stays, 0.002 + 0.05 * depth, pixels, stays)
-    assert np.abs(aligned / depth - 1)[~stays].mean() < 0.02

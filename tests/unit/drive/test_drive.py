@@ -214,36 +214,18 @@ def test_depth_that_was_measured_two_pairs_ago_fills_a_hole():
     first, *later = film("turning")[0][1:4]
     nowhere = np.zeros(SIZE, bool)
     _, known = use_known_depth(
-        None, true_scene(first), first.sample.image1, first.sample.image2, nowhere, nowhere, nowhere
+        None, true_scene(first), first.sample.image1, first.sample.image2, nowhere, nowhere
     )
     for pair in later:
         hole = (PIXELS[..., 0] > 250) & (PIXELS[..., 1] > 100) & ~pair.sample.moving1
         scene = with_half_depth(pair, hole)
         images = pair.sample.image1, pair.sample.image2
-        spared, _ = use_known_depth(known, scene, *images, nowhere, ~nowhere, nowhere)
+        spared, _ = use_known_depth(known, scene, *images, nowhere, ~nowhere)
         np.testing.assert_array_equal(spared.flow, scene.flow)
-        corrected, known = use_known_depth(known, scene, *images, nowhere, nowhere, nowhere)
+        corrected, known = use_known_depth(known, scene, *images, nowhere, nowhere)
     old, new = (np.linalg.norm(one.flow - pair.sample.flow, axis=2) for one in (scene, corrected))
     assert new[hole].mean() < 0.2 * old[hole].mean()
     assert new[~hole].mean() < 0.1
-
-
-def test_a_wall_does_not_take_the_depth_of_the_sky_from_an_earlier_pair():
-    first, second = film("turning")[0][1:3]
-    nowhere = np.zeros(SIZE, bool)
-    images = first.sample.image1, first.sample.image2
-    _, known = use_known_depth(None, true_scene(first), *images, nowhere, nowhere, nowhere)
-    columns = np.arange(known.trust.shape[1]) * SIZE[1] / known.trust.shape[1]
-    known = replace(known, inverse_depth=known.inverse_depth * (columns < 240))
-    wall = PIXELS[..., 0] > 250
-    truth = true_scene(second)
-    scene = replace(truth, confidence=np.where(wall, np.float32(0.02), truth.confidence))
-    images = second.sample.image1, second.sample.image2
-    errors_px = [
-        np.abs(use_known_depth(known, scene, *images, nowhere, nowhere, mask)[0].flow - truth.flow)[wall]
-        for mask in (nowhere, wall)
-    ]
-    assert errors_px[1].mean() < 0.1 * errors_px[0].mean()
 
 
 @pytest.mark.parametrize("shift", [-10, 10])

@@ -35,8 +35,10 @@ def test_a_car_that_brakes_comes_to_stand():
 
 @pytest.mark.extended
 def test_a_camera_that_measures_no_road_notices_a_start(monkeypatch):
-    monkeypatch.setattr("semraft.drive.camera.measurements.MIN_FORWARD_COSINE", 2)
     follower = CameraFollower()
+    for images in pairwise(film("stop")[1]):  # This street has too few landmarks to prove a stop by itself.
+        follower.observe(*images, True, 0.1)
+    monkeypatch.setattr("semraft.drive.camera.measurements.MIN_FORWARD_COSINE", 2)
     steps = [follower.observe(*images, True, 0.1) for images in pairwise(film("stop")[1][::-1])]
     assert steps[3].travel.distance_m == 0
     assert steps[-1].travel.distance_m != 0

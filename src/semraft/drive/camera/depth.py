@@ -45,8 +45,6 @@ UNSEEN = 0.1
 """The factor on the trust in a flow that leaves the image."""
 LEAVING = 3.0
 """The factor in favor of a propagated depth that leaves the image, where any match of the pair is false."""
-SKY_FRAC = 0.3
-"""A propagated inverse depth below this fraction of a wall's is the sky's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +63,11 @@ def use_known_depth(
     image2: Image,
     fixed: Region,
     on_object: Region,
-    on_wall: Region,
 ) -> tuple[Scene, KnownDepth | None]:
     """Correct a scene with the depth of its image 1, and return it with the depth of its image 2.
 
     The scene may be smaller than the images. `fixed` marks its pixels that are fixed to the camera.
     The mask `on_object` keeps its flow, but passes on its depth, which also predicts oncoming traffic.
-    The mask `on_wall` does not take the sky's depth, which an earlier pair has only guessed.
     """
     if scene.inverse_depth is None:
         return scene, known if scene.status != "not rigid" else None
@@ -106,7 +102,6 @@ def use_known_depth(
             rating = _rate_match(grays, proposed, is_fixed, 2 * MISMATCH, LEAVING)
             better = usable & (known.trust > MIN_TRUST) & (FADING * known.trust * rating > trust)
             better &= ~resize_mask(on_object, size)
-            better &= ~(resize_mask(on_wall, size) & (expected < SKY_FRAC * depth))
             pasted = SideTask(_paste, scene, fixed, better, proposed - pixels, expected)
             trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
             depth = np.where(better, expected, depth)

@@ -180,11 +180,11 @@ def test_the_backward_flow_of_a_job_uses_the_mask_of_the_second_image(tmp_path):
     masks = first.mask * np.uint8(255), np.zeros(SIZE, np.uint8)
     for folder, images in (("frames", (first.image, second.image)), ("masks", masks)):
         (tmp_path / folder).mkdir()
-        for name, image in zip("ba", images, strict=True):  # The true flow is the backward flow.
+        for name, image in zip("10", images, strict=True):  # The true flow is the backward flow.
             Image.fromarray(image).save(tmp_path / folder / f"{name}.png")
     options = ["--objects", tmp_path / "masks", "--formats", "backward", "--fast", "--out", tmp_path / "flow"]
     assert not run(["predict", *map(str, [tmp_path / "frames", *options])])
-    assert outliers(semraft.read_flow(tmp_path / "flow/a_backward.flo")[0], first) < 5
+    assert outliers(semraft.read_flow(tmp_path / "flow/0_backward.flo")[0], first) < 5
 
 
 def test_a_carried_box_stays_a_box_around_its_car():

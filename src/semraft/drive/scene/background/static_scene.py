@@ -3,7 +3,6 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.background.lane_marks import find_marked_road
 from semraft.drive.scene.background.local_planes import fit_local_planes
 from semraft.drive.scene.background.plane_sweep import sweep
 from semraft.drive.scene.correspondence.affinities import Affinities, spread
@@ -41,8 +40,6 @@ ROAD_SEARCH_FACTOR, KNOWN_ROAD_FACTOR = 1.5, 0.5
 """The factors on that gradient in the search for the road, and where a known road bounds the matches."""
 REMNANT_TEXTURE = 0.7
 """The standard deviation of the gray levels that removed noise leaves in a blank region."""
-MARK_SLOPE = 3.0
-"""The gradient above which a point can confirm the road by itself."""
 
 
 def solve_static_scene(
@@ -85,9 +82,6 @@ def solve_static_scene(
         swept_road = find_road(pair, camera, targets, voters, MAX_SWEPT_BELOW_FRAC)
         if swept_road is not None:
             road = swept_road
-        marked_road = find_marked_road(pair, camera, road, matches.usable & (slope > MARK_SLOPE))
-        if marked_road is not None:
-            road = marked_road
 
     floor = np.full_like(flow_parallax, -1e3)
     if road is not None:

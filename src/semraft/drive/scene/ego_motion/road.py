@@ -22,8 +22,6 @@ LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
 MIN_ROAD_FRAC = 0.3
 """Minimum fraction of the static matches in the search region that must lie on the road."""
-ERASED_ROAD_FRAC = 0.5
-"""Compression lowers that minimum by up to this fraction, because it erases the texture of asphalt first."""
 MAX_BELOW_FRAC = 0.4
 """Maximum fraction of the static matches that lie below the road. More show a slope or a wall."""
 MAX_CLIMB = 0.1
@@ -123,7 +121,7 @@ def _is_acceptable(samples: _Samples, plane: Plane, pair: ImagePair) -> bool:
         return False
     points, parallax, px_per_unit = samples
     on_plane = np.abs(points @ plane - parallax) < 1 / px_per_unit + CAMBER_FRAC * parallax
-    if on_plane.mean() < MIN_ROAD_FRAC * (1 - ERASED_ROAD_FRAC * pair.levels.copied_texture):
+    if on_plane.mean() < MIN_ROAD_FRAC:
         return False
     return bool(np.median((parallax * px_per_unit)[on_plane]) > MIN_ROAD_PX)
 

@@ -52,8 +52,6 @@ CLEAR_FRAC = 0.9
 """Unless the homography has this fraction of all matches, a better flow may still show a drive."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
-NOISY_MISFIT_FRAC = 1 / 3
-"""Noise moves matches off their epipolar lines, so it lowers `min_rigid_frac` by up to this fraction."""
 MAX_CHANGED_FRAC = 0.001
 """A few lane marks or lights change a larger fraction of the matches by more than noise."""
 NOISE_GAIN = 0.15
@@ -120,7 +118,7 @@ def estimate_two_view(
     flowing = voters & (flow_px > MIN_FLOWING_PX)
     if known_road:
         return _fit_with_known_road(matched, flowing, known_road)
-    if pair.levels.noisiness and _is_only_noise(matched, voters):
+    if is_only_noise(pair, matches, voters):
         return _fit_stationary(matched, barely_moving)._replace(reason="the images differ only by noise")
     geometry = _fit_majority(matched, voters, flowing, options)
     may_fit_traffic = geometry.status in ("driving", "not rigid") or geometry.is_close_call
@@ -137,15 +135,16 @@ def estimate_two_view(
     return geometry
 
 
-def _is_only_noise(matched: _Matched, voters: Region) -> bool:
+def is_only_noise(pair: ImagePair, matches: Positions, voters: Region) -> bool:
     """Return whether no place changes far more than the others, and few matches are better than zero flow.
 
     Noise moves the matches along edges and across blank regions, where half of them fit some drive.
     """
-    pair = matched.pair
-    if voters.sum() < MIN_POINTS or find_changed(pair, voters)[voters].mean() > MAX_CHANGED_FRAC:
+    if not pair.levels.noisiness or voters.sum() < MIN_POINTS:
         return False
-    gains = (pair.local_cost(pair.pixels) - pair.local_cost(matched.matches))[voters]
+    if find_changed(pair, voters)[voters].mean() > MAX_CHANGED_FRAC:
+        return False
+    gains = (pair.local_cost(pair.pixels) - pair.local_cost(matches))[voters]
     return bool(np.mean(gains > NOISE_GAIN) < MAX_GAINING_FRAC)
 
 
@@ -173,7 +172,7 @@ def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: S
     drive = _fit_drive(matched, voters)
     if drive is None:
         return TwoView("no texture", "too few textured pixels match between the images", zero_flow_model)
-    if drive.fit_frac < options.min_rigid_frac * (1 - NOISY_MISFIT_FRAC * matched.pair.levels.noisiness):
+    if drive.fit_frac < options.min_rigid_frac:
         return TwoView(
             "not rigid", f"only {drive.fit_frac:.0%} of the matches fit one camera motion", zero_flow_model
         )
