@@ -48,7 +48,7 @@ def test_the_average_halves_the_flicker_of_noisy_frames(max_pixels, rng, monkeyp
     frames = [rng.normal(frame, 6).clip(0, 255).astype(np.uint8) for frame in drive_frames()[:5]]
     model = random_network("segmentation")
     averaged = follow(model, frames, fast=True)
-    (alone,) = follow(model, frames[3:], fast=True, average_classes=False)
+    *_, alone = follow(model, frames, fast=True, average_classes=False)
     np.testing.assert_array_equal(alone.labels2, semraft.segment(model, frames[4]))
     np.testing.assert_array_equal(averaged[-2].labels2, averaged[-1].labels1)
     assert flicker(averaged[-1]) < 0.5 * flicker(alone)
