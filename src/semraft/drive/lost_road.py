@@ -90,4 +90,5 @@ def _find_hood(picture: Picture, matched: MatchedPair, likely: RoadMotion, road:
     is_still = (pair.texture > OUTLINE_TEXTURE) & (pair.local_cost(pair.pixels, 3) < limit)
     is_confirmed = 2 * np.count_nonzero(outline & is_still) > np.count_nonzero(outline)
     strip = find_still_strip(pair, matched.dis, road)
-    return resize_mask(outlined & is_confirmed, picture.full.size) | resize_mask(strip, picture.full.size)
+    size = picture.full.size
+    return np.asarray(resize_mask(outlined & is_confirmed, size) | resize_mask(strip, size))
