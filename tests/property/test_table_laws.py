@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from semraft.data.datasets.pair_table import read_pair_table
 from semraft.data.held_out import part_of_split
-from semraft.data.labels.class_table import COMMON, read_classes, write_classes
+from semraft.data.labels.class_table import COMMON, as_public, read_own_table, write_classes
 from semraft.sample import FlowDataset, Pair, SourceClass
 from semraft.storage.spreadsheet import format_csv
 from semraft.storage.table_rows import read_table
@@ -79,7 +79,7 @@ def test_classes_read_back(folder, classes, color_form, form):
         }
         for k, (name, color, common, thing) in enumerate(classes)
     ]
-    table = read_classes(save(folder / "classes.csv", rows, form))
+    table = as_public(read_own_table(save(folder / "classes.csv", rows, form)))
     assert table.classes == tuple(
         (3 * k, f"{k}{name}", color, COMMON[common]) for k, (name, color, common, _) in enumerate(classes)
     )
@@ -122,7 +122,7 @@ def test_written_text_is_no_formula_and_reads_back(folder, names):
     write_classes(
         folder / "written.csv", [SourceClass(k, name, (0, 0, 0), 0) for k, name in enumerate(names)], False
     )
-    assert [entry.name for entry in read_classes(folder / "written.csv").classes] == names
+    assert [entry.name for entry in as_public(read_own_table(folder / "written.csv")).classes] == names
     for name in ("scores.csv", "written.csv"):
         with (folder / name).open(encoding="utf-8", newline="") as file:
             assert [

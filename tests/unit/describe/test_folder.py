@@ -13,7 +13,7 @@ from semraft.cli import main
 from semraft.data.file_names import FrameNames
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
-from semraft.data.labels.class_table import read_classes
+from semraft.data.labels.class_table import as_public, read_own_table
 from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
 from semraft.describe.description import as_text, write
 from semraft.describe.folder import Description, describe
@@ -152,7 +152,7 @@ def test_a_layout_is_found(
     assert pairs.sure == "sure"
     paths = write(found, tmp_path)
     if expected.table:
-        assert read_classes(paths[1]) == expected.table
+        assert as_public(read_own_table(paths[1])) == expected.table
         assert main.run(["data", "check", str(tmp_path), "--dataset", "files"]) == 0
 
 
@@ -163,7 +163,7 @@ def test_undecided_questions_are_reported(tmp_path: Path, drives: list[Sequence]
     assert re.search("5 ids.*no public", text)
     assert "not used: bwd/#.npy: flow" in text
     assert "not used: flow_viz/#.png" in text
-    assert {entry.common for entry in read_classes(write(found, tmp_path)[1]).classes} == {None}
+    assert {entry.common for entry in as_public(read_own_table(write(found, tmp_path)[1])).classes} == {None}
 
 
 def pairs_of(found: Description) -> list[tuple[str, str]]:

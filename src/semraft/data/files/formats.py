@@ -9,7 +9,7 @@ import math
 import re
 import struct
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Any, Literal
 
 import numpy as np
 from jaxtyping import Bool, Float, Float32
@@ -28,7 +28,6 @@ from semraft.storage.records import read_bytes
 from semraft.system.extras import install_command
 
 Encoding = Literal["kitti", "virtual-kitti"]
-ENCODINGS: tuple[Encoding, ...] = get_args(Encoding)
 """The encodings of flow in a 16-bit PNG file."""
 KUBRIC_FLOW = (
     "holds flow in Kubric's format, which semraft does not read: take min and max of forward_flow from each "

@@ -40,14 +40,6 @@ _READ_BY_NAME: tuple[IdTable, ...] = ("label-ids", "train-ids", "viper-ids")
 fingerprint, so adding a table here would keep existing runs from resuming."""
 
 
-def read_classes(path: Path, label_files: Sequence[Path] = ()) -> AnyTable:
-    """Read a `classes.csv`. If it equals the table of Cityscapes or VIPER, return the name of that table.
-
-    See `read_own_table` for the arguments.
-    """
-    return as_public(read_own_table(path, label_files))
-
-
 def as_public(table: AnyTable) -> AnyTable:
     """Return the name of the public table that gives the same common labels, or else the table itself."""
     if not isinstance(table, OwnTable) or table.by_color or table.channel:

@@ -158,8 +158,7 @@ class Tracker:
         tracker = cls()
         tracker.gray, (tracker.next_id, tracker.carried, count) = state["gray"], state["counts"].tolist()
         for at in range(count):
-            # The state of an earlier release lacks the last fields.
-            values: list[Any] = [state[key] for field in _Track._fields if (key := f"{field}_{at}") in state]
+            values: list[Any] = [state[f"{field}_{at}"] for field in _Track._fields]
             tracker.tracks.append(_Track(*(value if value.ndim else value.item() for value in values)))
         return tracker
 

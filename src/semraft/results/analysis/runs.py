@@ -70,8 +70,6 @@ class Run:
     skipped: list[dict[str, Any]]
     notes: list[str]
     result_step: int | None = None
-    _broken_since: dict[str, int] | None = None
-    """It has no effect, and keeps its position for pickles."""
     _variant_outcomes: Sequence[RunOutcome] | None = None
     """The outcomes of this run and of the other planned runs of its variant. A comparison sets them."""
     _end_step: int | None = None

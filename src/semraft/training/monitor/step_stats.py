@@ -120,7 +120,12 @@ class UpdateReader:
     def read(
         self, gradient_norm: Tensor, config: RunConfig, step: int, copies_gradients: bool = False
     ) -> Callable[[], StepStatistics]:
-        """Keep what the next step changes, and return a function that computes `update_statistics`."""
+        """Keep what the next step changes, and return a function that computes the step's statistics.
+
+        They cover the gradient norm, the learning rate and batch norm. `rate_ratio` is the actual learning
+        rate divided by the configured one. `optimizer_steps_missing` is the number of steps that are missing
+        from AdamW's state.
+        """
         state = next(iter(self._optimizer.state.values()), None)
         optimizer_steps = torch.zeros(()) if state is None else state["step"].clone()
         rate = self._optimizer.param_groups[0]["lr"]
@@ -149,17 +154,6 @@ class UpdateReader:
             return statistics
 
         return compute
-
-
-def update_statistics(
-    model: nn.Module, optimizer: torch.optim.Optimizer, gradient_norm: Tensor, config: RunConfig, step: int
-) -> StepStatistics:
-    """Compute statistics of the gradient norm, the learning rate and batch norm for one step.
-
-    `rate_ratio` is the actual learning rate divided by the configured one. `optimizer_steps_missing` is the
-    number of steps that are missing from AdamW's state.
-    """
-    return UpdateReader(model, optimizer).read(gradient_norm, config, step)()
 
 
 def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:

@@ -101,13 +101,6 @@ def metrics_of(window: EndedWindow, config: RunConfig) -> dict[str, float]:
     return values | window.rates | changing_weights(config.loss, window.result.weights)
 
 
-def window_metrics(
-    state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
-) -> dict[str, float]:
-    """End a window and compute its metrics at once, for a loop without a thread for statistics."""
-    return metrics_of(end_window(state, result, batch, config), config)
-
-
 def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
     """Compute the metrics of the current batch over all processes, with `epe_iter_000` etc. per iteration."""
     *before, last = prediction.flows

@@ -20,7 +20,7 @@ from semraft.data.files import packed
 from semraft.data.files.formats import write_flow
 from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, write_ids, write_image
-from semraft.data.labels.class_table import read_classes, write_classes
+from semraft.data.labels.class_table import as_public, read_own_table, write_classes
 from semraft.data.labels.taxonomy import CITYSCAPES_TRAIN_CLASSES, read_labels
 from semraft.describe.folder import describe
 from semraft.sample import DamagedFile, FlowDataset, Window
@@ -249,7 +249,7 @@ CLASSES = """id,color,name,common,thing,moves
 
 def test_classes_of_ones_own(tmp_path: Path) -> None:
     (tmp_path / "classes.csv").write_text(CLASSES, "utf-8")
-    table = read_classes(tmp_path / "classes.csv")
+    table = as_public(read_own_table(tmp_path / "classes.csv"))
     ids = np.array([[3, 11, 12, 255]], np.uint8)
     write_ids(tmp_path / "ids.png", ids)
     np.testing.assert_array_equal(read_labels(tmp_path / "ids.png", table), [[2, 10, 5, 255]])
@@ -258,7 +258,7 @@ def test_classes_of_ones_own(tmp_path: Path) -> None:
     with pytest.raises(DamagedFile, match=r"unknown ids: 0 .*, which .*classes.csv lacks"):
         read_labels(tmp_path / "more.png", table)
     (tmp_path / "colors.csv").write_text("name,color,common\nlawn,#00ff10,terrain\nkart,255 0 0,car\n")
-    table = read_classes(tmp_path / "colors.csv")
+    table = as_public(read_own_table(tmp_path / "colors.csv"))
     write_image(tmp_path / "colors.png", np.array([[[255, 0, 0], [0, 255, 16]]], np.uint8))
     np.testing.assert_array_equal(read_labels(tmp_path / "colors.png", table), [[10, 2]])
 
@@ -281,17 +281,17 @@ def test_classes_of_ones_own(tmp_path: Path) -> None:
 def test_a_wrong_class_is_named(line: str, message: str, tmp_path: Path) -> None:
     (tmp_path / "classes.csv").write_text(f"{CLASSES}{line}\n", "utf-8")
     with pytest.raises(ValueError, match=message):
-        read_classes(tmp_path / "classes.csv")
+        as_public(read_own_table(tmp_path / "classes.csv"))
 
 
 def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
     lines = ["color,name,common", *(f"#0000{number:02x},class {number},sky" for number in range(256))]
     (tmp_path / "classes.csv").write_text("\n".join(lines[:-1]), "utf-8")
     write_image(tmp_path / "a.png", np.full((2, 3, 3), (0, 0, 254), np.uint8))
-    assert (read_labels(tmp_path / "a.png", read_classes(tmp_path / "classes.csv")) == 7).all()
+    assert (read_labels(tmp_path / "a.png", as_public(read_own_table(tmp_path / "classes.csv"))) == 7).all()
     (tmp_path / "classes.csv").write_text("\n".join(lines), "utf-8")
     with pytest.raises(ValueError, match="has 256 classes"):
-        read_classes(tmp_path / "classes.csv")
+        as_public(read_own_table(tmp_path / "classes.csv"))
 
 
 def test_another_mapping_is_other_data(tmp_path: Path, drive: Sequence) -> None:

@@ -13,11 +13,11 @@ from semraft.data.loader import training_sample
 from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.monitor.step_stats import (
+    UpdateReader,
     batch_statistics,
     flow_statistics,
     line_every,
     line_of,
-    update_statistics,
 )
 from tests.helpers import REAL_DATA, collate, needs_real_data, result_of
 
@@ -168,7 +168,7 @@ def test_what_a_step_did_with_its_gradient() -> None:
     model[1].running_mean, model[2].running_mean = torch.tensor([1.0, 2.0]), torch.tensor([3.0, 4.0, 5.0])
     optimizer = torch.optim.AdamW(model.parameters(), lr=2 * CONFIG.optim.rate_at(4))
     norm = torch.tensor(7.0)
-    before = update_statistics(model, optimizer, norm, CONFIG, 4)
+    before = UpdateReader(model, optimizer).read(norm, CONFIG, 4)()
     assert float(before["optimizer_steps_missing"]) == 4
     assert "clipped_ratio_max" not in before
     for parameter in model.parameters():
@@ -178,7 +178,7 @@ def test_what_a_step_did_with_its_gradient() -> None:
     weight.grad[0, 0], weight.grad[1, 2] = 3.0, 4.0
     for _ in range(2):
         optimizer.step()
-    found = update_statistics(model, optimizer, norm, CONFIG, 5)
+    found = UpdateReader(model, optimizer).read(norm, CONFIG, 5)()
     assert {name: float(value) for name, value in found.items()} == pytest.approx(
         {
             "gradient_norm": 7,
@@ -189,7 +189,7 @@ def test_what_a_step_did_with_its_gradient() -> None:
         }
     )
     free = replace(CONFIG, optim=replace(CONFIG.optim, clip_norm=0.0))
-    assert "clipped_ratio_max" not in update_statistics(model, optimizer, norm, free, 5)
+    assert "clipped_ratio_max" not in UpdateReader(model, optimizer).read(norm, free, 5)()
 
 
 def test_a_line_of_several_steps() -> None:
@@ -222,7 +222,7 @@ def test_a_run_has_a_thousand_lines_or_one_a_step() -> None:
 
 def test_batch_norm_without_running_statistics_has_no_sum() -> None:
     model = nn.BatchNorm2d(2, track_running_stats=False)
-    found = update_statistics(model, torch.optim.AdamW(model.parameters()), torch.tensor(7.0), CONFIG, 1)
+    found = UpdateReader(model, torch.optim.AdamW(model.parameters())).read(torch.tensor(7.0), CONFIG, 1)()
     assert found.keys() == {"gradient_norm", "rate_ratio", "optimizer_steps_missing"}
 
 

@@ -63,8 +63,6 @@ class KnownTable:
         ValueError: The stated table is unknown.
     """
 
-    _proven: Meaning = "unknown"  # A stream that an earlier release has pickled lacks this attribute.
-
     def __init__(self, stated: IdTable | None = None) -> None:
         if stated is not None and stated not in ID_TABLES:
             raise ValueError(f"{option('label_table', stated)} is unknown: use {', '.join(ID_TABLES)}")
@@ -73,6 +71,7 @@ class KnownTable:
         """How scores have been decoded, by their number of classes."""
         self.notices: set[str] = set()
         """The warnings that the source has caused, for `warn_once`."""
+        self._proven: Meaning = "unknown"
         self._classes: ClassGuess | None = None
         self._coding: tuple[int, str] | None = None
 

@@ -106,6 +106,3 @@ def test_a_track_remembers_its_region_and_that_it_was_a_car(track_ids, rng):
         assert found.may_be_car.tolist() == [expected]
     carried = Tracker.from_state(tracker.state()).update(image, None)
     assert carried.is_region.tolist() == carried.may_be_car.tolist() == [True]
-
-    earlier = {key: value for key, value in tracker.state().items() if not key.startswith(("is_", "may_"))}
-    assert Tracker.from_state(earlier).update(image, None).is_region.tolist() == [False]
