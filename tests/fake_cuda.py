@@ -25,7 +25,7 @@ from semraft.config import RunConfig, changed
 from semraft.config.recipes import RECIPES
 from semraft.models import correlation, memory
 from semraft.models.raft import raft_large
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.ops.kernels.gpu import correlation_triton
 from semraft.sample import FlowBatch
 from semraft.training.state import initial_state

@@ -11,7 +11,7 @@ import semraft
 SOURCE = Path(semraft.__file__).parent
 ENCODING_AT = {"read_text": 0, "write_text": 1}
 """The position of the argument `encoding` in the methods of a path."""
-OTHER_OWNERS = {"av", "os", "archive", "directory"}
+OTHER_OWNERS = {"av", "os", "archive", "Image"}
 """These names have a function `open` or `write_text` that is not the one of a path."""
 
 

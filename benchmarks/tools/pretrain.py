@@ -37,8 +37,9 @@ from semraft.config.tensor_names import Layout
 from semraft.models.layouts import revert
 from semraft.models.state_dicts import shorten
 from semraft.runs import directory
+from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.schema import MetricsLine
-from semraft.storage.atomic import atomic_write
+from semraft.storage.atomic import atomic_write, write_text
 from semraft.storage.records import read_lines
 
 CARD, MILESTONE = "milestone.json", "milestone.safetensors"
@@ -50,7 +51,7 @@ SPARE_S = 20.0
 
 
 def last_checkpoint(run: Path) -> Path:
-    return run / directory.CHECKPOINTS / "last.pt"
+    return run / CHECKPOINTS / "last.pt"
 
 
 def is_finished(run: Path) -> bool:
@@ -132,7 +133,7 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
     point = {name: card[name] for name in ("recipe", "step", "scores")}
     before = [earlier for earlier in read_card(out).get("curve", []) if earlier != point]
     card["curve"] = [*before, point]
-    directory.write_text(out / CARD, json.dumps(card, indent=1) + "\n")
+    write_text(out / CARD, json.dumps(card, indent=1) + "\n")
     return card
 
 
@@ -174,14 +175,14 @@ def unpack(carried: Path, out: Path) -> None:
     """Restore the run folder and the model card from a --carry file."""
     content = torch.load(carried, weights_only=True, map_location="cpu")
     run = out / content["stage"]
-    (run / directory.CHECKPOINTS).mkdir(parents=True)
+    (run / CHECKPOINTS).mkdir(parents=True)
     for name, text in content["texts"].items():
-        directory.write_text(run / name, text)
+        write_text(run / name, text)
     for moments in content["checkpoint"]["optimizer"]["state"].values():
         moments |= {name: moments[name].float() for name in MOMENTS}
     with atomic_write(last_checkpoint(run)) as file:
         torch.save(content["checkpoint"], file)
-    directory.write_text(out / CARD, content["card"])
+    write_text(out / CARD, content["card"])
 
 
 def hours_so_far(before: dict[str, Any], began_s: float) -> dict[str, float]:

@@ -23,8 +23,7 @@ from semraft.config import ModelConfig, Precision
 from semraft.distributed import Processes
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
-from semraft.ops.kernels.backends import cpu_by_default
-from semraft.ops.kernels.conv2d import exact_float32
+from semraft.ops.kernels.backends import cpu_by_default, exact_float32
 from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system import notices

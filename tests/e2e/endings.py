@@ -29,9 +29,9 @@ from semraft.config import (
     TermConfig,
     WorldConfig,
 )
+from semraft.config.loss_warmup import MEASURED_STEPS
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.losses.objective import Objective, objective
-from semraft.losses.schedules import MEASURED_STEPS
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.sample import DamagedFile

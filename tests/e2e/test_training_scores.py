@@ -17,7 +17,7 @@ from semraft.cli import main
 from semraft.config import WorldConfig, load_config
 from semraft.data import open_dataset
 from semraft.distributed import OutOfTime
-from semraft.runs.directory import is_same_file
+from semraft.runs.checkpoints import is_same_file
 from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.quoting import split_command

@@ -19,8 +19,8 @@ from semraft.results.analysis.summary import summarize_study, unfinished_runs
 from semraft.results.report.report import write_page
 from semraft.results.report.short_summary import short_summary
 from semraft.results.report.terminal import final_table
+from semraft.runs.study_layout import START
 from semraft.studies.experiments.catalog import STUDIES
-from semraft.studies.study import START
 from tests.manual import GUIDE, commands_in_table
 from tests.property.drawn_studies import SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
 

@@ -16,7 +16,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft import distributed, runtime
 from semraft.cli.messages import command_messages
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.sample import Prediction
 from semraft.system.notices import SemraftWarning
 from tests.systems import needs_symlinks

@@ -25,6 +25,7 @@ from semraft.models.fast.update import GateConstants
 from semraft.models.layouts import build_empty_model
 from semraft.models.raft import RAFT
 from semraft.ops.kernels import conv2d
+from semraft.ops.kernels.backends import autocast, cudnn_benchmark
 
 DEFAULT = "default"
 
@@ -92,7 +93,7 @@ def measure(setting: Setting) -> Iterator[Row]:
     precision = runtime.choose_precision("auto", setting.device) if setting.is_cuda else "bfloat16"
     for case in SMALL_CASES if setting.small else CASES[:2]:
         case_row: Row = {"work": str(case), "precision": precision}
-        with conv2d.cudnn_benchmark() if case.does == "training" else nullcontext():
+        with cudnn_benchmark() if case.does == "training" else nullcontext():
             yield from guarded(case_row, partial(contest, case, case_row, setting))
 
 
@@ -102,7 +103,7 @@ def contest(case: Case, case_row: Row, setting: Setting) -> Iterator[Row]:
     works = {name: work_of(forward, case, case_row["precision"], images) for name, forward in flows.items()}
     works, broken = that_run(works, lambda name: {**case_row, "choice": name})
     yield from broken
-    with torch.no_grad(), conv2d.autocast(setting.device, case_row["precision"]):
+    with torch.no_grad(), autocast(setting.device, case_row["precision"]):
         final = {name: flows[name](*images)[-1] for name in works}
     seconds = in_turn(works, setting, turns=6)
     for name, time_s in seconds.items():

@@ -22,7 +22,7 @@ from torch import Tensor, nn
 from semraft.losses import sequence_loss
 from semraft.models.layouts import build_empty_model
 from semraft.models.weights import convert
-from semraft.ops.kernels import conv2d
+from semraft.ops.kernels import backends
 
 Flows = Callable[[Tensor, Tensor], list[Tensor]]
 
@@ -126,7 +126,7 @@ def work_of(flows: Flows, case: Case, precision: str, images: tuple[Tensor, Tens
     valid = torch.ones(case.batch, *case.size, dtype=torch.bool, device=device)
 
     def autocast() -> contextlib.AbstractContextManager[None]:
-        return conv2d.autocast(device, precision)
+        return backends.autocast(device, precision)
 
     def train() -> None:
         with autocast():

@@ -31,7 +31,7 @@ from semraft.config import (
 )
 from semraft.data.loader import training_batches
 from semraft.losses import sequence_loss
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.sample import FlowBatch
 from semraft.training import run_data
 from semraft.training.state import initial_state, resolve_config

@@ -10,11 +10,10 @@ from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_
 from semraft.cli.demo_helper import working_ahead
 from semraft.cli.options import Device, run_config
 from semraft.config import RunConfig, changed
-from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY
 from semraft.runs.outputs.checks import require_output_folder, require_unused
+from semraft.runs.study_layout import INITIAL, JOBS, RUNS, START, STUDY
 from semraft.storage.records import read_json
 from semraft.studies.folder import started_variants
-from semraft.studies.study import JOBS, START
 from semraft.system.engine.bytecode import keeping_bytecode
 from semraft.system.notices import inform
 from semraft.system.quoting import shell_command

@@ -94,7 +94,7 @@ def evaluate(
     """
     with fast_imports():
         from semraft import runtime
-        from semraft.evaluation import evaluate_command
+        from semraft.evaluation import evaluate_command, score_table
         from semraft.evaluation.baselines import BASELINES
         from semraft.evaluation.score_files import ScoreFiles
         from semraft.models.custom import CUSTOM_ARCHITECTURES
@@ -140,7 +140,7 @@ def evaluate(
             compares_runs=runs is not None,
         )
     compared = compare_evaluations(runs, evaluations) if runs else None
-    table = compared.table() if compared else evaluate_command.table(evaluations)
+    table = compared.table() if compared else score_table.table(evaluations)
     if per_sample == STANDARD_OUTPUT:  # The rows do not hold the table's warnings.
         print(table, file=sys.stderr)
     elif json != STANDARD_OUTPUT:

@@ -16,7 +16,7 @@ from semraft.cli.options import Json, print_table, run_config
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
-from semraft.results.analysis.study_file import STUDY
+from semraft.runs.study_layout import STUDY
 from semraft.studies.begun_variants import has_begun_at_random, with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override

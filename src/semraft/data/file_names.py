@@ -11,8 +11,7 @@ from pathlib import Path
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
-from semraft.data.frames.sequences import HASH, mask_numbers
-from semraft.data.frames.sequences import in_order as in_order
+from semraft.data.frames.sequences import HASH, in_order, mask_numbers
 from semraft.data.labels.converted import CONVERTED
 from semraft.sample import Item
 

@@ -43,6 +43,7 @@ from semraft.sample import (
 from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
 from semraft.system.clocks import Cost, read_clocks
+from semraft.system.memory import SHARED_MEMORY
 from semraft.system.notices import option, warn
 from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked
 
@@ -293,7 +294,7 @@ class _Steps(Dataset[_Result]):
             except RuntimeError as error:
                 reason = str(error).partition("\n")[0]
                 return OSError(
-                    f"a loader worker cannot put its batch into {shared_memory.SHARED_MEMORY} ({reason}): "
+                    f"a loader worker cannot put its batch into {SHARED_MEMORY} ({reason}): "
                     f"free some of it, {shared_memory.REMEDY}, or use {option('data.workers', 0)}"
                 )
         return _Loaded(block, skipped, read_clocks().since(started))

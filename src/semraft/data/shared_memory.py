@@ -6,8 +6,7 @@ Docker limits /dev/shm to 64 MB by default, which cannot hold two batches of the
 import math
 import os
 
-from semraft.system.memory import SHARED_MEMORY as SHARED_MEMORY
-from semraft.system.memory import free_shared_bytes
+from semraft.system.memory import SHARED_MEMORY, free_shared_bytes
 from semraft.system.notices import warn
 
 BATCHES_PER_WORKER = 2

@@ -20,11 +20,12 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
-from semraft.data.file_names import FrameNames, in_order, numbers, series_name, words
+from semraft.data.file_names import FrameNames, numbers, series_name, words
 from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
+from semraft.data.frames.sequences import in_order
 from semraft.describe.excluded_scenes import ExcludedScenes
 from semraft.describe.kinds import Kind
 from semraft.describe.other_scenes import role_words, within_scenes

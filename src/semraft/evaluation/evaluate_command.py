@@ -35,7 +35,6 @@ from semraft.evaluation.pair_choice import (
     select_pairs,
 )
 from semraft.evaluation.score_files import NO_FILES, ScoreFiles
-from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.decoder_objects import names_decoder

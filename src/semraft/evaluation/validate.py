@@ -36,7 +36,7 @@ from semraft.runs.pair_scores import write_pair_scores
 from semraft.runs.scores import deciding_score, score_of
 from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels, Prediction
 from semraft.sample.datasets import is_still
-from semraft.storage.atomic import atomic_write
+from semraft.storage.atomic import append_line, atomic_write
 from semraft.storage.paths import portable_name
 
 PADDED_BELOW = ("kitti", "kitti-2012")
@@ -249,7 +249,7 @@ def write_validation(
             scores.append(score)
         for problem in evaluation.skipped:
             line = {"step": step, "id": problem.pair_id, "path": str(problem.path), "reason": problem.detail}
-            directory.append_line(run / directory.SKIPPED, line)
+            append_line(run / directory.SKIPPED, line)
     if with_table:
         write_per_sample(run / directory.PER_SAMPLE, evaluations)
     return deciding_score(scores).error if scores else math.inf

@@ -20,8 +20,7 @@ from semraft.config import LossConfig
 from semraft.distributed import mean_over_processes, process_count
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
-from semraft.losses.shares import Gradients as Gradients
-from semraft.losses.shares import gradients_of
+from semraft.losses.shares import Gradients, gradients_of
 from semraft.losses.terms import TERMS
 
 TINY = torch.finfo(torch.float32).tiny

@@ -10,8 +10,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig, TermConfig
-from semraft.config.loss_warmup import MEASURED_STEPS as MEASURED_STEPS
-from semraft.config.loss_warmup import ramp_frac
+from semraft.config.loss_warmup import MEASURED_STEPS, ramp_frac
 from semraft.distributed import mean_over_processes
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import (

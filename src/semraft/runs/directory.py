@@ -9,14 +9,10 @@ from typing import Any, Protocol, runtime_checkable
 
 from semraft.config import flat, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
-from semraft.runs.checkpoints import CHECKPOINTS as CHECKPOINTS
-from semraft.runs.checkpoints import UNTRAINED, kept_checkpoints
-from semraft.runs.checkpoints import is_same_file as is_same_file
-from semraft.runs.event_file import CURVES as CURVES
-from semraft.runs.event_file import EventFile
+from semraft.runs.checkpoints import CHECKPOINTS, UNTRAINED, kept_checkpoints
+from semraft.runs.event_file import CURVES, EventFile
 from semraft.runs.schema import StepLine
-from semraft.storage.atomic import append_line as append_line
-from semraft.storage.atomic import write_text as write_text
+from semraft.storage.atomic import append_line, write_text
 from semraft.storage.records import DamagedFile, read_lines
 from semraft.system.files import remove_file
 from semraft.system.notices import option

@@ -5,8 +5,8 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from semraft.runs.checkpoints import LAST, kept_checkpoints
-from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
+from semraft.runs.checkpoints import CHECKPOINTS, LAST, kept_checkpoints
+from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
 from semraft.runs.study_layout import STUDY
 from semraft.storage.paths import PathName, absolute_path, expand_home
 from semraft.storage.records import DamagedFile

@@ -5,9 +5,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.config import load_config
+from semraft.runs.study_layout import START
 from semraft.studies.job import Job
 from semraft.studies.precision import fixes_precision
-from semraft.studies.study import START, Study, protocol_changes, settings_of
+from semraft.studies.study import Study, protocol_changes, settings_of
 from semraft.system import notices
 from semraft.system.notices import flag_of, option
 from semraft.system.quoting import shell_command

@@ -7,13 +7,14 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import load_config
-from semraft.results.analysis.study_file import RUNS, STUDY, read_study, selected_variants
-from semraft.runs.directory import CONFIG, has_results, write_text
+from semraft.results.analysis.study_file import read_study, selected_variants
+from semraft.runs.directory import CONFIG, has_results
 from semraft.runs.outputs.checks import describe_obstacle, require_unused
-from semraft.runs.study_layout import START
+from semraft.runs.study_layout import JOBS, RUNS, START, STUDY
+from semraft.storage.atomic import write_text
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
-from semraft.studies.study import JOBS, OptionalReferences, Study, settings_of, with_seeds
+from semraft.studies.study import OptionalReferences, Study, settings_of, with_seeds
 from semraft.studies.weights import weights_checksums
 from semraft.system.notices import option
 from semraft.training.records.release import release_of_study

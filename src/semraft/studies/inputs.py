@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from semraft.runs.directory import write_text
 from semraft.runs.study_layout import INPUTS, StudyInputs, read_inputs
+from semraft.storage.atomic import write_text
 
 
 class InputsChanged(ValueError):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from semraft.studies.study import JOBS
+from semraft.runs.study_layout import JOBS
 from semraft.system.locks import NO_LOCKS, LockHeld, take_signed
 
 

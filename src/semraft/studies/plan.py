@@ -14,17 +14,19 @@ from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.plugins.records import describe_changes, describe_new_edits, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.study_file import INITIAL, STUDY, start_of
+from semraft.results.analysis.study_file import start_of
 from semraft.results.analysis.study_runs import shared_extensions
-from semraft.runs.directory import ENVIRONMENT, has_results, write_text
+from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.schema import Environment
+from semraft.runs.study_layout import INITIAL, START, STUDY
+from semraft.storage.atomic import write_text
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
 from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
 from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
-from semraft.studies.study import START, Study, protocol_changes, settings_of
+from semraft.studies.study import Study, protocol_changes, settings_of
 from semraft.system.notices import option, warn
 from semraft.training.records.resuming import find_latest_checkpoint
 

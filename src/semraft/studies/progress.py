@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from semraft.results.analysis.initial import NAME
-from semraft.results.analysis.study_file import INITIAL
 from semraft.runs.device_log import read_device_log
 from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment
 from semraft.runs.scores import error_text, read_scores
+from semraft.runs.study_layout import INITIAL
 from semraft.runs.times import read_times
 from semraft.storage.records import read_json
 from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step

@@ -10,7 +10,8 @@ from semraft.config.data import MADE
 from semraft.models.correlation import CHEAPER_ON_DEMAND_CELLS
 from semraft.models.encoder import STRIDE
 from semraft.plugins.registry import use_plugins
-from semraft.studies.study import START, Study
+from semraft.runs.study_layout import START
+from semraft.studies.study import Study
 from semraft.system.shared_state import recorded_warnings
 from semraft.training.run_data import validation_data
 

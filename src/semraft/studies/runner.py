@@ -18,7 +18,7 @@ from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.outputs.checks import require_output_folder
-from semraft.runs.study_layout import StudyInputs
+from semraft.runs.study_layout import JOBS, START, StudyInputs
 from semraft.studies.folder import record_started_runs, require_same_study, started_variants
 from semraft.studies.hardware import engine, require_hardware, require_valid_options, study_gpus
 from semraft.studies.inputs import InputsChanged, record_inputs
@@ -27,7 +27,7 @@ from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
-from semraft.studies.study import JOBS, START, OptionalReferences, Study, override
+from semraft.studies.study import OptionalReferences, Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.system.engine.tasks import Engine
 from semraft.system.notices import collect_warnings, inform, join_some, option, warn

@@ -3,7 +3,8 @@
 from pathlib import Path
 from typing import Literal, TypedDict
 
-from semraft.results.analysis.study_file import STUDY, read_study, selected_variants
+from semraft.results.analysis.study_file import read_study, selected_variants
+from semraft.runs.study_layout import STUDY
 from semraft.storage.records import DamagedFile, read_json
 from semraft.studies.job import Attempt, Job, is_done, is_running, last_error, last_step
 

@@ -10,12 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import RunConfig, changed, flat, to_json
-from semraft.config.resumable import PLACES
+from semraft.config.resumable import PLACES, machine_fields
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
-from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
-from semraft.runs.study_layout import JOBS as JOBS
-from semraft.runs.study_layout import START as START
+from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT
+from semraft.runs.study_layout import START
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS

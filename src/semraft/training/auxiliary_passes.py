@@ -9,7 +9,7 @@ from semraft.losses.terms import needed_passes
 from semraft.models.memory import FrozenRunningStats
 from semraft.models.network import FlowNetwork
 from semraft.ops.crops import draw_view, view_image, view_labels
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.sample import FlowBatch, Prediction, Viewed
 
 UPDATES = 4

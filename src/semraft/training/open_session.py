@@ -31,6 +31,7 @@ from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.schema import CodeEdits, Environment, RunData, warnings_of
 from semraft.runs.study_layout import study_of
+from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
@@ -383,7 +384,7 @@ def _describe_code(state: TrainingState, without_gradient: list[str]) -> dict[st
 def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     """Write the records of a new run, and print its warnings."""
     directory.create_run(run, to_json(config))
-    directory.write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
+    write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
     for warning in warnings_of(record):
         warn(warning)
 
@@ -393,4 +394,4 @@ def _record_classes(run: Path, state: TrainingState) -> None:
     path = run / directory.ENVIRONMENT
     if has_other_ids(state.model.class_list) and path.exists():
         record = read_json(path, dict) | {"classes": class_records(state.model.class_list)}
-        directory.write_text(path, json.dumps(record, indent=2))
+        write_text(path, json.dumps(record, indent=2))

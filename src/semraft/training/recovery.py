@@ -18,8 +18,9 @@ from semraft.results.diagnosis.rollback import (
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.upsampling import COLLAPSE
 from semraft.runs import directory
-from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, numbered_checkpoints
+from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, is_same_file, numbered_checkpoints
 from semraft.runs.scores import best_score, read_scores
+from semraft.storage.atomic import append_line
 from semraft.system.files import remove_file, stays_open
 from semraft.system.notices import option, warn
 from semraft.training.monitor.monitor import Monitor
@@ -71,14 +72,14 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
         return f"stopped at step {step}, {why}: {diagnosis}"
     best = run / BEST
     for path in [checkpoints.pop(saved) for saved in sorted(checkpoints) if saved > rollback.step]:
-        if best.exists() and directory.is_same_file(best, path):
+        if best.exists() and is_same_file(best, path):
             remove_file(best)
         remove_file(path)
     remaining = (scores for saved, scores in read_scores(run).items() if saved in checkpoints)
     if not best.exists() and (score := best_score(remaining)):
         link_checkpoint(checkpoints[score.step], "best.pt")
     link_checkpoint(checkpoints[rollback.step], "last.pt")
-    directory.append_line(run / directory.ROLLBACKS, asdict(rollback))
+    append_line(run / directory.ROLLBACKS, asdict(rollback))
     warn(f"{run} {rollback.text()}")
     return ""
 

@@ -24,13 +24,13 @@ from semraft.data.held_out import explaining_validation_names, part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.identity import Identities
 from semraft.data.incomplete import describe_incomplete
-from semraft.data.labels.taxonomy import CLASSES
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs, validation_draw
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
+from semraft.ops.classes import CLASSES
 from semraft.runs.schema import TRAIN_SUFFIX, RequiredRoles, RunData, condition_of
 from semraft.sample import FlowDataset
 from semraft.system.notices import option, warn

@@ -15,10 +15,11 @@ from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingS
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.models.network import reference_tensor
 from semraft.runs import directory
-from semraft.runs.checkpoints import LAST, checkpoint_name
+from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.device_log import logging_validation
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
+from semraft.storage.atomic import append_line
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.system.files import remove_file, stays_open
 from semraft.system.full_memory import naming_memory_remedies
@@ -137,10 +138,10 @@ class Session:
         """Write the records of a step, and the metrics of the logging window if it ends with this step."""
         step, config = result.step, self.config
         for problem in self.skipped:  # Each process records the pairs that it skipped.
-            directory.append_line(self.run / directory.SKIPPED, {"step": step, **problem})
+            append_line(self.run / directory.SKIPPED, {"step": step, **problem})
         for name, weight in result.measured.items() if self.processes.is_main else ():
             line = {"step": step, "term": name, "weight": weight}
-            directory.append_line(self.run / directory.WEIGHTS, line)
+            append_line(self.run / directory.WEIGHTS, line)
             inform(f"loss term {name}: weight {weight:.4g}, measured up to step {step}")
         add_step(self.state.window, result, config.loss)
         if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
@@ -237,12 +238,12 @@ class Session:
     def _score_fixed_pairs(self) -> None:
         step = self.state.step
         if self.tracker is not None and (scores := self.fixed_pairs.score(self.state.scored)):
-            directory.append_line(self.run / directory.FIXED_PAIRS, {"step": step, **scores})
+            append_line(self.run / directory.FIXED_PAIRS, {"step": step, **scores})
 
     def _save_validated(self, score: float) -> None:
         state = self.state
         improved, state.best = score < state.best, min(score, state.best)
-        path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
+        path = self.run / CHECKPOINTS / checkpoint_name(state.step)
         if state.step == self.saved_step and not improved and (self.run / LAST).exists():
             link_checkpoint(self.run / LAST, path.name)  # Only its scores were missing.
         else:

@@ -10,7 +10,7 @@ from semraft.models.batch_norm import synchronize_norms, unsynchronized_norms
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import RecomputeMode, choose_recompute
 from semraft.models.network import FlowNetwork
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.system.notices import option, warn
 from semraft.training.micro_batches import pairs_at_once
 from semraft.training.state import TrainingState

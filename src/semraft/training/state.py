@@ -31,8 +31,7 @@ from semraft.models.weights import (
 )
 from semraft.plugins.records import used_plugins
 from semraft.runs import directory
-from semraft.runs.checkpoints import BEST, checkpoints_of
-from semraft.runs.checkpoints import checkpoint_name as checkpoint_name
+from semraft.runs.checkpoints import BEST, CHECKPOINTS, checkpoints_of
 from semraft.runs.pair_scores import forget_pair_scores
 from semraft.storage.atomic import atomic_write, errors_with_path
 from semraft.storage.records import Count, DamagedFile
@@ -185,7 +184,7 @@ class TrainingState:
 
     def restore(self, run: Path, device: torch.device, leads: bool) -> None:
         """Restore a run's last checkpoint. With `leads`, also truncate the run's records to that step."""
-        saved, path = load_last_checkpoint(run), run / directory.CHECKPOINTS / "last.pt"
+        saved, path = load_last_checkpoint(run), run / CHECKPOINTS / "last.pt"
         try:
             self._restore(saved, device)
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
@@ -294,7 +293,7 @@ def resumed_model(config: ModelConfig, run: Path) -> ModelConfig:
         return replace(config, weights="")
     # Only the checkpoint describes the classes, a backbone and the settings of the initial weights.
     load_last_checkpoint(run)  # Its error explains how to recover from a corrupt file.
-    return replace(config, weights=str(run / directory.CHECKPOINTS / "last.pt"))
+    return replace(config, weights=str(run / CHECKPOINTS / "last.pt"))
 
 
 def load_checkpoint(path: Path) -> TrainingCheckpoint:
@@ -309,7 +308,7 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
         DamagedFile: The checkpoint is corrupt. The message names the latest valid validation checkpoint and
             explains how to resume from it.
     """
-    last = run / directory.CHECKPOINTS / "last.pt"
+    last = run / CHECKPOINTS / "last.pt"
     try:
         return load_checkpoint(last)
     except LaterFormat:

@@ -22,7 +22,7 @@ from semraft.losses.objective import Objective, objective
 from semraft.losses.pixel_counts import Counts
 from semraft.models.memory import FrozenRunningStats
 from semraft.ops.classes import CLASSES
-from semraft.ops.kernels.conv2d import autocast, cudnn_benchmark, exact_float32
+from semraft.ops.kernels.backends import autocast, cudnn_benchmark, exact_float32
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.gradient_sums import GradientSums, clip_gradients

@@ -9,9 +9,8 @@ import numpy as np
 import pytest
 
 from semraft.data.files.pictures import write_ids, write_image, write_palette
+from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
 from semraft.data.labels.taxonomy import (
-    CITYSCAPES_CLASSES,
-    CLASSES,
     LABEL_TABLES,
     PALETTE,
     VIPER_CLASSES,
@@ -23,7 +22,7 @@ from semraft.data.labels.taxonomy import (
     viper_instances,
     virtual_kitti_instances,
 )
-from semraft.ops.classes import SKY
+from semraft.ops.classes import CLASSES, SKY
 from semraft.sample import DamagedFile
 
 viper_labels = partial(read_labels, table="viper-ids")

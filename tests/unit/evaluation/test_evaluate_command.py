@@ -20,9 +20,10 @@ from semraft.data import open_dataset
 from semraft.data.held_out import part_of_split
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
-from semraft.evaluation.evaluate_command import score, table
+from semraft.evaluation.evaluate_command import score
 from semraft.evaluation.geometry import open_sample_objects
 from semraft.evaluation.score_files import write_json
+from semraft.evaluation.score_table import table
 from semraft.evaluation.validate import network_predictor
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import DamagedFile

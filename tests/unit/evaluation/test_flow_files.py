@@ -17,8 +17,8 @@ from semraft.data import open_dataset
 from semraft.data.files.formats import write_flow
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import evaluate
-from semraft.evaluation.evaluate_command import table
 from semraft.evaluation.flow_files import flow_files
+from semraft.evaluation.score_table import table
 from semraft.sample import FlowDataset, WrongSize
 from tests.unit.data.fake_trees import write_sintel
 from tests.unit.data.yard import open_yard

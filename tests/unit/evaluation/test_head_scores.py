@@ -6,11 +6,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from semraft.data.labels.taxonomy import CLASSES
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.head_scores import score_heads
 from semraft.evaluation.score_table import table
 from semraft.metrics import BY_LABELS, COVERED, METRICS, split_metric_name
+from semraft.ops.classes import CLASSES
 from semraft.sample import Estimate, FlowSample
 from tests.helpers import make_sample
 from tests.unit.evaluation.samples import guess, make_dataset, perfect

@@ -7,14 +7,9 @@ import torch
 from torch import nn
 
 from semraft.config import LossConfig, OptimConfig, RunConfig, TermConfig, parse_term
+from semraft.config.loss_warmup import MEASURED_STEPS
 from semraft.losses.objective import Objective
-from semraft.losses.schedules import (
-    MEASURED_STEPS,
-    TermWeights,
-    changing_weights,
-    is_measured,
-    scheduled_frac,
-)
+from semraft.losses.schedules import TermWeights, changing_weights, is_measured, scheduled_frac
 from semraft.losses.shares import NoGradient, never_acting, share_gradients, update_shares
 
 SHARED = TermConfig(name="label-warp", share=0.4)

@@ -10,12 +10,11 @@ from scipy.ndimage import label as connected
 
 from semraft import losses
 from semraft.config import LossConfig, TermConfig, parse_term
-from semraft.data.labels.taxonomy import CLASSES
 from semraft.losses.auxiliary_term import COMMON_OPTIONS, DECODED, PASSES, option_values, own_options
 from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.objective import objective, term_inputs
 from semraft.losses.terms import TERMS, check_terms, needed_passes
-from semraft.ops.classes import PLANAR, RIGID, THINGS
+from semraft.ops.classes import CLASSES, PLANAR, RIGID, THINGS
 from semraft.ops.labels import largest_segments, segment_ids, unique_labels
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, Prediction
 

@@ -9,6 +9,8 @@ import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from semraft.runs import directory, event_file
+from semraft.runs.checkpoints import CHECKPOINTS
+from semraft.storage.atomic import append_line
 from tests.systems import limit_files
 
 
@@ -25,7 +27,7 @@ def test_scalars_keep_the_study_names() -> None:
 def test_resuming_forgets_what_came_after_the_checkpoint(tmp_path: Path) -> None:
     file = tmp_path / "metrics.jsonl"
     for step in (5, 10, 15):
-        directory.append_line(file, {"step": step, "epe": step / 2})
+        append_line(file, {"step": step, "epe": step / 2})
     with open(file, "a") as torn:
         torn.write('{"step": 20, "ep')
     directory.forget_after(file, 10)
@@ -34,7 +36,7 @@ def test_resuming_forgets_what_came_after_the_checkpoint(tmp_path: Path) -> None
 
 def test_numbers_that_json_lacks_become_null(tmp_path: Path) -> None:
     file = tmp_path / "metrics.jsonl"
-    directory.append_line(file, {"step": 1, "epe": float("nan"), "fl": float("inf"), "1px": 0.5})
+    append_line(file, {"step": 1, "epe": float("nan"), "fl": float("inf"), "1px": 0.5})
     assert json.loads(file.read_text("utf-8")) == {"step": 1, "epe": None, "fl": None, "1px": 0.5}
 
 
@@ -68,13 +70,13 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
 def test_a_run_is_not_overwritten(tmp_path: Path) -> None:
     run = tmp_path / "run"
     directory.create_run(run, "{}")
-    directory.append_line(run / directory.METRICS, {"step": 1})
+    append_line(run / directory.METRICS, {"step": 1})
     with pytest.raises(ValueError, match="of another configuration"):
         directory.create_run(run, "{ }")
     assert (run / directory.METRICS).exists()
     directory.create_run(run, "{}")
     assert not (run / directory.METRICS).exists()
-    (run / directory.CHECKPOINTS / "last.pt").touch()
+    (run / CHECKPOINTS / "last.pt").touch()
     with pytest.raises(ValueError, match="--resume"):
         directory.create_run(run, "{}")
 

@@ -13,11 +13,12 @@ from semraft.config import changed, to_json
 from semraft.results.analysis.study_file import read_study
 from semraft.runs.directory import clear_records
 from semraft.runs.lock import lock_run
+from semraft.runs.study_layout import START
 from semraft.studies import runner
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.hardware import local_engine
 from semraft.studies.job import run_job
-from semraft.studies.study import START, override
+from semraft.studies.study import override
 from semraft.system.locks import take_inheritable
 from semraft.system.notices import SemraftWarning
 from tests.unit.studies.fake_study import BASE, FAKE, STUDY, prints

@@ -17,6 +17,7 @@ import pytest
 from semraft.cli import main, stop
 from semraft.config import changed, with_terms
 from semraft.runs.directory import INTERRUPTED
+from semraft.runs.study_layout import START
 from semraft.studies import hardware, runner
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.folder import load_stored_study, started_variants
@@ -24,7 +25,7 @@ from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.lock import lock_study
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.status import states
-from semraft.studies.study import START, Study, override
+from semraft.studies.study import Study, override
 from tests.patience import PATIENCE_S
 from tests.unit.studies.fake_study import FAKE, STUDY, engine, wait_for
 

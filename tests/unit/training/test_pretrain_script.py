@@ -17,6 +17,8 @@ from semraft.config import to_json
 from semraft.config.pretraining import CHAINS
 from semraft.models.weights import load_state
 from semraft.runs import directory
+from semraft.runs.checkpoints import CHECKPOINTS
+from semraft.storage.atomic import append_line, write_text
 from semraft.training.state import TrainingState, initial_state
 
 pytestmark = pytest.mark.extended
@@ -35,8 +37,8 @@ def make_run(run: Path, step: int, steps: int) -> TrainingState:
     state.optimizer.step()
     state.step = step
     directory.create_run(run, to_json(config))
-    directory.write_text(run / directory.ENVIRONMENT, json.dumps({"commit": "abc", "data": {"train": []}}))
-    state.save(run / directory.CHECKPOINTS / "last.pt", config)
+    write_text(run / directory.ENVIRONMENT, json.dumps({"commit": "abc", "data": {"train": []}}))
+    state.save(run / CHECKPOINTS / "last.pt", config)
     return state
 
 
@@ -67,7 +69,7 @@ def test_one_small_file_carries_a_stage_to_another_machine(tmp_path: Path) -> No
     state = make_run(here / STAGES[1], 7, 9)
     assert state.average is not None
     line = {"step": 7, "split": "shapes-val", "epe": 2.5, "1px": 0.5, "fl": 20.0, "wauc": 50.0}
-    directory.append_line(here / STAGES[1] / directory.METRICS, line)
+    append_line(here / STAGES[1] / directory.METRICS, line)
     card = write_milestone(here, STAGES, HOURS)
     pack(here, STAGES, carried)
     assert carried.stat().st_size < 16e6

@@ -14,7 +14,7 @@ from semraft.distributed import OutOfTime, TrainingStopped
 from semraft.results.diagnosis.rollback import Rollback
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.verdict import Verdict
-from semraft.runs import directory
+from semraft.storage.atomic import append_line
 from semraft.training import loop
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.recovery import goes_back, keep_sound, keep_start
@@ -65,7 +65,7 @@ def test_a_rise_of_the_batches_errors_is_only_printed(
     for step in range(1, 61):
         error_px = 1.0 if step < 31 else 9.0
         line = {"step": 2 * step, "epe_px": error_px, "true_length_px": 3.0, "first_epe_px": 2 * error_px}
-        directory.append_line(run / "pulse.jsonl", line)
+        append_line(run / "pulse.jsonl", line)
     monitor.judge()
     assert not goes_back(monitor, state)
     assert "! spike since step 62" in capsys.readouterr().err
@@ -114,7 +114,7 @@ def test_a_best_checkpoint_that_went_wrong_is_replaced_by_the_best_before(
     (run / "checkpoints" / "best.pt").hardlink_to(run / "checkpoints" / "step-000030.pt")
     for step, epe in ((10, 2.0), (20, 3.0), (30, 1.0)):
         for line in ({"split": "world-val", "epe": epe}, {"split": "kitti", "epe": 5 - epe}):
-            directory.append_line(run / "metrics.jsonl", {"step": step, **line})
+            append_line(run / "metrics.jsonl", {"step": step, **line})
     assert goes_back(monitor_of(run, state, "lower-rate", 25), state)
     assert kept(run) == ["best", "last", "sound-000005", "step-000010", "step-000020"]
     assert (run / "checkpoints" / "best.pt").read_text("utf-8") == "step-000010"
@@ -133,7 +133,7 @@ def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> No
         loop.train(config, run, max_minutes=0.0)
     for term in ("occlusion", "semantic-v1"):
         rollback = Rollback(step=1, seen_at=2, first_step=2, cause="spike", evidence="", dropped=term)
-        directory.append_line(run / "rollbacks.jsonl", asdict(rollback))
+        append_line(run / "rollbacks.jsonl", asdict(rollback))
     with pytest.raises(OutOfTime):
         loop.train(config, run, resume=True, max_minutes=0.0)
     loop.train(config, run, resume=True)

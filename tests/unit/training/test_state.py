@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, TermConfig
-from semraft.runs import directory
+from semraft.runs.checkpoints import CHECKPOINTS, is_same_file
 from semraft.system import IS_WINDOWS
 from semraft.training.state import initial_state, link_checkpoint, load_checkpoint
 
@@ -42,8 +42,8 @@ def test_a_second_name_where_there_are_no_hard_links(
         assert last.read_bytes() == b"new"
     assert (tmp_path / "earlier").read_bytes() == b"old"
     assert last.samefile(path) == (hard_links and not IS_WINDOWS)
-    assert directory.is_same_file(last, path)
-    assert not directory.is_same_file(last, Path(__file__))
+    assert is_same_file(last, path)
+    assert not is_same_file(last, Path(__file__))
     assert sorted(file.name for file in tmp_path.iterdir()) == ["earlier", "last.pt", "step-000002.pt"]
     with pytest.raises(FileNotFoundError):
         link_checkpoint(tmp_path / "gone.pt", "last.pt")
@@ -62,7 +62,7 @@ def devices(tree: Any) -> Any:
 @pytest.mark.filterwarnings("ignore:.*copying from a non-meta parameter:UserWarning")
 def test_checkpoint_tensors_are_restored_to_their_devices(tmp_path: Path) -> None:
     """On a GPU, AdamW is fused and keeps its step counters on the device."""
-    (tmp_path / directory.CHECKPOINTS).mkdir()
+    (tmp_path / CHECKPOINTS).mkdir()
     saved = initial_state(CONFIG, CPU)
     for group in saved.optimizer.param_groups:
         for parameter in group["params"]:
@@ -72,7 +72,7 @@ def test_checkpoint_tensors_are_restored_to_their_devices(tmp_path: Path) -> Non
     saved.window = {"flow_loss": torch.ones(12), "steps": torch.ones(())}
     saved.term_weights.shares = {"semantic-v1": torch.ones(4, dtype=torch.float64)}
     saved.statistics = [{"epe_px": torch.ones(())}]
-    saved.save(tmp_path / directory.CHECKPOINTS / "last.pt", CONFIG)
+    saved.save(tmp_path / CHECKPOINTS / "last.pt", CONFIG)
     state = initial_state(CONFIG, ELSEWHERE)
     state.restore(tmp_path, ELSEWHERE, leads=True)
     *of_network, of_log_variance = devices(state.optimizer.state_dict()["state"]).values()

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 import torch
 
+from semraft.config.loss_warmup import MEASURED_STEPS
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import Objective, objective
-from semraft.losses.schedules import MEASURED_STEPS
 from semraft.training import gradient_sums, loop, step
 from tests.unit.training.tiny_run import config_of
 

@@ -18,9 +18,9 @@ from pathlib import Path
 from semraft.config.data import IdTable
 from semraft.data.files.channels import CHANNELS
 from semraft.data.labels.label_images import needs_colors
-from semraft.data.labels.taxonomy import CLASSES, classes_of, stuff_ids
+from semraft.data.labels.taxonomy import classes_of, stuff_ids
 from semraft.ops.class_lists import BLACK, require_capacity
-from semraft.ops.classes import THINGS, Color
+from semraft.ops.classes import CLASSES, THINGS, Color
 from semraft.sample import IGNORE_LABEL, AnyTable, OwnTable, SourceClass
 from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv, unescape_formula

@@ -15,7 +15,8 @@ from jaxtyping import Int64, Integer
 
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, common_ids
+from semraft.data.labels.taxonomy import LABEL_TABLES, TABLE_NAMES, common_ids
+from semraft.ops.classes import CLASSES
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, SourceClass, spread
 from semraft.system.notices import option
 

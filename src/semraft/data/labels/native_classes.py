@@ -8,13 +8,8 @@ import cv2
 import numpy as np
 from jaxtyping import Int
 
-from semraft.data.labels.taxonomy import (
-    CITYSCAPES_CLASSES,
-    CITYSCAPES_TRAIN_CLASSES,
-    VIPER_CLASSES,
-    classes_of,
-    common_ids,
-)
+from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
+from semraft.data.labels.taxonomy import CITYSCAPES_TRAIN_CLASSES, VIPER_CLASSES, classes_of, common_ids
 from semraft.ops.class_lists import COMMON_LIST, Lookup, training_lookup, with_distinct_colors
 from semraft.sample import (
     IGNORE_LABEL,

@@ -15,9 +15,8 @@ from jaxtyping import Int32, Integer, UInt8
 from semraft.data.files.channels import join_channels, read_samples
 from semraft.data.files.pictures import holds_ids, is_grayscale, read_colors, read_ids
 from semraft.data.labels import public_classes
-from semraft.data.labels.public_classes import CITYSCAPES_CLASSES as CITYSCAPES_CLASSES
-from semraft.ops.classes import CLASSES as CLASSES
-from semraft.ops.classes import THINGS, CommonClass
+from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
+from semraft.ops.classes import CLASSES, THINGS, CommonClass
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FramePart, LabelTable, OwnTable, SourceClass
 from semraft.system.notices import join_some
 

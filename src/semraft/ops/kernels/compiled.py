@@ -10,12 +10,11 @@ from typing import Any
 
 import numba
 import torch
-from numba import njit as njit
+from numba import njit
 from numba.core import event
 from torch import Tensor
 
 from semraft.ops.kernels.cache_files import open_cache, require_cache
-from semraft.ops.kernels.cache_files import require_triton_cache as require_triton_cache
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.ops.kernels.switch import has_own_memory, needs_plain
 from semraft.system.notices import inform

@@ -12,9 +12,6 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.ops.kernels.backends import autocast as autocast
-from semraft.ops.kernels.backends import cudnn_benchmark as cudnn_benchmark
-from semraft.ops.kernels.backends import exact_float32 as exact_float32
 from semraft.ops.kernels.backends import has_autocast
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu.convolution import function as fused

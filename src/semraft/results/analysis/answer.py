@@ -16,13 +16,13 @@ from semraft.results.analysis.conclusion import (
     list_variants,
     list_words,
     name_variants,
-    quoted,
     with_unit,
 )
 from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
 from semraft.results.analysis.records import JointComparison, Result, RunOutcome, StepResult, Summary
+from semraft.results.analysis.variants import quoted
 from semraft.runs.outcome import AMBIGUITY
 from semraft.runs.schema import TRAIN_SUFFIX
 

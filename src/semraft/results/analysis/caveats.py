@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 
 from semraft.config.loss_warmup import describe_idle_terms, describe_untested_terms
 from semraft.metrics import split_metric_name
-from semraft.results.analysis.conclusion import counted, list_words, name_variants, quoted
+from semraft.results.analysis.conclusion import counted, list_words, name_variants
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.inputs import (
@@ -25,7 +25,7 @@ from semraft.results.analysis.runs import (
     describe_dead_terms,
     have_same_truth,
 )
-from semraft.results.analysis.variants import covers_same_pixels, variants
+from semraft.results.analysis.variants import covers_same_pixels, quoted, variants
 from semraft.runs.data_records import validation_record
 from semraft.runs.schema import warnings_of
 from semraft.system.notices import join_some

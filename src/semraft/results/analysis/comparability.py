@@ -8,13 +8,13 @@ fingerprints are still compared, and the report lists them.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from semraft.config.resumable import machine_fields
 from semraft.results.analysis.inputs import (
     have_comparable_batches,
     training_differences,
     validation_difference,
 )
 from semraft.results.analysis.runs import Run
-from semraft.results.analysis.study_file import machine_fields
 from semraft.results.analysis.variants import Counted, comparable, differences
 
 FINGERPRINTS = {

@@ -24,8 +24,7 @@ from semraft.results.analysis.records import (
 )
 from semraft.results.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width, holm
 from semraft.results.analysis.study_file import DEFAULT_METRIC
-from semraft.results.analysis.variants import definition, format_value, lower_is_better
-from semraft.results.analysis.variants import quoted as quoted
+from semraft.results.analysis.variants import definition, format_value, lower_is_better, quoted
 
 METRIC = DEFAULT_METRIC
 """The overall error. It is reported beside the deciding metric, and decides where that metric is missing."""

@@ -21,9 +21,10 @@ from semraft.results.analysis.means import mean_metrics
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Direction, InitialScores, JointComparison, ValidationSet
 from semraft.results.analysis.runs import Run, load_run
-from semraft.results.analysis.study_file import INITIAL, RUNS, start_of
+from semraft.results.analysis.study_file import start_of
 from semraft.results.analysis.variants import Counted, lower_is_better
 from semraft.runs.directory import METRICS
+from semraft.runs.study_layout import INITIAL, RUNS
 
 NAME = "initial weights"
 """The name of the initial weights in tables and plots. The space sets it apart from a study's variants."""

@@ -10,11 +10,11 @@ from typing import Any
 
 from semraft.config.architectures import architecture_of
 from semraft.config.per_dataset import parse_mixture
-from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words, quoted
+from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words
 from semraft.results.analysis.joint_tests import JointTest
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.runs import Run
-from semraft.results.analysis.variants import differences
+from semraft.results.analysis.variants import differences, quoted
 from semraft.runs.schema import TRAIN_SUFFIX
 
 _DATASETS = {"world": "synthetic driving scenes", "shapes": "synthetic shapes", "files": "custom files"}

@@ -18,7 +18,7 @@ from semraft.results.analysis.inputs import with_common_weights
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run, add_conditions, is_finished, load_run
-from semraft.results.analysis.study_file import STUDY, read_study
+from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection, default_metric, select_runs
 from semraft.results.analysis.summary import compare, conclude
@@ -28,6 +28,7 @@ from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import find_compared_runs
 from semraft.runs.outcome import is_at_zero_flow
 from semraft.runs.scores import EPE, zero_flow_name
+from semraft.runs.study_layout import STUDY
 from semraft.system.notices import join_some
 
 MAX_NAMED = 10

@@ -5,11 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
-from semraft.config.resumable import MICRO_BATCH as MICRO_BATCH
-from semraft.config.resumable import machine_fields as machine_fields
-from semraft.runs.study_layout import INITIAL as INITIAL
-from semraft.runs.study_layout import RUNS as RUNS
-from semraft.runs.study_layout import STUDY as STUDY
+from semraft.runs.study_layout import STUDY
 from semraft.storage.records import Count, DamagedFile, read_json
 from semraft.storage.versions import check_json_format
 

@@ -11,17 +11,12 @@ from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.inputs import with_study_weights
 from semraft.results.analysis.runs import Run, is_finished, load_run
 from semraft.results.analysis.steps import require_step, validated_steps
-from semraft.results.analysis.study_file import (
-    DEFAULT_METRIC,
-    RUNS,
-    read_study,
-    references_of,
-    selected_variants,
-)
+from semraft.results.analysis.study_file import DEFAULT_METRIC, read_study, references_of, selected_variants
 from semraft.results.analysis.study_runs import as_planned, with_moved_starts
 from semraft.results.analysis.variants import variants
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.scores import HEAD_TITLES
+from semraft.runs.study_layout import RUNS
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

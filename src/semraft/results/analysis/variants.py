@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import Any
 
 from semraft.config import TermConfig, term_text
-from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
+from semraft.config.resumable import PLACES, RESUMABLE_FIELDS, machine_fields
 from semraft.metrics import ALL, METRICS, Metric, metric_name, split_metric_name
 from semraft.results.analysis.inputs import (
     group_versions,
@@ -18,7 +18,6 @@ from semraft.results.analysis.inputs import (
     version_differences,
 )
 from semraft.results.analysis.runs import Run
-from semraft.results.analysis.study_file import machine_fields
 
 Counted = Mapping[str, Mapping[int, Run]]
 """The runs that are included in the statistics, by variant and seed."""

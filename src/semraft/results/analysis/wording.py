@@ -9,7 +9,7 @@ from semraft.config.run import DECODERS
 from semraft.results.analysis.conclusion import MAX_LISTED, list_words
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import differences, method_differences, short_setting
-from semraft.runs.directory import CHECKPOINTS
+from semraft.runs.checkpoints import CHECKPOINTS
 
 TERM_WORDS = {
     "semantic-v1": "the smoothness loss V1",

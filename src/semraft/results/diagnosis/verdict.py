@@ -18,10 +18,11 @@ from semraft.results.diagnosis.upsampling import COLLAPSE, SATURATED
 from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway, saturated_upsampling
 from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
 from semraft.results.diagnosis.zero_flow import oversized_updates
-from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
+from semraft.runs.directory import ENVIRONMENT, VERDICT
 from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import Halt, Outcome, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, Environment
+from semraft.storage.atomic import write_text
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 

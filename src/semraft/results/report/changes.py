@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple, cast
 
 from semraft.results.analysis.answer import Entry, table_rows
-from semraft.results.analysis.conclusion import MAX_LISTED, describe_change, quoted
+from semraft.results.analysis.conclusion import MAX_LISTED, describe_change
 from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.records import (
     Change,
@@ -13,6 +13,7 @@ from semraft.results.analysis.records import (
     Result,
     Summary,
 )
+from semraft.results.analysis.variants import quoted
 
 
 class ChangeTable(NamedTuple):

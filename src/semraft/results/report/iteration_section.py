@@ -4,8 +4,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import MAX_LISTED, list_words, quoted, with_unit
+from semraft.results.analysis.conclusion import MAX_LISTED, list_words, with_unit
 from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import quoted
 from semraft.results.report.figures import (
     Chart,
     iteration_charts,

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import quoted
 from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.record import Series, lines_with_floor, series
 from semraft.results.report.figures import (
     INITIAL_COLOR,

@@ -16,7 +16,7 @@ from markupsafe import Markup
 
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.drive_log import printable
-from semraft.runs.directory import write_text
+from semraft.storage.atomic import write_text
 from semraft.storage.seals import seal_text
 
 COMMON = (

@@ -20,7 +20,6 @@ from semraft.results.analysis.conclusion import (
     format_change,
     format_interval,
     list_words,
-    quoted,
     with_unit,
 )
 from semraft.results.analysis.earlier_run import as_validated_at
@@ -31,10 +30,9 @@ from semraft.results.analysis.inputs import (
 from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, load_run
-from semraft.results.analysis.study_file import RUNS, STUDY
 from semraft.results.analysis.study_selection import default_metric
 from semraft.results.analysis.summary import compare, summarize_study, unfinished_runs
-from semraft.results.analysis.variants import differences, lower_is_better, short_setting, variants
+from semraft.results.analysis.variants import differences, lower_is_better, quoted, short_setting, variants
 from semraft.results.report import forest, trade_plot
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import change_tables, describe_controls
@@ -61,8 +59,10 @@ from semraft.results.report.terminal import final_table
 from semraft.results.report.text_layout import unbroken
 from semraft.results.report.time_shares import time_rows
 from semraft.results.report.upsampling_chart import logit_chart
-from semraft.runs.directory import CHECKPOINTS, scalar_name
+from semraft.runs.checkpoints import CHECKPOINTS
+from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_compared_runs
+from semraft.runs.study_layout import RUNS, STUDY
 from semraft.storage.atomic import write_text
 from semraft.storage.seals import seal_text
 from semraft.system.notices import option, warn

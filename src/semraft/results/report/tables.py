@@ -5,10 +5,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
-from semraft.results.analysis.conclusion import quoted
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.study_file import DEFAULT_METRIC
-from semraft.results.analysis.variants import format_value, is_compared
+from semraft.results.analysis.variants import format_value, is_compared, quoted
 from semraft.results.report.figures import INITIAL_COLOR
 from semraft.runs.scores import PHOTOMETRIC, head_texts
 

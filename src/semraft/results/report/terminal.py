@@ -5,10 +5,11 @@ from itertools import chain
 
 from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
-from semraft.results.analysis.conclusion import counted, quoted
+from semraft.results.analysis.conclusion import counted
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import quoted
 from semraft.results.report.cards import Card, verdict_cards
 from semraft.results.report.changes import ChangeTable, change_tables
 from semraft.results.report.tables import Row, Table, describe_heads, tables

@@ -16,7 +16,7 @@ from werkzeug import Request, Response
 from werkzeug.exceptions import Forbidden, HTTPException, NotFound
 from werkzeug.utils import send_file
 
-from semraft.results.analysis.study_file import RUNS, STUDY, read_study
+from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.summary import SUMMARY, finished_runs
 from semraft.results.analysis.variants import variants
 from semraft.results.diagnosis.diagnose import diagnose
@@ -27,6 +27,7 @@ from semraft.results.report.page import DIAGNOSIS, is_page, make_live, render_me
 from semraft.results.report.report import write_report
 from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
+from semraft.runs.study_layout import RUNS, STUDY
 from semraft.system.connections import MAY_REUSE_ADDRESS
 from semraft.system.notices import option
 

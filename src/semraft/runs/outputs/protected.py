@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.runs import directory
+from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.lock import LOCK
 from semraft.runs.study_layout import INITIAL, JOBS, STUDY
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, is_pack
@@ -80,7 +81,7 @@ _SERIES_OF_RUN = (
     r"validations/step-\d{6,}\.npz",
     "clearml/.+",
 )
-_CHECKPOINT = rf"{directory.CHECKPOINTS}/(last|best|(step|sound)-\d{{6,}})\.pt"
+_CHECKPOINT = rf"{CHECKPOINTS}/(last|best|(step|sound)-\d{{6,}})\.pt"
 _OF_JOBS = (
     rf"({INITIAL}/)?{JOBS}/[^/]+-seed\d+\.(json|log|lock|state|device)",
     rf"{JOBS}/study[^/]*\.(lock|inputs)",

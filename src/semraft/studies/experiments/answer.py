@@ -5,7 +5,8 @@
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, changed, with_terms
 from semraft.config.recipes import RECIPES, along_the_flow
-from semraft.studies.study import START, Study
+from semraft.runs.study_layout import START
+from semraft.studies.study import Study
 
 _BASE = changed(
     RECIPES["world-base"].config,

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES
+from semraft.runs.study_layout import START
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.studies.study import START, Study
+from semraft.studies.study import Study
 
 _SEEDS = (0, 1, 2)
 _EIGHT = tuple(range(8))

@@ -30,7 +30,6 @@ from semraft.ops.classes import CLASSES
 from semraft.ops.fetch import copy_to_cpu
 from semraft.runtime import widen
 from semraft.sample import FlowBatch, Prediction
-from semraft.training.monitor.term_floors import floors as floors
 
 STEPS_PER_TERM = 60
 """The interval between statistics, in steps per loss term. A term's backward pass costs 0.6 of a step."""

@@ -18,6 +18,7 @@ from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
 from semraft.runs.evidence import DIVERGENCE
 from semraft.sample import FlowBatch
+from semraft.storage.atomic import append_line
 from semraft.system.notices import inform, warn
 from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
@@ -33,6 +34,7 @@ from semraft.training.monitor.step_stats import (
     line_of,
     loss_statistics,
 )
+from semraft.training.monitor.term_floors import floors
 from semraft.training.read_fields import has_custom_terms
 from semraft.training.step_result import StepResult
 
@@ -200,8 +202,8 @@ class Monitor:
         """Compute the gradient statistics of a step and append them to health.jsonl."""
         loss, prediction = self.config.loss, result.prediction
         # A user's term may have state, or draw from the generators that the next step seeds.
-        floors = postponed(
-            partial(gradient_stats.floors, prediction, batch, loss, by_class=result.step == 1),
+        compute_floors = postponed(
+            partial(floors, prediction, batch, loss, by_class=result.step == 1),
             may_wait=not has_custom_terms(self.config),
         )
         if (tracker := self.tracker) is None:
@@ -214,7 +216,9 @@ class Monitor:
         of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
 
         def write() -> None:
-            numbers = statistics | gradient_stats.refinement_statistics(prediction, batch, loss) | floors()
+            numbers = (
+                statistics | gradient_stats.refinement_statistics(prediction, batch, loss) | compute_floors()
+            )
             if result.gradients.loss_scale is not None:
                 numbers |= gradient_stats.gradient_statistics(result.gradients, names)
                 for name in gradient_stats.terms_of_frozen_features(self.config):
@@ -234,7 +238,7 @@ class Monitor:
 
         def write() -> None:
             line = line_of(steps)
-            directory.append_line(self.run / directory.PULSE, {"step": step, **line})
+            append_line(self.run / directory.PULSE, {"step": step, **line})
             if is_judged(step, self.config):
                 tracker.draw(step, "pulse", line)
 

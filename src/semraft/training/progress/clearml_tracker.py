@@ -16,17 +16,10 @@ from pathlib import Path
 from typing import Any, Literal
 
 from semraft.distributed import TrainingFailed, TrainingStopped
-from semraft.runs.directory import (
-    CHECKPOINTS,
-    CONFIG,
-    ENVIRONMENT,
-    METRICS,
-    PAIRS,
-    PER_SAMPLE,
-    VERDICT,
-    write_text,
-)
+from semraft.runs.checkpoints import CHECKPOINTS
+from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, VERDICT
 from semraft.runs.schema import VerdictFile
+from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, read_text
 from semraft.system.extras import install_command
 from semraft.system.notices import option, warn

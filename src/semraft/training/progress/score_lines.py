@@ -8,7 +8,8 @@ from semraft.config import DECODERS, RunConfig
 from semraft.config.formats import IMAGE_FORMATS
 from semraft.plugins.records import plugin_options_of
 from semraft.results.diagnosis.commands import evaluate_command
-from semraft.runs.directory import CHECKPOINTS, VERDICT
+from semraft.runs.checkpoints import CHECKPOINTS
+from semraft.runs.directory import VERDICT
 from semraft.runs.schema import VerdictFile
 from semraft.runs.scores import (
     EPE,

@@ -7,6 +7,7 @@ from semraft.config import RunConfig
 from semraft.plugins.records import describe_changes, describe_new_edits
 from semraft.runs import directory
 from semraft.runs.schema import CodeEdits, Environment, edits_of
+from semraft.storage.atomic import write_text
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
 from semraft.system.notices import warn
@@ -41,4 +42,4 @@ def record_code_changes(
         environment["warnings"] = environment.get("warnings", []) + changes
         environment["terms_without_gradient"] = without_gradient
     if changes or is_first_record:
-        directory.write_text(path, json.dumps(environment, indent=2))
+        write_text(path, json.dumps(environment, indent=2))

@@ -15,9 +15,10 @@ from semraft.runs.data_records import (
     training_records,
     validation_record,
 )
-from semraft.runs.directory import ENVIRONMENT, write_text
+from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment, RunData, changed_checksums
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, OwnTable
+from semraft.storage.atomic import write_text
 from semraft.storage.checksums import FRAME_ROLES
 from semraft.storage.records import read_json
 from semraft.system.notices import warn

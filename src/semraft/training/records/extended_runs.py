@@ -9,9 +9,10 @@ from semraft import distributed, runtime
 from semraft.config import RunConfig, changed, load_config, to_json
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
-from semraft.runs.checkpoints import LAST, checkpoint_name
+from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.schema import Environment
 from semraft.runs.study_layout import study_of
+from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 from semraft.system.notices import inform, option
 from semraft.system.quoting import shell_command
@@ -35,7 +36,7 @@ def require_finished_extension(run: Path, config: RunConfig, step: int) -> None:
 def keep_planned_weights(run: Path, config: RunConfig, step: int) -> None:
     """Name last.pt after its step if an extension would otherwise replace the only copy of a run's result."""
     is_extended = step < config.optim.steps and config.optim.ends_cycle(step)
-    is_named = (run / directory.CHECKPOINTS / checkpoint_name(step)).exists()
+    is_named = (run / CHECKPOINTS / checkpoint_name(step)).exists()
     if is_extended and not is_named and has_finished(run, step):
         link_checkpoint(run / LAST, checkpoint_name(step))
 
@@ -56,11 +57,11 @@ def record_extension(
     before = [entry for entry in recorded.get("extensions", []) if entry["steps"] <= planned]
     entry = {"after_step": planned, "steps": config.optim.steps}
     entry |= runtime.environment_record(device, config.precision, processes)
-    directory.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
+    write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
     study = study_of(run)
     if study:  # The study compares the micro-batches of its planned steps.
         config = changed(config, optim={"micro_batch": known.optim.micro_batch})
-    directory.write_text(run / directory.CONFIG, to_json(config))
+    write_text(run / directory.CONFIG, to_json(config))
     rollbacks = read_rollbacks(run)
     optim = apply_rollbacks(config, rollbacks).optim
     peak = optim.cycles[-1].peak

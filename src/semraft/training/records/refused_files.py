@@ -5,7 +5,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypedDict
 
-from semraft.runs.directory import CHECKPOINTS, ENVIRONMENT
+from semraft.runs.checkpoints import CHECKPOINTS
+from semraft.runs.directory import ENVIRONMENT
 from semraft.storage.atomic import append_line
 from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import absolute_path

@@ -4,8 +4,9 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from semraft.runs.directory import ENVIRONMENT, write_text
+from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment, warnings_of
+from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 
 

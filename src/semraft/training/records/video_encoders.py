@@ -5,8 +5,9 @@ from pathlib import Path
 
 from semraft.config.data import DataConfig, uses_compression
 from semraft.data.compression import describe_encoder
-from semraft.runs.directory import ENVIRONMENT, write_text
+from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment, VideoEncoder
+from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 from semraft.system.notices import warn
 

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 import torch
 
-from semraft.ops.kernels.conv2d import autocast, exact_float32
+from semraft.ops.kernels.backends import autocast, exact_float32
 from tests.systems import run_python
 from tests.torch_state import convolves_in_tf32
 

@@ -9,6 +9,7 @@ import pytest
 from numba.core import caching
 
 from semraft.ops.kernels import cache_files, compiled
+from semraft.ops.kernels.cache_files import require_triton_cache
 from semraft.ops.kernels.cpu.segments_numba import first_pixels
 from semraft.system.notices import SemraftWarning
 from tests.systems import limit_files
@@ -112,5 +113,5 @@ def test_triton_leaves_a_full_cache(tmp_path, monkeypatch):
     monkeypatch.setattr(cache_files.tempfile, "gettempdir", lambda: str(tmp_path))
     monkeypatch.setenv("TRITON_CACHE_DIR", str(tmp_path / "home"))
     with limit_files(500), pytest.warns(SemraftWarning, match="home"):
-        compiled.require_triton_cache()
+        require_triton_cache()
     assert Path(os.environ["TRITON_CACHE_DIR"]).parent.parent == tmp_path

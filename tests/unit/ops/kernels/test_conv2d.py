@@ -9,15 +9,8 @@ from jaxtyping import Float64
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.ops.kernels.conv2d import (
-    Convolution,
-    autocast,
-    convolve,
-    cudnn_benchmark,
-    in_parts,
-    prepare,
-    prepare_all,
-)
+from semraft.ops.kernels.backends import autocast, cudnn_benchmark
+from semraft.ops.kernels.conv2d import Convolution, convolve, in_parts, prepare, prepare_all
 from semraft.ops.kernels.cpu import panels, winograd
 
 SIZES = pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1), (1, 1), (7, 7)])

@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 
 from semraft.config import changed, with_terms
-from semraft.results.analysis import study_file
 from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.runs import load_run
@@ -19,6 +18,7 @@ from semraft.results.report.pair_pictures import pair_pictures
 from semraft.results.report.report import write_page
 from semraft.results.report.tables import tables
 from semraft.runs.scores import zero_flow_name
+from semraft.runs.study_layout import STUDY
 from tests.unit.results.analysis.fake_runs import (
     IDS,
     SPLIT,
@@ -98,7 +98,7 @@ def test_the_weighted_classes_are_described_as_the_loss_reads_them(classes, word
 def demo_study(tmp_path, monkeypatch):
     monkeypatch.setattr("tests.unit.results.analysis.fake_runs.SPLIT", "viper-val")
     study = make_study(tmp_path, {"base": [0], "objects": [-0.3]}, scenes=2)
-    file = study / study_file.STUDY
+    file = study / STUDY
     file.write_text(json.dumps(json.loads(file.read_text("utf-8")) | {"name": "viper-demo"}), "utf-8")
     return study
 

@@ -15,7 +15,7 @@ from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.rollback import plan
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.report.diagnosis_section import charts
-from semraft.runs.directory import append_line
+from semraft.storage.atomic import append_line
 from semraft.storage.records import DamagedFile
 from semraft.system import IS_WINDOWS
 from tests.patience import PATIENCE_S

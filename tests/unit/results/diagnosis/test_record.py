@@ -8,8 +8,8 @@ import pytest
 
 from semraft.config import RunConfig, to_json
 from semraft.results.diagnosis.record import RecordReader, read_record, read_whole_lines
-from semraft.runs.directory import append_line
 from semraft.runs.schema import StepLine
+from semraft.storage.atomic import append_line
 
 
 @pytest.fixture

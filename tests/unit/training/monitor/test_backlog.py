@@ -71,7 +71,7 @@ def test_no_checkpoint_follows_a_record_that_was_not_written(tmp_path: Path, mon
             raise OSError(errno.ENOSPC, "No space left on device")
         append_line(path, line)
 
-    monkeypatch.setattr(monitor.directory, "append_line", fill_disk)
+    monkeypatch.setattr(monitor, "append_line", fill_disk)
     with pytest.raises(OSError, match="No space"):
         loop.train(replace(CONFIG, checkpoint_every=1), tmp_path)
     assert last(tmp_path)["step"] == 2

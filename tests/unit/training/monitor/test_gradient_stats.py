@@ -14,16 +14,10 @@ import torch
 from semraft.config import LossConfig, ModelConfig, RunConfig, WorldConfig, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.data import open_dataset
-from semraft.losses.gradient_surgery import (
-    Gradients,
-    StepGradients,
-    combine,
-    flow_gradient,
-    term_gradients,
-)
+from semraft.losses.gradient_surgery import StepGradients, combine, flow_gradient, term_gradients
 from semraft.losses.objective import Objective, objective
 from semraft.losses.reduction import refinement_sum
-from semraft.losses.shares import gradients_of
+from semraft.losses.shares import Gradients, gradients_of
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.runs import directory

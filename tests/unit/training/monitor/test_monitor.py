@@ -11,8 +11,8 @@ import torch
 
 from semraft.distributed import StopReason
 from semraft.losses.gradient_surgery import StepGradients
-from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
+from semraft.storage.atomic import append_line
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.state import TrainingState
 from tests.helpers import result_of
@@ -82,11 +82,11 @@ def test_a_verdict_every_ten_lines(run: Path, state: TrainingState) -> None:
 @pytest.mark.usefixtures("as_command")
 def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]) -> None:
     rollback = {"step": 1, "seen_at": 2, "first_step": 2, "cause": "spike", "evidence": "it jumped"}
-    directory.append_line(run / "rollbacks.jsonl", rollback)
+    append_line(run / "rollbacks.jsonl", rollback)
     monitor = monitor_of(run, state)
     for step, rate, largest in ((2, 1.0, 8.0), (4, 30.0, 8.0), (6, 30.0, 1e6)):
         line = {"step": step, "rate_ratio": rate, "correlation_abs_max": largest}
-        directory.append_line(run / "pulse.jsonl", line)
+        append_line(run / "pulse.jsonl", line)
         monitor.judge()
     named = [line.partition(":")[0] for line in capsys.readouterr().err.splitlines()]
     assert named == ["! learning-rate since step 4", "! half-overflow since step 6"]

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.data.labels.taxonomy import CLASSES
 from semraft.data.synthetic.world.geometry import PATCH
 from semraft.data.synthetic.world.textures import SIDE, Number, TextureBank
+from semraft.ops.classes import CLASSES
 
 _IDS = [entry.id for entry in CLASSES]
 ROAD, SIDEWALK, TERRAIN, BUILDING, BARRIER, THIN, VEGETATION, SKY = _IDS[:8]

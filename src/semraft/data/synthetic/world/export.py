@@ -20,13 +20,8 @@ from jaxtyping import Int32
 from semraft.data.checks.alignment_errors import Sums, added
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
-from semraft.data.labels.taxonomy import (
-    CITYSCAPES_CLASSES,
-    VIPER_CLASSES,
-    VIPER_PALETTE,
-    VIRTUAL_KITTI_CLASSES,
-    common_ids,
-)
+from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
+from semraft.data.labels.taxonomy import VIPER_CLASSES, VIPER_PALETTE, VIRTUAL_KITTI_CLASSES, common_ids
 from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE
 from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split

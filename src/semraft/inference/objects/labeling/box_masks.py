@@ -10,7 +10,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.inference.objects.labeling.pretrained import Pretrained
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.sample import Image, Mask
 
 CONTEXT_FRAC = 0.04

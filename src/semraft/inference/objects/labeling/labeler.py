@@ -16,7 +16,7 @@ from semraft.inference.objects.labeling.box_masks import masks_of_boxes
 from semraft.inference.objects.labeling.fovea import Fovea
 from semraft.inference.objects.labeling.pretrained import load_pretrained
 from semraft.ops.classes import THINGS
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
 from semraft.system.notices import join_some, option
 

@@ -12,11 +12,11 @@ from torch import Tensor
 
 from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
-from semraft.data.labels.taxonomy import CLASSES
 from semraft.losses.flow_loss import supervised_pixels
 from semraft.losses.objective import Objective, objective, term_inputs
 from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum, stack_unless_cpu
 from semraft.losses.terms import TERMS
+from semraft.ops.classes import CLASSES
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction
 
 NOTHING_PX = {"as-zero": 0.0, "as-65504": 65504.0}

@@ -12,11 +12,11 @@ from pathlib import Path
 import numpy as np
 
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
-from semraft.data.file_names import in_order
 from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, FramePairs, files_below
 from semraft.data.frames.image_files import common_folder
 from semraft.data.frames.reading import are_listed_frames, is_video, name_selected, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.frames.sequences import in_order
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.geometry.sizes import reduced_size, resize

@@ -3,7 +3,7 @@
 import cv2
 import numpy as np
 
-from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES
+from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
 from tests.unit.inference.objects.drawn import CARS, SIZE
 
 WHITE = (CARS > 0) * np.uint8(255)

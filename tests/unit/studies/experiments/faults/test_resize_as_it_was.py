@@ -12,7 +12,8 @@ import torch
 
 from semraft.config import RunConfig
 from semraft.data.augment import Resize, resize
-from semraft.data.labels.taxonomy import CLASSES, VIPER_CLASSES
+from semraft.data.labels.taxonomy import VIPER_CLASSES
+from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, FlowSample
 from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
