@@ -123,7 +123,7 @@ def forget_after(path: Path, step: int) -> None:
 
 
 def forget_validation(path: Path, step: int) -> None:
-    """Remove the lines of a validation that will be repeated from metrics.jsonl or skipped.jsonl."""
+    """Remove the lines of a validation that will be repeated from one of a run's logs."""
     _keep_lines(
         path, lambda line: line["step"] != step or line.get("split") == "train" or "sample_number" in line
     )

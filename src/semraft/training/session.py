@@ -111,8 +111,9 @@ class Session:
             is_due = is_due and not has_finished(self.run, step)
         if not is_due:
             return
-        for name in (directory.METRICS, directory.SKIPPED) if self.processes.is_main else ():
-            directory.forget_validation(self.run / name, step)
+        if self.processes.is_main:
+            for name in (directory.METRICS, directory.SKIPPED, directory.FIXED_PAIRS):
+                directory.forget_validation(self.run / name, step)
         self.validate()
 
     def _is_validated(self, step: int) -> bool:
