@@ -115,15 +115,14 @@ def test_the_printed_command_adds_the_control_to_the_same_study(tmp_path, studie
     assert (short[-1], completed[-1]) == (["base", "objects", "v1"], [])
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_a_demo_resumes_with_the_settings_that_it_began_with(tmp_path, studies, is_older):
+def test_a_demo_resumes_with_the_settings_that_it_began_with(tmp_path, studies):
     assert run(["demo", "--out", str(tmp_path)]) == 0
-    job, *_ = prepare(STUDIES["viper-demo"] if is_older else studies[0][0], tmp_path)
+    job, *_ = prepare(studies[0][0], tmp_path)
     job.run.mkdir(parents=True)
     shutil.copy(job.config, job.run / "config.json")
     assert run(["demo", "--out", str(tmp_path)]) == 0
     study, *_, only = studies[1]
-    assert (study.variants["base"].optim.steps, len(only)) == ((90, 0) if is_older else (60, 3))
+    assert (study.variants["base"].optim.steps, len(only)) == (60, 3)
 
 
 @pytest.mark.parametrize(

@@ -76,9 +76,7 @@ def test_the_help_of_a_study_file_lists_its_variants(capsys):
     assert list(usual) == ["base", "segmentation", "warp-flow", "warp-backward", "warp-predicted"]
 
 
-@pytest.mark.parametrize(
-    ("name", "wanted"), [("answer", "streets"), ("divergence", "as-committed"), ("demo", "viper-demo")]
-)
+@pytest.mark.parametrize(("name", "wanted"), [("answer", "streets"), ("divergence", "as-committed")])
 def test_a_study_with_a_misleading_name_points_to_the_right_one(name, wanted, capsys):
     with pytest.raises(SystemExit):
         run(["study", "run", name, "--help"])

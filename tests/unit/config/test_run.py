@@ -95,13 +95,11 @@ def test_numbers_out_of_range_are_refused(part: str, name: str, value: Any) -> N
 
 def test_the_study_scenarios_are_there() -> None:
     for data in ("viper", "virtual-kitti", "viper+virtual-kitti"):
-        for scenario in ("baseline", "semantic-v1", "overfit-100", "overfit-100-semantic-v1"):
+        for scenario in ("baseline", "overfit-100"):
             config = RECIPES[f"{data}-{scenario}"].config
             assert config.data.crop == (288, 960)
             assert "kitti" in config.data.validation
-            assert [term.name for term in config.loss.terms] == (
-                ["semantic-v1"] if "semantic" in scenario else []
-            )
+            assert config.loss.terms == ()
             assert (config.data.train_pairs == 100) == ("overfit" in scenario)
 
 

@@ -79,14 +79,6 @@ def test_objects_are_measured_only_on_people_and_vehicles(samples: list[FlowSamp
     assert (f"{scored.metrics['epe']:.4f}" if label in THINGS else "not measured") in line
 
 
-def test_the_columns_of_the_objects_come_last(samples: list[FlowSample], tmp_path: Path) -> None:
-    write_per_sample(tmp_path / "scores.csv", {"val": evaluate(shifted, make_dataset(samples))})
-    columns = (tmp_path / "scores.csv").read_text(encoding="utf-8").splitlines()[0].split(",")
-    of_objects = [name for name in columns if name.endswith("_objects")]
-    assert "epe_objects" in of_objects
-    assert columns[-len(of_objects) :] == of_objects
-
-
 def test_boundary_is_within_five_pixels(samples: list[FlowSample]) -> None:
     labels = np.zeros((37, 53), dtype=np.uint8)
     labels[:, 20:] = 10

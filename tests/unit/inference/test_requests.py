@@ -1,17 +1,17 @@
-"""A begun adaptation or submission is refused only for edits of semraft that it has recorded."""
+"""A begun adaptation or submission is refused if it may have had other edits of semraft."""
 
 from pathlib import Path
 
 import pytest
 
-from semraft import SemraftWarning
 from semraft.inference.identity.requests import EDITS, find_changes, require_same
 
 EDITED = {EDITS: {"models/update.py": "a"}}
 
 
-def test_a_request_without_the_record_continues_with_a_warning():
-    with pytest.warns(SemraftWarning, match="begun.*models/update.py"):
+def test_a_request_without_the_record_continues_only_without_edits():
+    require_same(Path("begun"), {}, {EDITS: {}})
+    with pytest.raises(ValueError, match=r"begun.*did not record"):
         require_same(Path("begun"), {}, EDITED)
     with pytest.raises(ValueError, match=EDITS):
         require_same(Path("begun"), {EDITS: {}}, EDITED)

@@ -199,7 +199,7 @@ def test_a_warning_reports_that_nothing_was_joined(tmp_path):
 
 def test_a_pair_that_was_pickled_with_fewer_fields_gets_their_defaults(monkeypatch):
     pair = FramePair("a", FRAMES[0], FRAMES[1], "b", 3, 0.3, 0.1)
-    state_of_0_4 = pair.__getstate__()[:7]
+    state_of_0_4 = list(pair.__getstate__().values())[:7]
     monkeypatch.setattr(FramePair, "__getstate__", lambda self: state_of_0_4)
     assert repr(pickle.loads(pickle.dumps(pair))) == repr(pair)
 
