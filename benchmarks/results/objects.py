@@ -211,7 +211,7 @@ def timed_calibration() -> Iterator[list[float]]:
         return camera
 
     times_s: list[float] = []
-    with mock.patch("semraft.video.sequence.jobs.job.find_camera", find_timed):
+    with mock.patch("semraft.video.sequence.jobs.pipeline.find_camera", find_timed):
         yield times_s
 
 

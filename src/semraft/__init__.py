@@ -51,8 +51,9 @@ if TYPE_CHECKING:
     from semraft.video.adaptation.adapt import adapt as adapt
     from semraft.video.sequence.calibration.calibrate import calibrate as calibrate
     from semraft.video.sequence.predict_files import predict_files as predict_files
+    from semraft.video.sequence.predict_video import predict_video as predict_video
+    from semraft.video.sequence.result import StreamResult as StreamResult
     from semraft.video.sequence.stream import Stream as Stream
-    from semraft.video.sequence.stream import StreamResult as StreamResult
 
 
 __version__ = "0.20.0"
@@ -76,7 +77,7 @@ _HOMES = {
     "SceneOptions": "semraft.geometry.types",
     "SemraftWarning": "semraft.system.notices",
     "Stream": "semraft.video.sequence.stream",
-    "StreamResult": "semraft.video.sequence.stream",
+    "StreamResult": "semraft.video.sequence.result",
     "Term": "semraft.losses.auxiliary_term",
     "adapt": "semraft.video.adaptation.adapt",
     "calibrate": "semraft.video.sequence.calibration.calibrate",
@@ -93,6 +94,7 @@ _HOMES = {
     "open_dataset": "semraft.api",
     "predict": "semraft.inference",
     "predict_files": "semraft.video.sequence.predict_files",
+    "predict_video": "semraft.video.sequence.predict_video",
     "raft_large": "semraft.models.raft",
     "raft_small": "semraft.models.raft",
     "raft_tiny": "semraft.models.raft",

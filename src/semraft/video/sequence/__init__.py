@@ -1,8 +1,8 @@
 """The flow of a drive: a stream of frames, and the job that writes its files, tables and overlay.
 
-The entry points are `Stream` and `predict_files`. The subpackages are:
+The entry points are `Stream`, `predict_video` and `predict_files`. The subpackages are:
 
-- `pairs`: the work on one pair of frames.
+- `feed`: the inputs that each pair gives to the estimator.
 - `jobs`: the resumable job of one input.
 - `scheduling`: the threads, processes and disk space of the jobs.
 - `writers`: the output files.

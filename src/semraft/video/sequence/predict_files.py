@@ -29,7 +29,7 @@ from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
 from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
-from semraft.video.sequence.jobs.summary import JobResult
+from semraft.video.sequence.jobs.summary import JobResult, warn_of_input
 from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.scheduling.dispatch import predict_all
 from semraft.video.sequence.scheduling.meter import PairBar
@@ -207,9 +207,7 @@ def predict_files(
         for name in ("frames", "count", "sequences", "left_out", "damaged", "notices"):
             setattr(frames, name, getattr(frames, name) + getattr(other.found, name))
         frames.notices += filter(None, [other.found.gaps])
-    left_out = [f"{len(frames.left_out)} left out, such as {frames.left_out[0]}"] if frames.left_out else []
-    for notice in filter(None, (frames.gaps, *frames.notices, *left_out)):
-        warn(notice)
+    warn_of_input(frames)
     return PredictedFiles(sum(job.written for job in (first, *others)), frames, last.objects, last.overlay)
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 from copy import deepcopy
-from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from dataclasses import replace
+from functools import partial
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -12,18 +12,14 @@ from torch import nn
 from semraft.config.data import IdTable
 from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
-from semraft.drive.camera.travel import metric_depth
 from semraft.drive.inputs import DrivePair
-from semraft.drive.known_scale import measured_travel
-from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.observation import change_lens, follow_levels
 from semraft.drive.optics.bending import describe_distortion
 from semraft.drive.optics.live_lens import LiveLens
 from semraft.drive.state import State
 from semraft.drive.step import StepResult, step
 from semraft.geometry.camera import Camera
-from semraft.geometry.types import Scene
-from semraft.inference.conversions import AnyImage, FlowArray, to_images
+from semraft.inference.conversions import AnyImage, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import naming_max_side
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
@@ -31,7 +27,6 @@ from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.sample import Image
 from semraft.storage.paths import PathName
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import inform, warn
 from semraft.video.sequence.calibration.stated import describe_unknown_scale
 from semraft.video.sequence.feed.clock import Clock, to_stamp
@@ -41,50 +36,7 @@ from semraft.video.sequence.options import (
     StreamOptions,
     convert_camera,
 )
-from semraft.video.sequence.writers.tables import REPEATED
-
-
-@accepts_old_pickles
-@dataclass(frozen=True, kw_only=True, eq=False)
-class StreamResult:
-    """The result for the two latest frames. Arrays and boxes are on the grid of the earlier frame.
-
-    The arrays belong to the caller, who may change them.
-    """
-
-    frame: int
-    """The number of the earlier frame, counted from 0."""
-    flow: np.ndarray
-    """The flow (H, W, 2) to the later frame, in pixels."""
-    scene: Scene | None
-    """The status, confidence, moving mask, camera motion and depth. It is None unless `finish` is "rigid"."""
-    objects: list[ObjectMotion]
-    """The labeled objects, followed by the moving objects that no label covers."""
-    is_cut: bool
-    """Whether the two frames show different scenes, so that their flow is not meaningful."""
-    is_repeated: bool = False
-    """Whether the later frame is a copy of the earlier one. The scene's status is then "unknown"."""
-    speed_m_s: float | None = None
-    """The camera's speed, or None if it, the scale or the time between the frames is not known."""
-    speed_std_m_s: float | None = None
-    """The standard deviation of the speed, which includes the uncertainty of the lens and the height."""
-    distance_m: float | None = None
-    """The distance that the camera has moved between the frames, or None if it is not known."""
-    labels1: np.ndarray | None = None
-    """The classes (H, W) of the earlier frame as in `segment`, or None if the network has no decoder."""
-    labels2: np.ndarray | None = None
-    """The classes of the later frame, on its own grid. They are the `labels1` of the next result."""
-    occluded1: np.ndarray | None = None
-    """The occlusion head's mask (H, W) of the pixels that the later frame does not show. It is None if the
-    network has no such head, and with `fast`."""
-    uncertainty: np.ndarray | None = None
-    """The expected error (H, W) of SEA-RAFT's own flow in pixels, as in `estimate`. It is None for RAFT, and
-    if `fast` has replaced the network."""
-
-    @cached_property
-    def depth_m(self) -> np.ndarray | None:
-        """The depth (H, W) in meters, with NaN where it is not known. It is computed from `scene`, if any."""
-        return None if self.scene is None else metric_depth(self.scene, self.distance_m)
+from semraft.video.sequence.result import ResultBuilder, StreamResult
 
 
 class _Frame(NamedTuple):
@@ -207,7 +159,7 @@ class Stream:
         self._frames = 0
         self._clock = Clock(frames_per_s)
         self._latest: _Frame | None = None
-        self._was_rejected = False
+        self._results = ResultBuilder()
         self._lens: LiveLens | None = None
 
     def __getstate__(self) -> dict[str, Any]:
@@ -289,7 +241,7 @@ class Stream:
         feed.note_observation(seen)
         if not (is_stamped or seen.motion.is_repeated) and pair.has_geometry:
             self._clock.explain(first.time_s, second.time_s, duration_s)
-        return self._build_result(frame_number, StepResult(seen, estimate, motions))
+        return self._results.build(frame_number, StepResult(seen, estimate, motions))
 
     def _update_lens(self, pair: DrivePair) -> None:
         """Measure the distortion of an unknown lens, and rectify the frames once it is clear."""
@@ -309,33 +261,6 @@ class Stream:
         feed.use_camera(camera)
         observer = change_lens(self._state.observer, old_pinhole, feed.pinhole, feed.settings.max_side)
         self._state = replace(self._state, observer=observer)
-
-    def _build_result(self, number: int, step_result: StepResult) -> StreamResult:
-        seen, estimate, motions = step_result
-        motion = seen.frame_motion
-        travel = measured_travel(motion)
-        scene = estimate.scene
-        was_rejected = self._was_rejected
-        self._was_rejected = scene is not None and scene.is_rejected
-        if scene is not None and scene.is_rejected and not was_rejected:
-            warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")
-        if scene is not None and motion.is_repeated and not scene.is_rejected:
-            scene = replace(scene, status="unknown", reason=REPEATED)
-        return StreamResult(
-            frame=number,
-            flow=estimate.flows[-1].copy().view(FlowArray),
-            scene=scene,
-            objects=deepcopy(motions),
-            is_cut=motion.is_cut,
-            is_repeated=motion.is_repeated,
-            speed_m_s=travel.speed_m_s,
-            speed_std_m_s=travel.speed_std_m_s,
-            distance_m=travel.distance_m,
-            labels1=estimate.labels1,
-            labels2=estimate.labels2,
-            occluded1=estimate.occluded1,
-            uncertainty=estimate.uncertainty,
-        )
 
     def reset(self) -> None:
         """Forget the past frames and a recognized label table, as for another camera.

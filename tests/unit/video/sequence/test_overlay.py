@@ -19,6 +19,7 @@ from semraft.data.files.masks import read_mask
 from semraft.data.frames import Cut, frame_pairs, spread_pairs
 from semraft.models.weights import build_model
 from semraft.video.sequence.jobs.publisher import Publisher
+from semraft.video.sequence.writers.flow_picture import draw_flow
 from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
 from tests.unit.data.frames import clips
 from tests.unit.video.sequence.jobs import Shift, predict_plain
@@ -95,19 +96,18 @@ def test_videos_without_a_length(tmp_path: Path, capsys: pytest.CaptureFixture[s
 
 
 def test_one_scale(tmp_path: Path) -> None:
-    overlay = Overlay(tmp_path / "a.mp4", 10.0, fastest_px=8.0)
     frame = np.full((64, 96, 3), 100, np.uint8)
     slow, fast = (
-        overlay.picture(frame, np.full((64, 96, 2), (speed, 0), np.float32))[32, 20] for speed in (1, 8)
+        draw_flow(frame, np.full((64, 96, 2), (speed, 0), np.float32), 8.0)[32, 20] for speed in (1, 8)
     )
     assert int(slow[0]) - int(slow[1]) < 40 < int(fast[0]) - int(fast[1])
     with pytest.raises(ValueError, match=r"one of \.mp4, \.avi, \.webm"):
         Overlay(tmp_path / "a.gif", 10.0, 1.0)
 
 
-def test_the_colors_leave_the_frames_contrast(tmp_path: Path) -> None:
+def test_the_colors_leave_the_frames_contrast() -> None:
     frame = np.broadcast_to(np.linspace(70, 150, 96).astype(np.uint8)[:, None], (64, 96, 3)).copy()
-    picture = Overlay(tmp_path / "a.mp4", 10.0, 8.0).picture(frame, np.full((64, 96, 2), 4, np.float32))
+    picture = draw_flow(frame, np.full((64, 96, 2), 4, np.float32), 8.0)
     np.testing.assert_allclose(cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY)[0], frame[0, :, 0], atol=2)
 
 
@@ -189,7 +189,7 @@ def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
             page.set_content(f'<video muted src="data:video/{kind};base64,{content}"></video>')
             width, height, duration_s, color = page.evaluate(PLAY_TO_THE_END)
             assert (width, height, duration_s) == (*size, pytest.approx(6 / RATE, abs=0.01))
-            assert color[:3] == pytest.approx(overlay.picture(frame, flow)[30, 40].tolist(), abs=8)
+            assert color[:3] == pytest.approx(draw_flow(frame, flow, 8.0)[30, 40].tolist(), abs=8)
 
 
 @pytest.mark.filterwarnings("ignore:.*frames are missing")

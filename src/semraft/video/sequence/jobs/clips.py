@@ -28,7 +28,8 @@ from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.chapters import group_chapters
 from semraft.video.sequence.clip_names import parse_clip_name
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.writers.overlay import choose_scale, is_overlay
+from semraft.video.sequence.writers.flow_picture import choose_scale
+from semraft.video.sequence.writers.overlay import is_overlay
 
 SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""

@@ -1,6 +1,5 @@
 """The job that predicts all pairs of one input on all cores, writes their files, and resumes after a kill."""
 
-import math
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
@@ -8,17 +7,13 @@ from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 
-from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import open_pairs
-from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.drive.description import find_moving_regions
 from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
-from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.objects import ObjectSource
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
@@ -27,8 +22,6 @@ from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.storage.output_folder import InputDigests
 from semraft.storage.seals import read_seal
 from semraft.system.notices import inform, option
-from semraft.video.sequence.calibration.automatic import find_camera
-from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.against import Against
@@ -39,6 +32,7 @@ from semraft.video.sequence.jobs.input_watch import InputWatch
 from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost, other_origin
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.meters import report_unknown_scale
+from semraft.video.sequence.jobs.pipeline import Pipeline
 from semraft.video.sequence.jobs.publisher import (
     Publisher,
     Solved,
@@ -50,7 +44,7 @@ from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_pa
 from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
-from semraft.video.sequence.scheduling.workers import choose_workers, map_in_order
+from semraft.video.sequence.scheduling.workers import map_in_order
 from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
 from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
 
@@ -82,9 +76,6 @@ class Job:
         self.identity = identity
         self.meter = meter
         self.against = against
-        has_neighbors = clip.frame_pairs.count > 1 or not self._is_single_pair(clip.sequences[0])
-        self._is_drive = settings.finish == "rigid" and not options.independent and has_neighbors
-        self.source: ObjectSource | None = None
         self._color_scale_px: float | None = None
 
     def run(self) -> JobResult:
@@ -95,24 +86,22 @@ class Job:
             return JobResult(clip.name, clip.frame_pairs)
         watch = InputWatch(clip)
         self._size = first_pair.image1.shape[:2]
-        if options.objects:
-            frames = clip.frames(self._size)
-            self.source = open_network_objects(
-                self.network, self.settings, options.objects, frames, options.object_options, self._is_drive
-            )
-            if clip.frame_pairs.count > 1:
-                inform(f"objects of {clip.name}: {self.source.description}")
-            if options.independent:
-                warn_of_untracked(self.source.skipped, frames.used)
+        self._pipeline = Pipeline(self.network, clip, options, self.settings, self._size)
         against_entries = None if self.against is None else self.against.entries
         key, self._description = describe_job(
-            self.network, self.identity, clip, options, self.settings, self.source, against_entries
+            self.network, self.identity, clip, options, self.settings, self._pipeline.source, against_entries
         )
         with Workspace(options.home, key) as workspace:
             progress = self._resume(workspace)
             if progress.report is None:
                 publisher = Publisher(
-                    clip, options, self._is_drive, self._description, workspace, self._folder, progress
+                    clip,
+                    options,
+                    self._pipeline.is_drive,
+                    self._description,
+                    workspace,
+                    self._folder,
+                    progress,
                 )
                 try:
                     self._check(progress.done)
@@ -135,7 +124,8 @@ class Job:
             if self.against is not None:
                 require_warm_start(self.against.network)
         if self._folder is not None:
-            labels = self.source.files.files.values() if isinstance(self.source, FileSource) else ()
+            source = self._pipeline.source
+            labels = source.files.files.values() if isinstance(source, FileSource) else ()
             inputs = filter(None, (*clip.inputs, options.mask_file, *labels))
             self._folder.require_inputs_stay(inputs, clip.is_result)
             settings_file = [name_settings(clip.name)] if clip.frame_pairs.count > 1 else []
@@ -167,7 +157,7 @@ class Job:
             found=frame_pairs,
             written=progress.done,
             counts=Counter(progress.counts),
-            objects=self.source.description if self.source else "",
+            objects=self._pipeline.source.description if self._pipeline.source else "",
             overlay=overlay,
             tables=tuple(self.options.home / file for file in tables),
             page=self.options.home / page if page in progress.table_bytes else None,
@@ -231,14 +221,8 @@ class Job:
         saved_progress = publisher.progress
         done = saved_progress.done
         network_steps = self._open_steps(saved_progress)
-        # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
-        is_serial = frame_pairs.count == 1 or options.start == "previous"
-        jobs = options.jobs if isinstance(options.jobs, int) else 1
-        pixels = math.prod(self._size)
-        workers = (
-            0 if is_serial else choose_workers(self.network, pixels, options.workers, jobs, options.max_side)
-        )
-        inform(describe_settings(self.settings, self._is_drive, workers))
+        workers = self._pipeline.count_workers()
+        inform(describe_settings(self.settings, self._pipeline.is_drive, workers))
         if "color" in options.formats and (options.overlay_scale or max(map(len, self.clip.sequences)) > 1):
             self._color_scale_px = options.overlay_scale or self.clip.color_scale_px
             self._description["color_scale_px"] = self._color_scale_px
@@ -254,34 +238,36 @@ class Job:
                     task.release()
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        prepared_tasks = enumerate(
-            self._prepare(islice(pairs, done, None), network_steps, saved_progress.sequence), done
+        remaining = islice(pairs, done, None)
+        prepared = self._pipeline.prepare(
+            remaining, network_steps, self._report_camera, saved_progress.sequence
         )
         self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
             evaluation_mode(network_steps[-1].feed.network),
-            closing(map_in_order(solve, prepared_tasks, workers, self.network)) as results,
+            closing(map_in_order(solve, enumerate(prepared, done), workers, self.network)) as results,
         ):
             for solved in results:
                 publisher.publish(solved, *network_steps)
                 self.meter.record(self.clip.name, publisher.progress.done, frame_pairs.count)
-        publisher.finish(self.source)
+        publisher.finish(self._pipeline.source)
 
     def _open_steps(self, progress: Progress) -> list[Steps]:
         """Return the steps of the network, followed by the steps of a second network if there is one."""
         options = self.options
-        state = progress.steps or StepsState()
-        outputs = options.head_outputs
-        feed = Feed(
-            self.network, options, self.settings, self.source, outputs, options.needs_backward, state.feed
-        )
+        steps = self._pipeline.open_steps(progress.steps or StepsState())
         if (against := self.against) is None:
-            return [Steps(feed, state)]
+            return [steps]
         state2 = progress.against_steps or StepsState()
         feed2 = Feed(
-            against.network, options, against.settings[1], self.source, against.outputs, state=state2.feed
+            against.network,
+            options,
+            against.settings[1],
+            self._pipeline.source,
+            against.outputs,
+            state=state2.feed,
         )
-        return [Steps(feed, state), Steps(feed2, state2)]
+        return [steps, Steps(feed2, state2)]
 
     def _solve(
         self, index: int, tasks: list[Task], network_steps: list[Steps], publisher: Publisher
@@ -324,7 +310,8 @@ class Job:
         if publisher.parts is None:
             return solved
         moving = None if task.seen.frame_motion.is_cut else estimate.moving1
-        drawing = self._layout().draw(publisher.parts.overlay, task.pair.image1, estimate, moving, comparison)
+        fastest_px = publisher.parts.overlay.fastest_px
+        drawing = self._layout().draw(fastest_px, task.pair.image1, estimate, moving, comparison)
         return solved._replace(picture=drawing)
 
     def _layout(self) -> Layout:
@@ -337,43 +324,9 @@ class Job:
             panels.append("occlusion")
         return Layout.of(panels, self._size)
 
-    def _prepare(
-        self, pairs: Iterator[FramePair], network_steps: list[Steps], sequence_start: int
-    ) -> Iterator[list[Task]]:
-        """Yield each pair's task for each network. A new sequence first learns the camera's mounting.
-
-        `sequence_start` is the first pair of the sequence that the steps already follow.
-        """
-        clip = self.clip
-        for pair in pairs:
-            sequence = clip.sequence_of(pair)
-            if sequence.start != sequence_start:
-                sequence_start = sequence.start
-                camera = self._find_camera(pair)
-                for steps in network_steps:
-                    steps.feed.use_camera(camera)
-                    if steps.feed.is_drive:
-                        self._warm_up(steps, pair, sequence)
-            yield [
-                steps.prepare(pair, is_single_pair=self._is_single_pair(sequence)) for steps in network_steps
-            ]
-
-    def _is_single_pair(self, sequence: range) -> bool:
-        """Return whether a sequence has no second pair, also outside the selected frames."""
-        return len(sequence) <= 1 and len(Footage.of(self.clip, sequence, beyond_cut=True).available) <= 1
-
-    def _warm_up(self, steps: Steps, first_pair: FramePair, sequence: range) -> None:
-        footage = Footage.of(self.clip, sequence, beyond_cut=True)
-        start = footage.chosen.start + self.clip.index_of(first_pair) - sequence.start
-        later_pairs = () if self._is_single_pair(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
-        steps.warm_up(later_pairs, footage.read_earlier(start, ENOUGH_PAIRS))
-
-    def _find_camera(self, first_pair: FramePair) -> Camera:
-        """Return the camera of a new sequence, and report what is assumed about the first."""
-        options = self.options
-        camera = find_camera(self.clip, first_pair, options, self._is_drive, self.source)
+    def _report_camera(self, camera: Camera) -> None:
+        """Report what is assumed about the camera of the first sequence."""
         if "assumed" not in self._description:
             self._description["assumed"] = describe_assumed(camera)
             if not camera.has_scale:
-                report_unknown_scale(camera, options, self._is_drive)
-        return camera
+                report_unknown_scale(camera, self.options, self._pipeline.is_drive)

@@ -18,7 +18,7 @@ from semraft.video.sequence.writers.overlay import choose_codec
 
 @dataclass(frozen=True, kw_only=True, eq=False)
 class JobOptions(StreamOptions):
-    """The options of `predict_files`."""
+    """The options of `predict_files`. Those of `predict_video` name no output."""
 
     out: Path | None = None
     formats: tuple[str, ...] = ()
@@ -50,10 +50,6 @@ class JobOptions(StreamOptions):
             raise ValueError(f"{option('jobs')} is {self.jobs}: expected 1 or more")
         if self.ray and self.jobs is not None:
             raise ValueError(f"{option('ray')} schedules the videos itself: remove {option('jobs')}")
-        if self.out is None and self.overlay is None:
-            raise ValueError(
-                f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"
-            )
         if self.overlay_scale and self.overlay is None and "color" not in (self.formats or DEFAULT_FORMATS):
             raise ValueError(
                 f"{option('overlay_scale')} has no effect without {option('overlay')} or the format color"
@@ -94,6 +90,10 @@ class JobOptions(StreamOptions):
 
     def resolve_outputs(self, network: FlowNetwork) -> Settings:
         """Return the settings of each pair, or raise a ValueError if they cannot give the outputs."""
+        if self.out is None and self.overlay is None:
+            raise ValueError(
+                f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"
+            )
         for name in self.formats:
             require_one_of(option("formats"), name, Format)
         if self.overlay is not None:

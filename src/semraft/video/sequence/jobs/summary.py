@@ -8,7 +8,7 @@ from typing import NamedTuple
 from semraft.data.frames import FramePairs
 from semraft.data.frames.reading import describe_scene_changes
 from semraft.inference.settings import Settings
-from semraft.system.notices import option
+from semraft.system.notices import option, warn
 from semraft.video.sequence.jobs.resume import Progress
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.overlay import Overlay
@@ -101,3 +101,10 @@ def describe_incomplete_pairs(progress: Progress, formats: Collection[str]) -> l
             if kind in counts
         ),
     ]
+
+
+def warn_of_input(frames: FramePairs) -> None:
+    """Issue the notices about an input that has been read, which the command prints in its summary."""
+    left_out = [f"{len(frames.left_out)} left out, such as {frames.left_out[0]}"] if frames.left_out else []
+    for notice in filter(None, (frames.gaps, *frames.notices, *left_out)):
+        warn(notice)

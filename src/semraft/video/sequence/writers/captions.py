@@ -41,16 +41,22 @@ Captions = tuple[Caption, ...]
 
 
 def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
-    """Return the speed, and then a caption for each object, from the nearest to the farthest."""
+    """Return the captions of a pair in the overlay of a job."""
+    shows_speed = is_drive and facts.has_scale and facts.pair.duration_s
+    speed = [caption_speed(facts.travel.speed_m_s)] if shows_speed else []
+    return *speed, *caption_objects(facts.objects)
+
+
+def caption_speed(speed_m_s: float | None) -> Caption:
+    """Return the caption of the camera's speed."""
+    return Caption("? km/h" if speed_m_s is None else f"{round(3.6 * speed_m_s)} km/h", 0, 0)
+
+
+def caption_objects(objects: list[ObjectMotion]) -> Captions:
+    """Return a caption for each object, from the nearest to the farthest."""
     captions = []
-    if is_drive and facts.has_scale and facts.pair.duration_s:
-        speed_m_s = facts.travel.speed_m_s
-        speed = "? km/h" if speed_m_s is None else f"{round(3.6 * speed_m_s)} km/h"
-        captions.append(Caption(speed, 0, 0))
     label_count = 0
-    for motion in sorted(
-        facts.objects, key=lambda motion: (_rough_distance_m(motion, facts.objects), -motion.box[3])
-    ):
+    for motion in sorted(objects, key=lambda motion: (_rough_distance_m(motion, objects), -motion.box[3])):
         caption = Caption("", *motion.box[:2], box=motion.box)
         if motion.is_moving and label_count < MAX_LABELS:
             caption = _label(motion)

@@ -1,11 +1,10 @@
 """Write a video that shows the flow over its frames, with one color scale for all frames."""
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from fractions import Fraction
-from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from types import TracebackType
@@ -18,13 +17,12 @@ from av.container import OutputContainer
 
 from semraft.data.files.pictures import decode
 from semraft.data.frames.video import open_container
-from semraft.inference.objects import moving_regions
-from semraft.ops.color import color_wheel_legend
-from semraft.sample import Flow, Image, Mask
+from semraft.sample import Flow, Image
 from semraft.storage.atomic import atomic_path, is_device, write_text
 from semraft.storage.seals import blank_seal, fill_seal
 from semraft.system.notices import warn
-from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, Rectangle, draw_captions
+from semraft.video.sequence.writers.captions import Captions, Rectangle, draw_captions
+from semraft.video.sequence.writers.flow_picture import draw_flow
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
 CODECS = {".mp4": (*_H264, "libvpx-vp9")[0], ".avi": "mjpeg", ".webm": "libvpx-vp9"}
@@ -38,26 +36,12 @@ ENCODER_OPTIONS = {
 """Options for fast encoding at a constant quality. No frames are reordered, so that parts can be joined."""
 BT601 = 6
 """FFmpeg's number for the BT.601 color matrix (AVCOL_SPC_SMPTE170M)."""
-FLOW_FRAC = 0.6
-"""The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
 COMMENT = "semraft overlay"
 """The start of the comment in the file's metadata, which keeps an overlay from being taken for an input."""
 PART_FRAMES = 30
 """The number of frames in each part of an `OverlayParts`."""
 MAX_PAUSE_S = 60.0
 """The overlay skips a longer pause between two frames, such as a jump of the camera's clock."""
-SCALE_QUANTILE = 0.7
-"""The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
-WHEEL_RADIUS = 256
-"""The colors are looked up in a color wheel of this radius, which is faster than computing them."""
-
-
-@lru_cache(maxsize=4)
-def _wheel(side: int) -> Image:
-    """Return the color wheel with the brightness of a middle gray everywhere."""
-    colors = color_wheel_legend(side).astype(np.float32)
-    tints = FLOW_FRAC * (colors - cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY)[..., None])
-    return np.asarray((128 + tints).round().clip(0, 255), np.uint8)
 
 
 class Overlay:
@@ -91,10 +75,10 @@ class Overlay:
 
     def write(self, frame: Image, flow: Flow) -> None:
         """Append a frame and its flow."""
-        self.append(self.picture(frame, flow))
+        self.append(draw_flow(frame, flow, self.fastest_px))
 
     def append(self, picture: Image) -> None:
-        """Append a result of `picture`."""
+        """Append a result of `draw_flow`."""
         self.size = self.size or (picture.shape[0], round(picture.shape[1] * self._stretch))
         if picture.shape[:2] != self.size:
             picture = np.asarray(cv2.resize(picture, self.size[::-1], interpolation=cv2.INTER_AREA))
@@ -106,28 +90,6 @@ class Overlay:
         encoded.pts = self.frames
         self._container.mux(self._stream.encode(encoded))
         self.frames += 1
-
-    def picture(self, frame: Image, flow: Flow, moving: Mask | None = None) -> Image:
-        """Tint the grayscale frame with the flow colors, outline moving objects, and draw the legend."""
-        gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
-        # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
-        x, y = cv2.split(flow)
-        scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(self.fastest_px))
-        places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
-        colors = cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST)
-        image = cv2.addWeighted(colors, 1, gray, 1, -128).astype(np.uint8)
-        short_side = min(frame.shape[:2])
-        line_px = max(round(short_side / 400), 1)
-        if moving is not None and moving.any():
-            regions = (moving_regions(moving).ids > 0).view(np.uint8)
-            outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
-            for color, width_px in (((0, 0, 0), 2 * line_px), ((255, 255, 255), line_px)):
-                cv2.drawContours(image, outlines, -1, color, width_px, cv2.LINE_AA)
-        side = short_side // LEGEND_PARTS
-        height, width = image.shape[:2]
-        image[-side:, -side:] = _wheel(side)
-        draw_captions(image, (Caption(f"{self.fastest_px:.1f} px", width, height - side),))
-        return image
 
     def _open(self, height: int, width: int) -> av.VideoStream:
         """Create the temporary file and its video stream."""
@@ -305,12 +267,6 @@ def choose_codec(path: Path) -> str:
     if codec not in av.codecs_available:
         raise ValueError(f"{path}: this build of PyAV has no {codec} encoder. Write an .avi file")
     return codec
-
-
-def choose_scale(flows: Iterable[Flow]) -> float:
-    """Return the flow magnitude for full saturation from the flows of some pairs. It is at least 1 px."""
-    fastest = [np.percentile(np.hypot(*flow[::4, ::4].T), 99) for flow in flows]
-    return max(float(np.quantile(fastest or [0], SCALE_QUANTILE, method="lower")), 1.0)
 
 
 def is_overlay(path: Path) -> bool:

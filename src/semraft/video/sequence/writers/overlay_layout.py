@@ -10,7 +10,8 @@ from semraft.data.files.pictures import encode
 from semraft.ops.classes import CLASSES
 from semraft.sample import ClassList, Estimate, Image, Labels, Mask, required
 from semraft.video.sequence.writers.comparison import Comparison
-from semraft.video.sequence.writers.overlay import Drawing, Overlay
+from semraft.video.sequence.writers.flow_picture import draw_flow
+from semraft.video.sequence.writers.overlay import Drawing
 from semraft.video.sequence.writers.panels import (
     OCCLUDED_COLOR,
     arrange,
@@ -55,7 +56,7 @@ class Layout(NamedTuple):
 
     def draw(
         self,
-        overlay: Overlay,
+        fastest_px: float,
         frame: Image,
         estimate: Estimate,
         moving: Mask | None,
@@ -63,10 +64,12 @@ class Layout(NamedTuple):
     ) -> Drawing:
         """Draw a pair's image for `OverlayParts.append`. Any thread may call this."""
         # Outlines in only one of two flows would look like a difference.
-        image = overlay.picture(frame, estimate.flows[-1], moving if comparison is None else None)
+        image = draw_flow(frame, estimate.flows[-1], fastest_px, moving if comparison is None else None)
         if len(self.panels) > 1:
             titled = [("flow" if comparison is None else comparison.captions[0], image)]
-            titled += [_draw_panel(panel, overlay, frame, estimate, comparison) for panel in self.panels[1:]]
+            titled += [
+                _draw_panel(panel, fastest_px, frame, estimate, comparison) for panel in self.panels[1:]
+            ]
             image = self._join(titled, estimate, comparison)
         top = _line_px(frame.shape) if len(self.panels) > 1 else 0
         content = encode(".jpg", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
@@ -110,13 +113,13 @@ def _line_px(size: tuple[int, ...]) -> int:
 
 
 def _draw_panel(
-    panel: Panel, overlay: Overlay, frame: Image, estimate: Estimate, against: Comparison | None
+    panel: Panel, fastest_px: float, frame: Image, estimate: Estimate, against: Comparison | None
 ) -> tuple[str, Image]:
     if panel == "against":
-        return required(against).captions[1], overlay.picture(frame, required(against).flow)
+        return required(against).captions[1], draw_flow(frame, required(against).flow, fastest_px)
     if panel == "difference":
         comparison = required(against)
-        largest_px = DIFFERENCE_FRAC * overlay.fastest_px
+        largest_px = DIFFERENCE_FRAC * fastest_px
         return comparison.describe(largest_px), draw_difference(comparison.difference_px, largest_px)
     if panel == "against labels":
         return required(required(against).decoded).draw_second(frame)

@@ -1,0 +1,167 @@
+"""The results of a recorded video in Python, one pair at a time."""
+
+from collections.abc import Generator, Iterable, Sequence
+from contextlib import closing
+from itertools import chain
+from typing import Literal
+
+import numpy as np
+from torch import nn
+
+from semraft.config.label_models import ObjectOptions
+from semraft.data.frames import WHOLE, Cut, FramePair
+from semraft.drive.description import find_moving_regions
+from semraft.drive.objects.instances import Instances
+from semraft.drive.step import StepResult
+from semraft.geometry.camera import Camera
+from semraft.inference.network import naming_max_side
+from semraft.inference.settings import Finish, NamedStart
+from semraft.models.custom import as_network
+from semraft.sample import Estimate
+from semraft.storage.paths import PathName, expand_home, user_paths
+from semraft.system.notices import inform
+from semraft.video.sequence.calibration.stated import describe_unknown_scale
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
+from semraft.video.sequence.jobs.pipeline import Pipeline
+from semraft.video.sequence.jobs.steps import StepsState, Task
+from semraft.video.sequence.jobs.summary import warn_of_input
+from semraft.video.sequence.options import Intrinsics, convert_camera
+from semraft.video.sequence.result import ResultBuilder, StreamResult
+from semraft.video.sequence.scheduling.workers import map_in_order
+
+
+def predict_video(
+    model: nn.Module,
+    video: PathName | Sequence[PathName],
+    objects: PathName = "",
+    *,
+    fast: bool = False,
+    cut: Cut = WHOLE,
+    frames_per_s: float | None = None,
+    mask: PathName | np.ndarray | None = None,
+    camera: PathName | Camera | None = None,
+    intrinsics: Intrinsics | None = None,
+    field_of_view: float | None = None,
+    fisheye: bool = False,
+    camera_height: float | None = None,
+    known_speed: tuple[float, float] | None = None,
+    independent: bool = False,
+    max_side: int | None = None,
+    num_updates: int | None = None,
+    precision: str = "as-validated",
+    start: NamedStart | Literal["previous"] = "as-validated",
+    finish: Finish = "rigid",
+    object_options: ObjectOptions = ObjectOptions(),
+    average_classes: bool = True,
+    car_shape: bool = True,
+    track: int | None = None,
+    chapters: bool = False,
+    workers: int | None = None,
+) -> Generator[StreamResult, None, None]:
+    """Yield the result of each pair of a video, in constant memory and without writing a file.
+
+    The flows are those of `semraft predict`. Unlike a `Stream`, this function looks ahead to learn the camera
+    before the first pair, and it predicts several pairs at once. Meanwhile OpenCV and BLAS are limited to one
+    thread, until the generator ends or is closed. Frames that form no pair issue a `SemraftWarning`.
+
+    Args:
+        model: A network, as for `predict`.
+        video: A video file, or a folder of frames or its files.
+        objects: "detect", "decoder", or a file or folder with the objects of the frames.
+        fast: Use the fast pipeline, as for `Stream`.
+        cut: The frames to use.
+        frames_per_s: The frame rate of the input. Default: the video's.
+        mask: The parts that are fixed to the camera, as for `Stream`.
+        camera: A camera file, or the result of `calibrate`. By default the lens is measured in the turns.
+        intrinsics: The lens, as for `Stream`.
+        field_of_view: The lens, as for `Stream`.
+        fisheye: The lens, as for `Stream`.
+        camera_height: The camera's height, as for `Stream`.
+        known_speed: A time in seconds and the speed at that time in km/h, as for `predict_files`.
+        independent: Solve each pair independently, as `predict` does.
+        max_side: The working size, as for `predict`.
+        num_updates: Number of flow update iterations. Default: the value stored with the weights.
+        precision: The precision of the network. Default: the value stored with the weights.
+        start: The initial flow, as for `Stream`.
+        finish: The post-processing, as for `Stream`.
+        object_options: The options of `objects`.
+        average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
+        car_shape: Give each near car among the objects the flow of a car's shape.
+        track: The video track, counted from 0. Default: the main track.
+        chapters: `video` is a list of the consecutive files of one recording.
+        workers: The number of pairs that are predicted at once. Default: one per core.
+
+    Raises:
+        ValueError: An option is invalid, or the input has no pair of frames.
+
+    Examples:
+        >>> import cv2
+        >>> sample = semraft.open_dataset("world", split="val", size=(96, 192))[0]
+        >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)
+        True
+        >>> for result in semraft.predict_video(semraft.load(), ["1.png", "2.png"], fast=True):
+        ...     print(result.frame, result.flow.shape, result.draw_overlay().shape)
+        0 (96, 192, 2) (96, 192, 3)
+    """
+    options = JobOptions(
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
+        finish=finish,
+        fast=fast,
+        max_side=max_side,
+        independent=independent,
+        average_classes=average_classes,
+        car_shape=car_shape,
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
+        field_of_view=field_of_view,
+        fisheye=fisheye,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        object_options=object_options,
+        objects=expand_home(objects or ""),
+        cut=cut,
+        track=track,
+        chapters=chapters,
+        workers=workers,
+        known_speed=known_speed,
+    )
+    network = as_network(model)
+    settings = options.resolve_flow(network, is_video=True)
+    paths = tuple(user_paths(video))
+    options = calibrate_by_known_speed(paths, "", options)
+    clip = Clip(paths, options)
+    if (first_pair := next(clip.frame_pairs.pairs, None)) is None:
+        reasons = clip.frame_pairs.left_out or ["expected at least two frames of the same size"]
+        raise ValueError(f"{paths[0]} has no pair of frames: {reasons[0]}")
+    pipeline = Pipeline(network, clip, options, settings, first_pair.image1.shape[:2])
+    return _predict_pairs(pipeline, chain([first_pair], clip.frame_pairs.pairs))
+
+
+def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[StreamResult, None, None]:
+    clip = pipeline.clip
+    steps = pipeline.open_steps(StepsState())
+    results = ResultBuilder(clip.color_scale_px)
+
+    def report_camera(camera: Camera) -> None:
+        if pipeline.is_drive and not camera.has_scale:
+            inform(describe_unknown_scale(camera))
+
+    def solve(task: Task) -> tuple[Task, Estimate, Instances | None]:
+        estimate = steps.solve(task)
+        return task, estimate, find_moving_regions(task.seen, estimate)
+
+    tasks = chain.from_iterable(pipeline.prepare(pairs, [steps], report_camera))
+    with (
+        naming_max_side(pipeline.network),
+        closing(map_in_order(solve, tasks, pipeline.count_workers(), pipeline.network)) as solved,
+    ):
+        for task, estimate, regions in solved:
+            motions = steps.conclude(task, estimate, regions)
+            frame_number, _ = clip.position(task.pair)
+            yield results.build(frame_number, StepResult(task.seen, estimate, motions))
+    if pipeline.source is not None:
+        pipeline.source.finish()
+    warn_of_input(clip.frame_pairs)

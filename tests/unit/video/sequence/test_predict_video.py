@@ -1,0 +1,93 @@
+"""`predict_video` yields the results of a job, and each result draws its overlay."""
+
+import gc
+import threading
+import weakref
+
+import cv2
+import numpy as np
+import pytest
+
+import semraft
+from semraft.data.frames import Cut
+from semraft.data.frames.reading import single_frames
+from semraft.storage.table_rows import read_table
+from tests.unit.data.frames.clips import frame, number_of, write_clip
+from tests.unit.inference.corridor import corridor
+from tests.unit.video.sequence.jobs import Shift
+
+OPTIONS = {"fast": True, "field_of_view": 70, "camera_height": 1.5}
+
+
+@pytest.fixture
+def clip(tmp_path):
+    return write_clip(tmp_path / "a.mp4", [frame(number) for number in range(30)])
+
+
+@pytest.mark.extended
+def test_the_results_are_those_of_the_command_even_if_the_caller_changes_them(tmp_path):
+    video = write_clip(tmp_path / "a.mp4", corridor("clean", 13).frames, options={"crf": "10"}, rate=30)
+    model = semraft.load()
+    out = tmp_path / "out"
+    overlay = tmp_path / "flow.mp4"
+    semraft.predict_files(model, video, out, formats=["npy", "pairs"], overlay=overlay, workers=1, **OPTIONS)
+    expected = zip(sorted(out.glob("*.npy")), read_table(out / "a_pairs.csv"), strict=True)
+    pictures = single_frames([overlay]).frames
+    results = semraft.predict_video(model, video, workers=2, **OPTIONS)
+    for result, (file, row), picture in zip(results, expected, pictures, strict=True):
+        np.testing.assert_array_equal(result.flow, np.load(file))
+        assert result.frame == int(row["frame"])
+        assert result.speed_m_s == pytest.approx(float(row["speed_m_s"]), abs=0.01)
+        errors = [np.abs(image - picture.image.astype(int)).mean() for image in drawn_twice(result)]
+        assert errors[0] < errors[1] / 2
+        for array in (result.flow, result.image, result.scene.flow, result.scene.moving):
+            array[:] = 0
+
+
+def drawn_twice(result):
+    return result.draw_overlay(), result.draw_overlay(result.color_scale_px / 10)
+
+
+def test_a_range_keeps_the_numbers_and_the_times_of_the_video(clip):
+    results = list(semraft.predict_video(Shift(2.0), clip, cut=Cut(4, 8, 2), finish="none"))
+    assert [(result.frame, result.time_s) for result in results] == [(4, 0.4), (6, pytest.approx(0.6))]
+    assert [number_of(result.image) for result in results] == [4, 6]
+    assert (results[0].flow == 2).all()
+    assert results[0].color_scale_px == results[1].color_scale_px == pytest.approx(np.hypot(6, 2), rel=0.2)
+
+
+def test_only_a_few_pairs_are_held_and_closing_ends_the_work(clip):
+    model = Shift()
+    threads = threading.active_count(), cv2.getNumThreads()
+    results = semraft.predict_video(model, clip, finish="none", workers=2)
+    flows = [weakref.ref(next(results).flow) for _ in range(10)]
+    gc.collect()
+    assert not any(flow() is not None for flow in flows)
+    results.close()
+    assert len(model.calls) <= 14
+    assert (threading.active_count(), cv2.getNumThreads()) == threads
+    assert [path.name for path in clip.parent.iterdir()] == ["a.mp4"]
+
+
+def test_a_bad_input_is_refused_by_the_call(tmp_path):
+    with pytest.raises(ValueError, match=r"absent\.mp4"):
+        semraft.predict_video(Shift(), tmp_path / "absent.mp4")
+    with pytest.raises(ValueError, match=r"one\.mp4 has no pair"):
+        semraft.predict_video(Shift(), write_clip(tmp_path / "one.mp4", [frame(0)]))
+
+
+def test_missing_frames_are_reported(tmp_path):
+    times_ms = [0, 100, 200, 300, 800, 900]
+    video = write_clip(tmp_path / "a.mp4", [frame(number) for number in range(6)], times_ms=times_ms)
+    with pytest.warns(semraft.SemraftWarning, match="frames are missing"):
+        assert len(list(semraft.predict_video(Shift(), video, finish="none"))) == 5
+
+
+def test_the_result_of_a_stream_draws_itself_at_a_given_scale():
+    stream = semraft.Stream(Shift(4.0), finish="none")
+    gray = np.full((64, 96, 3), 100, np.uint8)
+    *_, result = map(stream.push, (gray, gray))
+    own, pale = (np.ptp(result.draw_overlay(scale_px)[20, 20]) for scale_px in (None, 60))
+    assert own > 100 > 20 > pale
+    with pytest.raises(ValueError, match="scale_px"):
+        result.draw_overlay(-1)
