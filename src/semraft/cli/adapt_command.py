@@ -111,4 +111,4 @@ def adapt(
     )
     if not result.doubt:
         command = shell_command("semraft", "predict", "FRAMES", "--weights", out, "--out", "flow")
-        print(f"next: {command} (the network alone; --finish rigid adds the refinement)")
+        print(f"next: {command} (--finish none shows the network alone)")

@@ -143,7 +143,8 @@ def read_fixed_mask(mask: object) -> Mask | None:
         raise ValueError(f"mask: expected an image file or an array (H, W), got the shape {values.shape}")
     if values.ndim == 3:
         has_alpha = values.shape[2] == 4 and values[..., 3].any()
-        is_opaque = values[..., 3] > values[..., 3].max() / 2 if has_alpha else np.True_
+        alpha = values[..., 3] if has_alpha else np.ones(values.shape[:2])
+        is_opaque = alpha > alpha.max() / 2
         values = values[..., :3].max(axis=2) * is_opaque
         if not (is_opaque.all() or values.any()):  # The parts are painted black on a transparent layer.
             values = is_opaque
@@ -166,7 +167,8 @@ def _read_with_alpha(path: Path) -> np.ndarray:
     with Image.open(path) as image:
         if "A" not in image.mode and "transparency" not in image.info:
             return colors
-        return np.dstack([colors, ImageOps.exif_transpose(image).convert("RGBA").getchannel("A")])
+        alpha = ImageOps.exif_transpose(image).convert("RGBA").getchannel("A")
+    return np.dstack([colors, np.asarray(alpha)])
 
 
 def require_positive(name: str, value: float | None) -> None:

@@ -350,6 +350,7 @@ def test_the_reduced_copies_are_refined_with_the_camera_of_the_drive(tmp_path, m
 
 def test_adapt_has_every_option_that_describes_the_camera_for_predict():
     of_camera = [value for value in vars(camera_options).values() if get_origin(value) is Annotated]
+    of_camera.remove(camera_options.KnownSpeed)  # It gives only meters, and the targets are in pixels.
     hints = get_type_hints(adapt_command.adapt, include_extras=True)
     assert [hint for hint in of_camera if hint not in hints.values()] == []
     assert {name for name in hints if hints[name] in of_camera} <= set(signature(semraft.adapt).parameters)
