@@ -78,7 +78,7 @@ test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev,ray]'
 	$(PYTEST) -m 'slow or not slow' --hypothesis-profile default
 
-# The scripts of docs/how-to/slurm.md on a real SLURM of two nodes, which are network namespaces. Needs root and
+# The scripts of docs/clusters.md on a real SLURM of two nodes, which are network namespaces. Needs root and
 # `apt-get install slurm-wlm iproute2`. The outer namespaces have no route out, and end the daemons with the tests.
 test-slurm: setup
 	command -v slurmctld || { echo "SLURM is missing: apt-get install slurm-wlm"; exit 1; }
@@ -101,7 +101,7 @@ test-windows:
 	tests/wine/setup.sh
 	tests/wine/python.sh -m tests tests -rfEs
 
-# Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/reliability.md).
+# Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/train.md).
 soak: setup
 	$(BIN)/python -m benchmarks.tools.soak kills --count 100 --out $(SOAK)
 	$(BIN)/python -m benchmarks.tools.soak stops --count 50 --out $(SOAK)
@@ -122,11 +122,11 @@ fmt: setup
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-# Print the tables of docs/performance.md. DATA is the folder of real data (benchmarks/README.md).
+# Print the tables of benchmarks/timing/README.md. DATA is the folder of real data (benchmarks/README.md).
 benchmark: setup
 	$(BIN)/python -m benchmarks.timing.performance --data "$(DATA)"
 
-# Check correctness and speed on a GPU, in eight minutes (docs/how-to/gpu.md).
+# Check correctness and speed on a GPU, in eight minutes (docs/train.md).
 gpu-check:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.gpu_check --out gpu-check $(GPU_CHECK)
 

@@ -3,7 +3,7 @@
     semraft study run examples/dashcam_study.py --weights raft-sintel.pth --data.root files=data/planes
 
 It asks whether video compression in training helps, and whether the semantic loss V1 adds to it. The folder
-holds a `files` dataset with the split `val` and the class `road`. docs/answer.md has the results.
+holds a `files` dataset with the split `val` and the class `road`. docs/findings.md has the results.
 """
 
 from semraft.config import RunConfig, changed, with_terms

@@ -2,7 +2,7 @@
 
     python examples/scene_geometry.py --out demo
 
-The scene was selected to show what each step does. docs/scene-geometry.md has the scores on real frames.
+The scene was selected to show what each step does. docs/accuracy.md has the scores on real frames.
 """
 
 import argparse

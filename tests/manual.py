@@ -9,8 +9,10 @@ from semraft.cli import main
 
 ROOT = Path(__file__).parents[1]
 DOCS = ROOT / "docs"
-PAGES = sorted([*DOCS.rglob("*.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"])
-GUIDE = DOCS / "how-to" / "run-the-original-study.md"
+PAGES = sorted(
+    [*DOCS.rglob("*.md"), *ROOT.glob("benchmarks/**/*.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
+)
+GUIDE = DOCS / "original-study.md"
 TOY = re.search(r'^TOY="(.*)"$', GUIDE.read_text("utf-8"), re.MULTILINE)[1].split()
 SHORT_RUN = (
     "--data.crop 64 64 --data.workers 0 --data.validation-pairs 1 --optim.steps 2 --optim.batch 1 "
@@ -34,9 +36,17 @@ def commands_in(line: str) -> list[list[str]]:
     return [list(takewhile(lambda word: not set(word) <= set("();<>|&"), words[begin:])) for begin in begins]
 
 
-def commands_of(page: Path) -> list[list[str]]:
-    """Return the arguments of each `semraft` command in the page's shell blocks."""
-    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", page.read_text("utf-8"), re.MULTILINE | re.DOTALL)
+def text_of(page: Path, *headings: str) -> str:
+    """Return a page, or only its sections of the second level with some headings. "" is the opening."""
+    text = page.read_text("utf-8")
+    opening, *parts = re.split(r"(?m)^## (.*)$", text)
+    sections = {"": opening, **dict(zip(parts[::2], parts[1::2], strict=True))}
+    return "".join(sections[heading] for heading in headings) or text
+
+
+def commands_of(page: Path, *headings: str) -> list[list[str]]:
+    """Return the arguments of each `semraft` command in the shell blocks of a page, or of some sections."""
+    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", text_of(page, *headings), re.MULTILINE | re.DOTALL)
     shell = "".join(text for language, text in blocks if language in ("sh", "console", ""))
     lines = [line for line in shell.replace("\\\n", " ").splitlines() if "semraft " in line]
     return [command for line in lines for command in commands_in(line)]

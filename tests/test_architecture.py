@@ -137,7 +137,7 @@ def test_every_package_has_a_docstring() -> None:
 
 
 def test_the_design_lists_the_packages_in_their_order() -> None:
-    page = (ROOT / "docs" / "design.md").read_text("utf-8").partition("## Read these first")[0]
+    page = (ROOT / "docs" / "design.md").read_text("utf-8")
     listed = re.findall(r"(?m)^\| `(\w+)(?:\.py)?` \|", page)
     assert listed == [package for layer in reversed(LAYERS) for package in layer]
 

@@ -13,7 +13,7 @@ from semraft.cli.completion import words_of
 from semraft.cli.main import COMMANDS
 
 ROOT = Path(__file__).parents[1]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "benchmarks" / "README.md"])
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("benchmarks/**/*.md")])
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 FENCED = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -100,7 +100,11 @@ def test_options_in_backticks_exist(page: Path) -> None:
 
 def test_pages_that_the_code_names_exist() -> None:
     sources = [ROOT / "Makefile", *ROOT.glob("src/**/*.py"), *ROOT.glob("benchmarks/**/*.py")]
-    named = {page for file in sources for page in re.findall(r"docs/[\w/-]+\.md", file.read_text("utf-8"))}
+    named = {
+        page
+        for file in sources
+        for page in re.findall(r"(?:docs|benchmarks)/[\w/-]+\.md", file.read_text("utf-8"))
+    }
     assert {page for page in named if not (ROOT / page).exists()} == set()
 
 
@@ -114,4 +118,4 @@ def test_every_dependency_is_listed() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     groups = [project["dependencies"], *project["optional-dependencies"].values()]
     required = {re.split(r"[^\w-]", requirement)[0] for group in groups for requirement in group}
-    assert required <= set(re.findall(r"[\w-]+", (ROOT / "docs/how-to/install.md").read_text("utf-8")))
+    assert required <= set(re.findall(r"[\w-]+", (ROOT / "docs/install.md").read_text("utf-8")))

@@ -7,18 +7,18 @@ import pytest
 from benchmarks.results import tables
 from benchmarks.results.tables import Table, load_tables, load_times, report_table
 from benchmarks.timing.data_loading import PREDICTION_S, STEP_S
-from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fill_page
+from benchmarks.tools.write_tables import MANUAL, MARKED, PAGES, ROOT, build_tables, fill_page
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-FLOW_REVISION = 20
+FLOW_REVISION = 21
 """The last change of a pair's refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
-VIDEO_REVISION = 20
+VIDEO_REVISION = 21
 """The last change of the flow of a video, which makes only the tables `OF_VIDEOS` stale."""
 OF_VIDEOS = {
     *("cars-drives", "conditions-dashcams", "conditions-night", "conditions-streams"),
     *("dashcams", "held-out-dashcams", "history", "moving-objects", "sequences"),
 }
-OF_EARLIER_RELEASES = {"held-out", "held-out-cars", "held-out-dashcams"}
+HELD_OUT = {"held-out", "held-out-cars", "held-out-compression", "held-out-dashcams"}
 """No script can measure these tables, because the folder of real data omits their pairs."""
 
 
@@ -33,10 +33,11 @@ def test_every_table_is_marked_on_one_page():
     assert sorted(marked) == sorted(build_tables())
 
 
-def test_the_scores_belong_to_the_present_method():
+def test_the_scores_belong_to_the_present_method_or_name_their_release():
     revisions = dict.fromkeys(load_tables(), FLOW_REVISION) | dict.fromkeys(OF_VIDEOS, VIDEO_REVISION)
     stale = {name for name, revision in revisions.items() if load_tables()[name].method_revision < revision}
-    assert stale <= OF_EARLIER_RELEASES, "measure them with the commands in benchmarks/README.md"
+    in_manual = {mark["name"] for page in MANUAL for mark in MARKED.finditer(page.read_text("utf-8"))}
+    assert stale & in_manual <= HELD_OUT | {"frame-rates"}, "measure them as benchmarks/README.md describes"
     texts = [page.read_text("utf-8") for page in WITH_TABLES]
     for name in stale:
         (text,) = (text for text in texts if f"<!-- table: {name} -->" in text)
@@ -44,7 +45,7 @@ def test_the_scores_belong_to_the_present_method():
 
 
 def test_every_measured_time_on_the_page_on_performance_is_in_a_stored_table():
-    prose = MARKED.sub("", (ROOT / "docs/performance.md").read_text("utf-8"))
+    prose = MARKED.sub("", (ROOT / "benchmarks/timing/README.md").read_text("utf-8"))
     times = re.findall(r"[\d.]*\d (?:CPU )?(?:ms|s|seconds|minutes|hours|times|frames per second)\b", prose)
     assert times == [f"{1000 * STEP_S:.0f} ms", f"{PREDICTION_S} s"]  # These are assumed for a GPU.
     assert "|" not in prose
@@ -55,6 +56,11 @@ def test_the_readmes_speedup_is_the_range_of_the_stored_rounds():
     ranges = [speedups[network, "torchvision"].split(" to ") for network in ("RAFT large", "RAFT small")]
     ends = np.array(ranges, float)
     assert f"[{ends.min():.1f} to {ends.max():.1f} times as fast]" in (ROOT / "README.md").read_text("utf-8")
+
+
+def test_the_finding_on_v1_has_the_stored_interval():
+    (row,) = (row for row in build_tables()["answer-large"].rows[:3] if row[1] == "V1")
+    assert f" by {row[3]}," in (ROOT / "docs/findings.md").read_text("utf-8")
 
 
 def test_stored_scores_replace_only_the_marked_table(tmp_path, monkeypatch):

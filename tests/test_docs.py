@@ -52,9 +52,9 @@ STANDS_FOR = {
     "RECIPE": "world-base",
     "STUDY": "smoke",
     # The reader writes these files, and other tests run them.
-    "FILE": "world",
-    "mine.py": "world",
-    "tutorial/boundaries.py": "world",
+    "FILE": "smoke",
+    "mine.py": "smoke",
+    "tutorial/boundaries.py": "smoke",
     **{file.name: str(file) for file in (ROOT / "examples").glob("*.py")},
 }
 """Replacements for the placeholders in the pages' commands."""
@@ -100,7 +100,7 @@ def test_the_tutorial(
 
 @pytest.mark.extended
 def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = DOCS / "how-to" / "compare-curves.md"
+    page = DOCS / "studies.md"
     text = page.read_text("utf-8")
     monkeypatch.chdir(tmp_path)
     kitti = ["--layout", "kitti", "--train", "1", "--val", "1", "--size", "64", "96"]
@@ -155,10 +155,9 @@ def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     clip.release()
     models = save_tiny_models(tmp_path / "models")
     commands = [
-        command
-        for page in ("predict.md", "video.md", "objects.md", "export.md")
-        for command in commands_of(DOCS / "how-to" / page)
-        if command[0] != "export"
+        *commands_of(DOCS / "predict.md", "", "Choose the output files"),
+        *commands_of(DOCS / "objects.md"),
+        *commands_of(DOCS / "weights.md", "Convert weights"),
     ]
     for command in commands:
         fewer = ["--num-updates", "1"] if command[0] == "predict" else []

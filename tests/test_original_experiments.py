@@ -1,4 +1,4 @@
-"""The README and its guide give the command of each experiment of the original study."""
+"""The guide gives the command of each experiment of the original study."""
 
 import fnmatch
 from pathlib import Path
@@ -9,17 +9,20 @@ from benchmarks.tools.wheel_check import find_block
 
 import semraft
 from semraft.studies.experiments.catalog import STUDIES
-from tests.manual import GUIDE, ROOT, commands_in_table
+from tests.manual import GUIDE, ROOT, commands_in_table, commands_of
 
 
-def test_the_guide_has_the_commands_of_the_readme_and_the_other_experiments() -> None:
+def test_the_guide_has_the_study_of_the_readme_and_the_other_experiments() -> None:
     assert f"]({GUIDE.relative_to(ROOT).as_posix()})" in (ROOT / "README.md").read_text("utf-8")
-    in_readme, in_guide = (
-        set(map(" ".join, commands_in_table(page))) for page in (ROOT / "README.md", GUIDE)
-    )
-    assert in_readme
-    assert in_readme < in_guide
+    (in_readme,) = (command for command in commands_of(ROOT / "README.md") if command[0] == "study")
+    assert in_readme in commands_of(GUIDE)
+    in_guide = set(map(" ".join, commands_in_table(GUIDE)))
     others = (
+        "viper-overfit",
+        "--against",
+        "run virtual-kitti",
+        "base,segmentation,temporal",
+        "base,warp-*",
         "--checks",
         "--seeds 0",
         "--step 50000",
@@ -48,6 +51,6 @@ def test_a_checkpoint_without_the_factor_is_saved_as_it_was_trained(
     monkeypatch.chdir(tmp_path)
     model = semraft.raft_tiny()
     torch.save(model.state_dict(), "60000_raft-viper.pth")
-    exec(find_block("docs/divergence.md", "semraft.load"), {})
+    exec(find_block("docs/findings.md", "semraft.load"), {})
     saved = semraft.load("60000_as-trained.pth", device="cpu")
     torch.testing.assert_close(saved.mask_head.layers[-1].weight, 4 * model.mask_head.layers[-1].weight)

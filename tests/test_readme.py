@@ -36,7 +36,7 @@ MIN_HEIGHT_FRAC = 0.08
 def example(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Run the commands of the example drive, and return their folder."""
     folder = tmp_path_factory.mktemp("example")
-    synthesize, predict = find_commands("docs/drives.md", "data synthesize")
+    synthesize, predict = find_commands("docs/predict.md", "data synthesize")
     with chdir(folder):
         assert main.run(synthesize + request.param) == 0
         assert main.run(predict) == 0
@@ -51,7 +51,7 @@ def test_the_example_has_the_true_speed(example: Path) -> None:
     speeds = [float(row["speed_m_s"]) for row in read_table(example / "flow" / "drive_pairs.csv")]
     assert np.median(speeds) == pytest.approx(TRUE_SPEED_M_S, rel=0.05)
     assert speeds == pytest.approx([TRUE_SPEED_M_S] * len(speeds), rel=0.15)
-    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "docs/drives.md").read_text(encoding="utf-8")
+    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "docs/predict.md").read_text(encoding="utf-8")
 
 
 def test_the_example_tells_driving_vehicles_from_parked_ones(example: Path) -> None:
@@ -95,18 +95,26 @@ def test_the_stream_has_the_true_speed(example: Path, copy, tmp_path: Path) -> N
     shutil.copy(example / "drive.camera.yaml", tmp_path)
     lines = []
     with chdir(tmp_path):
-        exec(
-            find_block("docs/how-to/video.md", "semraft.Stream"), {"print": lambda *line: lines.append(line)}
-        )
+        exec(find_block("docs/python.md", "semraft.Stream"), {"print": lambda *line: lines.append(line)})
     speeds = [line[2] for line in lines if len(line) == 4]  # The longer lines describe objects.
     later_half = [speed for speed in speeds[len(speeds) // 2 :] if speed is not None]
     assert len(later_half) > len(speeds) / 3
     assert np.median(later_half) == pytest.approx(TRUE_SPEED_M_S, rel=0.07)
 
 
+@pytest.mark.parametrize("page", ["README.md", "docs/python.md"])
+def test_the_python_call_yields_every_pair_of_the_video(example: Path, page: str) -> None:
+    lines = []
+    names = {"print": lambda *line: lines.append(line)}
+    with chdir(example):
+        exec(find_block(page, "predict_video"), names)
+    assert len(lines) == len(read_table(example / "flow" / "drive_pairs.csv"))
+    assert names["picture"].shape == (*names["result"].flow.shape[:2], 3)
+
+
 @pytest.mark.extended
 def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
-    (command,) = find_commands("docs/drives.md", "--objects detect")
+    (command,) = find_commands("docs/predict.md", "--objects detect")
     models = save_tiny_models(tmp_path / "models")
     tiny = ["--model", str(models / "detector"), "--mask-model", str(models / "sam")]
     video = ["mine.mp4", "--layout", "video", "--size", "96", "160", "--frames", "3"]
@@ -121,7 +129,7 @@ def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
 def test_the_first_example_needs_no_file(tmp_path: Path) -> None:
     names = {}
     with chdir(tmp_path), warnings.catch_warnings(action="error"):
-        exec(find_block("README.md", "semraft.predict"), names)
+        exec(find_block("README.md", "semraft.predict("), names)
     pair = names["pair"]
     errors_px = np.linalg.norm(names["flow"] - pair.flow, axis=-1)[pair.valid]
     assert errors_px.mean() < 0.5 * np.linalg.norm(pair.flow, axis=-1)[pair.valid].mean()

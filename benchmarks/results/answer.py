@@ -1,4 +1,4 @@
-"""Compute the results of docs/side-studies.md from the folder of the study `answer` or `real`.
+"""Compute the results of benchmarks/results/side-studies.md from the folder of the study `answer` or `real`.
 
     python -m benchmarks.results.answer FOLDER [--json FILE] [--against VARIANT] [--mix-with FILE
         [--only NAME ...]]
@@ -14,12 +14,12 @@ training, and `comparisons` has the paired differences. REGIMES defines the regi
 marks averaged weights. The suffix `-first` marks runs with a faulty occlusion mask, which treated pixels that
 leave the crop as visible; no table uses these runs.
 
-These commands repeat the runs, whose records are in docs/results/answer.json:
+These commands repeat the runs, whose records are in benchmarks/results/stored/answer.json:
 
     semraft study run answer --weights raft-small.pth --data.root kitti=kitti2015
     semraft study run answer --out studies/included --data.root kitti=kitti2015
     python -m benchmarks.results.answer studies/answer --against static-pictures-twice
-    python -m benchmarks.results.answer --initial raft-small.pth --json docs/results/answer.json
+    python -m benchmarks.results.answer --initial raft-small.pth --json benchmarks/results/stored/answer.json
     python -m benchmarks.results.answer_tables
 
 Labels beat census on moving objects in the regime `static` from raft-small.pth (-9.8 %, interval -16.1 to

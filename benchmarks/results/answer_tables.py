@@ -1,4 +1,4 @@
-"""Print the results of the study `answer` from docs/results/answer.json.
+"""Print the results of the study `answer` from benchmarks/results/stored/answer.json.
 
 They are the errors without ground truth on moving objects, each variant against its base,
 and the pooled test of V1 on KITTI.
@@ -18,7 +18,7 @@ from benchmarks.results.answer import REGIMES, WORLD, markdown
 from semraft.results.analysis.statistics import paired_t
 from semraft.studies.experiments.answer import ANSWER, REAL
 
-RESULTS = Path(__file__).parents[2] / "docs" / "results" / "answer.json"
+RESULTS = Path(__file__).with_name("stored") / "answer.json"
 STARTS = {"raft-small.pth": "public", "small": "included"}
 TRUTH = {
     "dense": "all pixels",

@@ -1,4 +1,4 @@
-"""Score the commands that users run on cameras that nobody has calibrated, for docs/drives.md.
+"""Score the commands that users run on cameras that nobody has calibrated, for benchmarks/results/drives.md.
 
     python -m benchmarks.results.calibration --data FOLDER [--parts turn hills ...]
 

@@ -1,4 +1,4 @@
-"""Score the camera's state on real and synthetic drives, for docs/drives.md.
+"""Score the camera's state on real and synthetic drives, for benchmarks/results/drives.md.
 
     python -m benchmarks.results.camera real --data FOLDER [--plot speeds.png]
     python -m benchmarks.results.camera steps [--seed N]

@@ -1,10 +1,10 @@
-"""Measure what labels and a car's shape gain on real pairs, for docs/cars.md.
+"""Measure what labels and a car's shape gain on real pairs, for benchmarks/results/cars.md.
 
     python -m benchmarks.results.cars --data FOLDER [--decoders RUN ...] [--parts PART ...] [--store]
 
 A near car has 4,000 pixels and a median true flow of 15 px. It is scored on its mask, also where
 the prediction gets only its box. Detection downloads two models, and its results are kept in `--cache`.
-docs/heads.md has the commands that train the decoders. Their rows are named after their folders.
+docs/train.md has the commands that train the decoders. Their rows are named after their folders.
 """
 
 import argparse

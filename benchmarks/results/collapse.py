@@ -4,7 +4,7 @@
     semraft study run benchmarks/results/collapse.py --only v1,v1-half-softmax --seeds 1
 
 It needs no download. Two things make it faster than the original study: an added pan, and a higher learning
-rate for the mask head. docs/divergence.md has the results and their limits.
+rate for the mask head. benchmarks/results/divergence.md has the results and their limits.
 """
 
 from functools import cache

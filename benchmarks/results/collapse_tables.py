@@ -1,4 +1,4 @@
-"""Store the curves of the study `collapse`, and build its table in docs/divergence.md.
+"""Store the curves of the study `collapse`, and build its table in benchmarks/results/divergence.md.
 
 semraft study run benchmarks/results/collapse.py
 python -m benchmarks.results.collapse_tables studies/collapse
@@ -18,7 +18,7 @@ from semraft.results.diagnosis.upsampling import COLLAPSE, TOP_LOGIT, TOP_WEIGHT
 from semraft.results.diagnosis.verdict import judge
 from semraft.training.monitor.monitor import is_judged
 
-RESULTS = Path(__file__).parents[2] / "docs" / "results"
+RESULTS = Path(__file__).with_name("stored")
 VARIANTS = {
     "base": "base, float32",
     "v1": "V1, float32",

@@ -1,6 +1,7 @@
-"""Print a table on dashcams of docs/answer.md, from the study in examples/dashcam_study.py.
+"""Print a table on dashcams of benchmarks/results/labels.md, from the study in examples/dashcam_study.py.
 
-    python -m benchmarks.results.compression studies/dashcams KITTI --json docs/results/compression.json
+    python -m benchmarks.results.compression studies/dashcams KITTI \\
+        --json benchmarks/results/stored/compression.json
 
 The folder KITTI has one file for each run, such as `base-seed0.json`, and `initial.json` for the initial
 weights. This command writes such a file:

@@ -1,4 +1,4 @@
-"""Score real ground truth as cheaper cameras would have filmed it, for docs/cameras.md.
+"""Score real ground truth as cheaper cameras would have filmed it, for benchmarks/results/cameras.md.
 
     python -m benchmarks.results.conditions --data FOLDER [--parts pairs night ...] [--store]
 

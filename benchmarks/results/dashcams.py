@@ -1,4 +1,4 @@
-"""Score real dashcam videos on their roads, walls, sky and hoods, for docs/dashcams.md.
+"""Score real dashcam videos on their roads, walls, sky and hoods, for benchmarks/results/dashcams.md.
 
     python -m benchmarks.results.dashcams --data FOLDER [--weights raft-sintel.pth ...] [--store]
 

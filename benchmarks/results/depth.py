@@ -1,4 +1,4 @@
-"""Score the depth and the bare road of drives without labels, for docs/drives.md.
+"""Score the depth and the bare road of drives without labels, for benchmarks/results/drives.md.
 
     python -m benchmarks.results.depth --data FOLDER [--fast] [--parts road lane jam sky lidar ...]
 

@@ -1,4 +1,4 @@
-"""Print the results of docs/divergence.md from the folder of a divergence study.
+"""Print the results of benchmarks/results/divergence.md from the folder of a divergence study.
 
     semraft study run divergence        # 35 variants with 3 seeds, 2.5 hours on two cores
     semraft study run divergence-seeds  # the main variants with 8 seeds
@@ -22,7 +22,7 @@ None makes V1 significantly worse, although `broadcast-flow-mask` harms even wit
 
 The replacement loss of the study `divergence-cured` gave no significant gain. The runs of 6,000 steps are
 `semraft study run late --weights raft-small.pth`, without its base. Their curves are in
-docs/results/late.json.
+benchmarks/results/stored/late.json.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Score real drives as sequences and as independent pairs, for docs/drives.md.
+"""Score real drives as sequences and as independent pairs, for benchmarks/results/drives.md.
 
     python -m benchmarks.results.drives --data FOLDER [--fast] [--whole-clip] [--store]
 

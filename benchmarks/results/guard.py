@@ -3,7 +3,7 @@
     python -m benchmarks.results.guard [FOLDER ...] [--runs N] [--seed N]
 
 The script replays the runs below each folder, the stored validations of the study `late`, and `--runs`
-simulated runs of 100,000 steps of each kind. docs/reference/diagnosis.md has the results.
+simulated runs of 100,000 steps of each kind. benchmarks/results/outcomes.md has the results.
 """
 
 import json
@@ -26,7 +26,7 @@ from semraft.runs.directory import PULSE
 from semraft.training.monitor.monitor import is_judged
 from semraft.training.monitor.step_stats import LINES
 
-LATE = Path(__file__).parents[2] / "docs" / "results" / "late.json"
+LATE = Path(__file__).with_name("stored") / "late.json"
 ONSET = 55_000
 """The step at which a simulated harm begins, as in the original study."""
 BIASED_V1 = ORIGINAL_V1._replace(share_pct=20, pull=1.6)

@@ -1,4 +1,4 @@
-"""Score a sequence against its own last pair, on all pixels and on the objects, for docs/drives.md.
+"""Score a sequence against its own last pair, on all pixels and on the objects, for drives.md.
 
     python -m benchmarks.results.history --data FOLDER [--modes default fast] [--store]
 

@@ -1,4 +1,4 @@
-"""Test whether the error rises late in training, from the folder of the study `late` (docs/divergence.md).
+"""Test whether the error rises late in training, from the folder of the study `late` (divergence.md).
 
     python -m benchmarks.results.late FOLDER [--json FILE]
 

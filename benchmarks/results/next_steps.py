@@ -3,7 +3,7 @@
     semraft data synthesize viper --layout viper --train 150 --val 30 --size 160 320
     semraft study run benchmarks/results/next_steps.py --data.root viper --weights raft-small.pth
 
-The results are in docs/heads.md.
+The results are in benchmarks/results/heads.md.
 """
 
 from dataclasses import replace

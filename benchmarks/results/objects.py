@@ -1,4 +1,4 @@
-"""Score the labeled objects of real and synthetic drives, for docs/drives.md.
+"""Score the labeled objects of real and synthetic drives, for benchmarks/results/drives.md.
 
     python -m benchmarks.results.objects --data FOLDER [--parts traffic drives jam kitti synthetic] [--store]
 

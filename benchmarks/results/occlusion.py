@@ -1,4 +1,4 @@
-"""Score the occlusion masks and an occlusion head, and time `mask=flow`, for docs/heads.md.
+"""Score the occlusion masks and an occlusion head, and time `mask=flow`, for benchmarks/results/heads.md.
 
     python -m benchmarks.results.occlusion scores WEIGHTS [--sintel ROOT] [--first 0]
     python -m benchmarks.results.occlusion times VIPER_ROOT

@@ -1,7 +1,8 @@
-"""Print the table of the study `real-drives` for docs/side-studies.md.
+"""Print the table of the study `real-drives` for benchmarks/results/side-studies.md.
 
-    python -m benchmarks.results.real_drives studies/real-drives --json docs/results/real_drives.json
-    python -m benchmarks.results.real_drives docs/results/real_drives.json
+    python -m benchmarks.results.real_drives studies/real-drives \\
+        --json benchmarks/results/stored/real_drives.json
+    python -m benchmarks.results.real_drives benchmarks/results/stored/real_drives.json
 
 The file holds, by variant, seed and pair, the outliers and the valid pixels of each of REGIONS. Objects are
 the people and vehicles in KITTI 2015's own labels, and near cars are the pixels of its cars that move
@@ -23,10 +24,10 @@ drives `a` and `b`.
 The stored runs used the drives 0013 and 0009. Only every fourth frame was model-labelled, by DETR and SAM 2,
 and the labels were carried along the flow in between.
 
-docs/results/real_drives_refined.json holds the runs of `--only refined,refined-labels`, whose labeled targets
+stored/real_drives_refined.json holds the runs of `--only refined,refined-labels`, whose labeled targets
 come from `adapt --objects detect`.
 
-docs/results/real_drives_objects.json holds the runs of `--only refined-labels,refined-objects`. Their targets
+stored/real_drives_objects.json holds the runs of `--only refined-labels,refined-objects`. Their targets
 come from the second `adapt` command with `--objects detect`. In their table, the column "with labels" is the
 variant with `class-weight`.
 """

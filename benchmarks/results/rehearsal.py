@@ -40,7 +40,7 @@ from semraft.studies.experiments.faults.fault_config import SOUND
 from semraft.training import loop
 from semraft.training.state import link_checkpoint
 
-DOCS = Path(__file__).parents[2] / "docs"
+STORED = Path(__file__).with_name("stored") / "rehearsal.json"
 ACTIVATION_PAIRS = 20
 
 
@@ -69,7 +69,7 @@ def by_interval(lines: Series, name: str, steps: list[int]) -> list[np.ndarray]:
 
 
 def summarize(run: Path, /, root: Path) -> None:
-    """Write the run's curves to docs/results/rehearsal.json."""
+    """Write the run's curves to benchmarks/results/stored/rehearsal.json."""
     record = read_record(run)
     steps, epe_px = (values.tolist() for values in record.validation["viper-val"].finite("epe"))
     dataset = semraft.open_dataset("viper", root, split="val")
@@ -87,7 +87,7 @@ def summarize(run: Path, /, root: Path) -> None:
         ],
     }
     rounded = {name: np.round(values, 4).tolist() for name, values in curves.items()}
-    (DOCS / "results" / "rehearsal.json").write_text(json.dumps(rounded, indent=1) + "\n", "utf-8")
+    STORED.write_text(json.dumps(rounded, indent=1) + "\n", "utf-8")
 
 
 def harm(

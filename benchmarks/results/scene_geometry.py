@@ -1,4 +1,4 @@
-"""Examine the stages of the scene estimation, for docs/scene-geometry.md.
+"""Examine the stages of the scene estimation, for benchmarks/results/scene-geometry.md.
 
     python -m benchmarks.results.scene_geometry --data FOLDER [--parts ablation ...]
 

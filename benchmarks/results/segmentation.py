@@ -1,4 +1,4 @@
-"""Score a decoder's classes in a video, for docs/heads.md.
+"""Score a decoder's classes in a video, for benchmarks/results/heads.md.
 
     python -m benchmarks.results.segmentation --data FOLDER --weights FILE [--parts alone control none ...]
 

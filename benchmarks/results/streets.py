@@ -1,7 +1,7 @@
-"""Print the tables of docs/answer.md, from the study `streets`.
+"""Print the tables of benchmarks/results/labels.md, from the study `streets`.
 
-    python -m benchmarks.results.streets studies/streets --json docs/results/streets-large.json
-    python -m benchmarks.results.streets docs/results/streets-large.json
+    python -m benchmarks.results.streets studies/streets --json benchmarks/results/stored/streets-large.json
+    python -m benchmarks.results.streets benchmarks/results/stored/streets-large.json
 
 The file holds the rows of the tables, with each seed's difference from the base. `streets-large.json` has
 the runs of RAFT large, and `streets.json` has the runs of RAFT small.
@@ -30,7 +30,7 @@ VARIANTS = {
     "objects-no-labels": "`objects`'s control",
 }
 COLUMNS = ("scored on", "network", "error", "against the base", "against its control")
-RESULTS = Path(__file__).parents[2] / "docs" / "results"
+RESULTS = Path(__file__).with_name("stored")
 STORED = {"answer-large": RESULTS / "streets-large.json", "answer-small": RESULTS / "streets.json"}
 Row = dict[str, Any]
 

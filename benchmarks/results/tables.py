@@ -1,4 +1,4 @@
-"""Tables of scores, which the benchmarks print and store in docs/results/tables."""
+"""Tables of scores, which the benchmarks print and store in benchmarks/results/stored/tables."""
 
 import argparse
 import json
@@ -9,7 +9,7 @@ from pathlib import Path
 import semraft
 from semraft.inference.revision import METHOD_REVISION
 
-STORED = Path(__file__).parents[2] / "docs" / "results" / "tables"
+STORED = Path(__file__).with_name("stored") / "tables"
 STORED_TIMES = STORED.with_name("times.json")
 Cell = str | float | None
 

@@ -1,4 +1,4 @@
-"""Time each decoder of docs/heads.md on a KITTI frame, with the default threads.
+"""Time each decoder of benchmarks/results/heads.md on a KITTI frame, with the default threads.
 
     python -m benchmarks.timing.decoders --data FOLDER
 

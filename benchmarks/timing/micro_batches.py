@@ -1,4 +1,4 @@
-"""Measure the memory that micro-batches save in a step of `viper-v1`, for docs/how-to/gpu.md.
+"""Measure the memory that micro-batches save in a step of `viper-v1`, for benchmarks/timing/README.md.
 
     python -m benchmarks.timing.micro_batches
 

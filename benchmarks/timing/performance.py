@@ -1,4 +1,4 @@
-"""Measure all tables of docs/performance.md. The machine must be idle, and must run Linux.
+"""Measure all tables of benchmarks/timing/README.md. The machine must be idle, and must run Linux.
 
     python -m benchmarks.timing.performance --data FOLDER [--store] [--rounds 3] [--pairs 20]
 

@@ -1,4 +1,4 @@
-"""Draw the figure of docs/divergence.md from docs/results/mask_head.json. This needs matplotlib.
+"""Draw the figure of benchmarks/results/divergence.md from the stored curves. This needs matplotlib.
 
 python -m benchmarks.tools.divergence_picture
 """

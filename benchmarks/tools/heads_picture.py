@@ -2,7 +2,8 @@
 
     python -m benchmarks.tools.heads_picture RUN
 
-docs/heads.md has the commands that train RUN. The scene has the median fraction of correct classes.
+benchmarks/results/heads.md has the commands that train RUN.
+The scene has the median fraction of correct classes.
 """
 
 import sys

@@ -175,7 +175,7 @@ def read_frame(video: str, number: int) -> np.ndarray:
 def overlay(frame: int) -> None:
     """Process the manual's example drive, and draw one frame with its flow, its overlay and its depth."""
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
-        for command in find_commands("docs/drives.md", "data synthesize"):
+        for command in find_commands("docs/predict.md", "data synthesize"):
             assert run(command) == 0, command
         image = read_frame("drive.mp4", frame)
         drawn = read_frame("flow.mp4", frame)
@@ -206,7 +206,7 @@ def demo(frame: int) -> None:
 def first_flow() -> None:
     """Run the README's first example, and keep its image."""
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
-        exec(find_block("README.md", "semraft.predict"), {})
+        exec(find_block("README.md", "semraft.predict("), {})
         shutil.copy("flow.png", PICTURES / "first-flow.png")
 
 

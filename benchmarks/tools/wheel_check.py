@@ -128,7 +128,7 @@ def check(python: str, url: str, wheel: Path) -> str:
         run(*install, "--no-compile", url)
         versions = run(str(programs / "python"), "-c", VERSIONS)
         Path(place, "boundaries.py").write_text(find_block("docs/tutorial.md", "Study("), encoding="utf-8")
-        for arguments in [TRAIN.split(), STUDY.split(), *find_commands("docs/drives.md", "data synthesize")]:
+        for arguments in [TRAIN.split(), STUDY.split(), *find_commands("docs/predict.md", "data synthesize")]:
             run(str(programs / "semraft"), *arguments)
         assert Path(place, "study", "report.html").is_file(), "the study wrote no report"
         write_boxes(Path(place, "drive.labels.json"), Path(place, "boxes.json"))
@@ -142,7 +142,7 @@ def check(python: str, url: str, wheel: Path) -> str:
         assert car_fl < MAX_CAR_FL, f"the nearest car of the class map has {car_fl:.0f} % outliers"
         (diagnosed,) = json.loads(run(str(programs / "semraft"), *DIAGNOSE.split()))["checkpoints"]
         assert diagnosed["upsampling"], "the checkpoint's upsampling was not measured"
-        run(str(programs / "python"), "-c", find_block("docs/how-to/video.md", "semraft.Stream"))
+        run(str(programs / "python"), "-c", find_block("docs/python.md", "semraft.Stream"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"

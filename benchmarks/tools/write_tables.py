@@ -1,4 +1,4 @@
-"""Write the tables of the README and the manual from the scores in docs/results.
+"""Write the tables of the manual and of the benchmarks' pages from benchmarks/results/stored.
 
     python -m benchmarks.tools.write_tables [PAGE ...]
 
@@ -15,20 +15,10 @@ from benchmarks.results.mask_head import tables as mask_head_tables
 from benchmarks.results.tables import Cell, Table, load_tables, load_times
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+MANUAL = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+PAGES = [*MANUAL, *sorted(ROOT.glob("benchmarks/**/*.md"))]
 MARKED = re.compile(r"^(<!-- table: (?P<name>\S+) -->)\n(?:\|.*\n|\n)*(<!-- end -->)$", re.MULTILINE)
 RECOMMENDED_DECODER = "decoder `camvid-half`"
-NOT_IN_README = "RAFT small", "`--fast`", "`raft-kitti.pth` with"
-
-
-def build_headlines(stored: dict[str, Table]) -> dict[str, Table]:
-    """Repeat the held-out scores in the README's words, without the weaker variants."""
-    headlines = {}
-    for name, source in (("headline", "held-out"), ("headline-dashcams", "held-out-dashcams")):
-        table = stored[source]
-        rows = [row for row in table.rows if not any(part in str(row[0]) for part in NOT_IN_README)]
-        headlines[name] = Table(dict.fromkeys(["outliers, %", *list(table.columns)[1:]], ".1f"), rows)
-    return headlines
 
 
 def shorten_cars(table: Table) -> Table:
@@ -49,7 +39,7 @@ def build_tables() -> dict[str, Table]:
     stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
     study_tables = streets.build_tables() | compression.build_tables()
     divergence_tables = collapse_tables.build_tables() | mask_head_tables.build_tables()
-    return stored | study_tables | divergence_tables | build_headlines(stored)
+    return stored | study_tables | divergence_tables
 
 
 def fill_page(text: str, tables: dict[str, Table]) -> str:

@@ -35,7 +35,7 @@ STEP_WAIT = timedelta(minutes=10)
 PATIENCE = timedelta(hours=1)
 """Timeout while the processes validate or wait for rank 0 to write files. A process that has exited is
 detected immediately."""
-LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/how-to/slurm.md"
+LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/clusters.md"
 _joins = itertools.count()
 _in_lockstep = ContextVar("in_lockstep", default=False)
 

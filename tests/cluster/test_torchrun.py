@@ -1,4 +1,4 @@
-"""One run on two hosts, with the command of docs/how-to/slurm.md."""
+"""One run on two hosts, with the command of docs/clusters.md."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""The scripts of docs/how-to/slurm.md that restart a run, with a stand-in for SLURM. See also tests/slurm."""
+"""The scripts of docs/clusters.md that restart a run, with a stand-in for SLURM. See also tests/slurm."""
 
 import os
 import re

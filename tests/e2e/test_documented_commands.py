@@ -22,6 +22,9 @@ LESS = shlex.split(f"{SHORT_RUN} --num-updates 1")
 MORE_OF = {"train": LESS, "predict": ["--num-updates", "1"], "submit": ["--num-updates", "1", "--partial"]}
 STANDS_FOR = {"/data": "data/viper", "ROOT": "data/kitti2015", "20000": "1"}
 """Replacements for words of the pages. Other paths below /data become relative paths."""
+RESUME = "Resume and extend a run"
+DIAGNOSE = "Find out why a run got worse"
+SUBMIT = "Submit to a benchmark"
 
 
 @pytest.fixture(scope="module")
@@ -56,33 +59,36 @@ def done_on_less(command: list[str]) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    "page",
+    ("page", "heading"),
     [
-        pytest.param("train-on-public-data.md", marks=pytest.mark.extended),
-        pytest.param("../reliability.md", marks=pytest.mark.extended),
-        pytest.param("../reference/diagnosis.md", marks=pytest.mark.extended),
-        pytest.param("submit.md", marks=pytest.mark.extended),
-        pytest.param("../weights.md", marks=pytest.mark.slow),
+        pytest.param("data.md", "Public datasets", marks=pytest.mark.extended),
+        pytest.param("train.md", "Train heads on public data", marks=pytest.mark.extended),
+        pytest.param("train.md", RESUME, marks=pytest.mark.extended),
+        pytest.param("train.md", DIAGNOSE, marks=pytest.mark.extended),
+        pytest.param("weights.md", SUBMIT, marks=pytest.mark.extended),
+        pytest.param("weights.md", "", marks=pytest.mark.slow),
     ],
 )
 @pytest.mark.filterwarnings("default:.*not the complete test set")
-def test_the_commands_of_a_page_run(
-    page: str, made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_the_commands_of_a_section_run(
+    page: str, heading: str, made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The commands run in order in one folder, because later commands read the files of earlier ones."""
     shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
     for name in ("raft-kitti", "raft-large", "raft-things", "raft-small", "sea-raft-things"):
         shutil.copy("raft-small.pth", name)  # A file replaces the download.
-    if page == "submit.md":
+    if heading == SUBMIT:
         Path("runs/mine/checkpoints").mkdir(parents=True)
         shutil.copy("mine.pth", "runs/mine/checkpoints/best.pt")
-    if page in ("../reliability.md", "../reference/diagnosis.md"):
+    if heading in (RESUME, DIAGNOSE):
         needed = ("viper-baseline-seed0", "suspect", "one-that-went-well")
         begin = done_on_less(shlex.split("train viper-baseline --model.arch tiny --data.root /data/viper"))
-        for run in needed[:1] if page == "../reliability.md" else needed[1:]:
+        for run in needed[:1] if heading == RESUME else needed[1:]:
             assert main.run([*begin, "--output", f"runs/{run}"]) == 0
-    for command in commands_of(DOCS / "how-to" / page):
+    commands = commands_of(DOCS / page, heading)
+    assert commands
+    for command in commands:
         # Their own tests run these at a smaller size, and RAFT's last stages on the datasets that they mix.
         is_stage = command[:2] in (["train", "sintel"], ["train", "kitti"])
         if command[0] not in ("study", "adapt") and not is_stage:

@@ -43,7 +43,7 @@ def write_frames():
 
 @pytest.mark.slow
 def test_the_example_network_trains_resumes_freezes_and_exports_with_both_heads(call):
-    assert EXAMPLE in (EXAMPLES.parent / "docs/reference/plugins.md").read_text("utf-8")
+    assert EXAMPLE in (EXAMPLES.parent / "docs/extend.md").read_text("utf-8")
     Path("net.py").write_text(EXAMPLE)
     train = f"{TRAIN} {HEADS} --plugin net.py --model.arch small-net --optim.steps 2"
     call(f"{train} --optim.ema 0.9 --out whole")

@@ -1,4 +1,4 @@
-"""docs/how-to/run-the-original-study.md, on tiny archives with the layout of the real ones."""
+"""docs/original-study.md, on tiny archives with the layout of the real ones."""
 
 import html
 import io
@@ -39,7 +39,7 @@ ONLY = {
 """The variants that run. The others repeat the losses of the study `viper` or of the demo's studies."""
 FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
 LATER = [words for words in COMMANDS if {"toy/sequence", "toy/mixture", "toy/iterations"} & set(words)]
-"""The studies that the README does not name, which only a slow test runs."""
+"""The less important studies, which only a slow test runs."""
 
 
 def archive_name(dataset, file):

@@ -15,7 +15,7 @@ from tests.manual import DOCS, commands_of
 
 pytestmark = pytest.mark.extended
 
-PAGE = DOCS / "how-to" / "use-your-own-data.md"
+PAGE = DOCS / "data.md"
 TRAIN_IDS = np.array([0, 1, 9, 2, 4, 5, 8, 10, 11, 18, 13, 14], np.uint8)
 """Common id -> Cityscapes labelTrainId."""
 HERE = {"--data.crop 96 160": "--data.crop 64 96"}
@@ -55,7 +55,7 @@ def follow(folder: Path, pairs: int, size: tuple[int, int], changed: dict[str, s
         assert said in text
         text = text.replace(said, done)
     page.write_text(text)
-    for command in commands_of(page):
+    for command in commands_of(page, "Fine-tune on your own folder"):
         if not left_out or left_out not in " ".join(command):
             semraft(*command)
 

@@ -9,10 +9,11 @@ import pytest
 import torch
 
 import semraft
+from semraft.data.files.pictures import write_image
 from tests.manual import DOCS, ROOT, files_of
 from tests.preloaded import start_python, wait_for_exit
 
-BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (DOCS / "how-to/use-from-python.md").read_text("utf-8"))
+BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (DOCS / "python.md").read_text("utf-8"))
 (PARALLEL,) = (block for block in BLOCKS if "init_process_group" in block)
 SHORTER = {
     "    optimizer.step()\n": "    optimizer.step()\n    break\n",
@@ -31,16 +32,21 @@ SHORTER = {
 
 @pytest.mark.extended
 def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
-    code = "\n".join(block for block in BLOCKS if block != PARALLEL)
+    """test_readme.py runs the programs that read a video."""
+    code = "\n".join(block for block in BLOCKS if block != PARALLEL and "drive.mp4" not in block)
     for printed, shorter in SHORTER.items():
         assert printed in code
         code = code.replace(printed, shorter)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
-    for name, text in files_of(DOCS / "how-to" / "add-a-loss.md").items():
+    for name, text in files_of(DOCS / "extend.md").items():
         Path(name).write_text(text)
+    pair = semraft.open_dataset("world", size=(96, 160))[0]
+    write_image(Path("frame1.png"), pair.image1)
+    write_image(Path("frame2.png"), pair.image2)
     names = {}
     exec(code, names)
+    assert semraft.read_flow("flow.flo")[0].shape == names["scene"].flow.shape == (96, 160, 2)
     assert all(parameter.grad.isfinite().all() for parameter in names["model"].parameters())
     assert names["colors"].shape == names["warped"].shape == (2, 3, 128, 128)
     assert "edge_loss" in Path("runs/edge/metrics.jsonl").read_text("utf-8")
@@ -75,8 +81,7 @@ def test_two_processes_train_one_network_on_different_batches(tmp_path, monkeypa
     assert not all(map(torch.equal, weights.values(), semraft.load().state_dict().values()))
 
 
-@pytest.mark.parametrize("page", ["how-to/add-a-loss.md", "how-to/add-a-dataset.md", "reference/plugins.md"])
-def test_a_page_shows_the_tested_example(page):
-    shown = files_of(DOCS / page)
-    assert shown
+def test_the_page_on_plugins_shows_the_tested_examples():
+    shown = files_of(DOCS / "extend.md")
+    assert shown.keys() == {"edge_loss.py", "focal_loss.py", "my_drive.py", "small_network.py"}
     assert shown == {name: (ROOT / "examples" / name).read_text("utf-8") for name in shown}

@@ -1,4 +1,4 @@
-"""The script of docs/how-to/slurm.md that srun starts on each node, with simulated SLURM variables."""
+"""The script of docs/clusters.md that srun starts on each node, with simulated SLURM variables."""
 
 import os
 import re

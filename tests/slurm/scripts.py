@@ -1,11 +1,11 @@
-"""The shell scripts of docs/how-to/slurm.md, and what tests need to interrupt them."""
+"""The shell scripts of docs/clusters.md, and what tests need to interrupt them."""
 
 import re
 from pathlib import Path
 
 import torch
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "how-to" / "slurm.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "clusters.md"
 RECIPE = "viper-baseline --data.root /data --weights raft-things"
 """The recipe and options in the scripts. Tests replace them with a tiny run."""
 

@@ -1,4 +1,4 @@
-"""The scripts of docs/how-to/slurm.md on a real SLURM, with another recipe and allocation."""
+"""The scripts of docs/clusters.md on a real SLURM, with another recipe and allocation."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""The scripts of docs/how-to/slurm.md on two nodes that hold their own copies of the data, and may fail."""
+"""The scripts of docs/clusters.md on two nodes that hold their own copies of the data, and may fail."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""The experiment of docs/divergence.md: its gradient, its settings and its resumption."""
+"""The experiment of benchmarks/results/divergence.md: its gradient, its settings and its resumption."""
 
 from dataclasses import replace
 

@@ -1,1 +1,1 @@
-"""Train the mask head of convex upsampling on fast synthetic drives (docs/divergence.md)."""
+"""Train the mask head of convex upsampling on fast synthetic drives (benchmarks/results/divergence.md)."""

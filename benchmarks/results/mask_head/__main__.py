@@ -4,7 +4,7 @@
     python -m benchmarks.results.mask_head FOLDER "published*" --weights raft-sintel.pth --store
 
 Only the head learns, on stored states of a network. FOLDER keeps these states and the runs, and the same
-command resumes. runs.py has the settings, and docs/divergence.md has the results.
+command resumes. runs.py has the settings, and benchmarks/results/divergence.md has the results.
 """
 
 import argparse

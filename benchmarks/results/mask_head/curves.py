@@ -1,4 +1,4 @@
-"""The curves of the runs, as docs/results/mask_head.json stores them, and the collapse in a curve."""
+"""The curves of the runs, as stored/mask_head.json holds them, and the collapse in a curve."""
 
 import json
 from pathlib import Path
@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.results.diagnosis.upsampling import COLLAPSED_WEIGHT
 
-STORED = Path(__file__).parents[3] / "docs/results/mask_head.json"
+STORED = Path(__file__).parents[1] / "stored" / "mask_head.json"
 
 Row = dict[str, float]
 Curve = list[Row]

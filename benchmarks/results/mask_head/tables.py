@@ -1,4 +1,4 @@
-"""The tables of docs/divergence.md on the mask head."""
+"""The tables of benchmarks/results/divergence.md on the mask head."""
 
 from benchmarks.results.mask_head.curves import Curve, find_best, find_collapse, load_runs
 from benchmarks.results.mask_head.runs import SEEDS

@@ -1,4 +1,4 @@
-"""The parts of `make gpu-check` (docs/how-to/gpu.md), and the results that they are expected to give.
+"""The parts of `make gpu-check` (docs/train.md), and the results that they are expected to give.
 
 The expectations come from operation counts, not from measurements. They assume an H200 at 90 % of its
 bandwidth and 80 % of its arithmetic throughput.

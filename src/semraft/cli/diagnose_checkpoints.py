@@ -22,7 +22,7 @@ STATES = {
     rule.FLAT: "All nine neighbors get nearly the same weight, so the flow consists of blocks.",
 }
 CAUSES = {
-    rule.COLLAPSE: "A softmax in half precision can drive the mean logit up (docs/divergence.md). If the "
+    rule.COLLAPSE: "A softmax in half precision can drive the mean logit up (docs/findings.md). If the "
     f"training code has one, go back to an earlier checkpoint and {rule.REMEDY}. If its softmax is already "
     "in float32, this is not the cause.",
     rule.HIGH_RATE: "Large updates saturate the weights in any precision. Train again from an earlier "

@@ -24,7 +24,7 @@ GROUP_PURPOSES = {
 ORIGINAL_STUDY = (
     "`semraft study run viper` repeats the original study, which trained RAFT on VIPER with and without the "
     "semantic loss V1. `semraft study list` shows its other experiments, and "
-    "docs/how-to/run-the-original-study.md gives the command of each."
+    "docs/original-study.md gives the command of each."
 )
 COLUMN = 19
 

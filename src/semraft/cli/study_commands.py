@@ -46,7 +46,7 @@ class RunOptions:
     ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = ""
     """Address of a Ray cluster that shares the study's folder, or `auto` for this machine's cluster."""
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""
-    """Command that starts each run as several processes, such as torchrun or srun (docs/how-to/slurm.md)."""
+    """Command that starts each run as several processes, such as torchrun or srun (docs/clusters.md)."""
     seeds: tuple[int, ...] = ()
     """The seeds to train each variant with. Seeds that have a run stay. Default: the study's seeds."""
     extend: Annotated[int | None, tyro.conf.arg(metavar="STEPS")] = None

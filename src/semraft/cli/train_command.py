@@ -231,4 +231,4 @@ options:
 
 `semraft train RECIPE --help` lists the common settings with the recipe's
 values, and --help-all lists every setting. Under torchrun, the same command
-trains on several GPUs or machines (docs/how-to/slurm.md)."""
+trains on several GPUs or machines (docs/clusters.md)."""

@@ -1,4 +1,4 @@
-"""The configurations that train the heads `segmentation` and `warp-occlusion` (docs/heads.md)."""
+"""The configurations that train the heads `segmentation` and `warp-occlusion` (docs/train.md)."""
 
 from semraft.config.data import AugmentConfig, DataConfig
 from semraft.config.run import Head, ModelConfig, OptimConfig, RunConfig, changed, with_terms

@@ -40,7 +40,7 @@ class Recipe:
 ORIGINAL_V1 = "semantic-v1:1,normalize=valid"
 """The semantic smoothness loss with the original study's ratio to the flow loss."""
 OBJECT_WEIGHT = "class-weight:0.2"
-"""The recommended extra weight on people and vehicles (docs/answer.md)."""
+"""The recommended extra weight on people and vehicles (docs/findings.md)."""
 V1 = TermConfig(name="semantic-v1", weight=0.5)
 """The semantic smoothness loss of the original study, at about half of its original strength. That study used
 the same weight, but averaged its flow loss over the two components."""
@@ -104,7 +104,7 @@ _CONTINUED = changed(
 
 
 def _divergence_recipes() -> dict[str, Recipe]:
-    """Build the recipes that test whether V1 makes training worse (docs/divergence.md).
+    """Build the recipes that test whether V1 makes training worse (docs/findings.md).
 
     Like the original code, they have no matching term. World seed 4 is for choosing settings, and seed 5 is
     for reporting results.

@@ -28,7 +28,7 @@ class _ScoredNames(NamedTuple):
 
 @lru_cache(maxsize=64)
 def match_classes(predicted: ClassList, labeled: ClassList) -> Matching:
-    """Match the classes of a decoder with those of a dataset, by the rules in docs/reference/classes.md."""
+    """Match the classes of a decoder with those of a dataset, as docs/reference/conventions.md states."""
     names = _match_by_name(predicted, labeled)
     names = _merge_common_classes(names, predicted, labeled)
     names = _fill_with_background(names, predicted, labeled)

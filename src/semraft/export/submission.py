@@ -1,4 +1,4 @@
-"""Write predictions in the formats of the public benchmarks (see docs/how-to/submit.md)."""
+"""Write predictions in the formats of the public benchmarks (see docs/weights.md)."""
 
 import io
 import zipfile
@@ -187,7 +187,7 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
     """Return the pairs whose frames exist. Unless `partial` is set, the test set must be complete."""
     wanted = list(wanted_files(benchmark, root))
     if not wanted:
-        raise ValueError(f"{root} has no test frames of {benchmark}: docs/how-to/submit.md shows the folders")
+        raise ValueError(f"{root} has no test frames of {benchmark}: docs/weights.md shows the folders")
     if missing := describe_missing(benchmark, wanted):
         problem = f"{root} is not the complete test set of {benchmark}: {missing}"
         if not partial:

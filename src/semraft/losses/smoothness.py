@@ -69,7 +69,7 @@ def semantic_smoothness_v1(
 
     Under mixed precision, compute the softmax of your network's convex upsampling in float32, with
     `mask.float().softmax(...)`. This loss reacts to the rounding of a softmax in half precision, which can
-    make the upsampling collapse late in training (docs/divergence.md). semraft's networks already do this.
+    make the upsampling collapse late in training (docs/findings.md). semraft's networks already do this.
 
     Args:
         flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.

@@ -1,4 +1,4 @@
-"""Statistics of the mask of convex upsampling, which show whether it collapses (docs/divergence.md)."""
+"""Statistics of the mask of convex upsampling, which show whether it collapses (docs/findings.md)."""
 
 import torch
 from jaxtyping import Float

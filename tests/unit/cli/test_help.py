@@ -50,7 +50,7 @@ def test_each_option_has_a_description_a_named_value_and_at_most_one_default(com
 def test_the_overview_leads_to_the_original_study(capsys):
     assert run(["--help"]) == 0
     text = " ".join(capsys.readouterr().out.split())
-    assert all(name in text for name in ("VIPER", "V1", "study run viper", "run-the-original-study.md"))
+    assert all(name in text for name in ("VIPER", "V1", "study run viper", "original-study.md"))
 
 
 def listed_variants(arguments, capsys):

@@ -123,7 +123,7 @@ def test_the_files_of_the_equations_import_no_fast_path(module):
 
 def test_the_manual_edits_lines_that_exist():
     root = Path(__file__).parents[3]
-    page = (root / "docs/how-to/change-the-network.md").read_text("utf-8")
+    page = (root / "docs/extend.md").read_text("utf-8")
     edits = re.findall(r'```diff title="(.+)"\n-(.+\n)', page)
     assert [(root / file).read_text("utf-8").count(line) for file, line in edits] == [1, 1]
 

@@ -21,7 +21,7 @@ def test_the_extras_are_those_of_the_package():
 
 
 def test_the_manual_lists_every_requirement():
-    page = (ROOT / "docs/how-to/install.md").read_text("utf-8")
+    page = (ROOT / "docs/install.md").read_text("utf-8")
     required = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["dependencies"]
     assert [name for name in required if f"'{name}'" not in page and "opencv" not in name] == []
     assert [extra for extra in EXTRAS if shlex.join(["pip", "install", *EXTRAS[extra]]) not in page] == []
@@ -61,7 +61,7 @@ def test_the_advice_on_torch_is_the_documented_command_under_uv(build, environme
     assert re.search(rf"pip install .* torch==[\w.]+\+{build}", extras.torch_advice(build))
     environment.with_name("uv.lock").touch()
     command = extras.torch_advice(build).split("`")[1]
-    assert command in (ROOT / "docs/how-to/install.md").read_text("utf-8").splitlines()
+    assert command in (ROOT / "docs/install.md").read_text("utf-8").splitlines()
     assert "--default-index=" in split_command(command)
 
 

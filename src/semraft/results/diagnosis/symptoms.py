@@ -1,7 +1,7 @@
 """Detectors of symptoms, which show that a run is unhealthy but do not identify the cause.
 
 Each detector takes a `Record` and yields a `Finding` with the first step of the symptom, or nothing. The
-thresholds were set on other runs than the ones they were evaluated on (docs/reference/diagnosis.md).
+thresholds were set on other runs than the ones they were evaluated on (docs/reference/runs.md).
 """
 
 from collections.abc import Callable, Iterator

@@ -1,7 +1,7 @@
 """The rule that reads the state of a convex upsampling and its cause, for runs and checkpoints alike.
 
 The nine logits of a pixel can rise together without changing their softmax, so no exact gradient pushes them
-that way. docs/divergence.md explains why a rounded softmax can. Saturated weights alone prove nothing about
+that way. docs/findings.md explains why a rounded softmax can. Saturated weights alone prove nothing about
 the softmax, because large updates saturate them too.
 """
 

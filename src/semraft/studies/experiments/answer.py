@@ -1,6 +1,7 @@
 """The studies `answer`, `real` and `late`, which test whether labels help a trained network and V1 harms it.
 
-`answer` has five regimes, each with a separate base variant. The results are in docs/side-studies.md.
+`answer` has five regimes, each with a separate base variant. The results are in
+benchmarks/results/side-studies.md.
 """
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, changed, with_terms
@@ -67,8 +68,8 @@ _VARIANTS = {
 
 ANSWER = Study(
     name="answer",
-    about="fine-tune with semantic losses under four kinds of ground truth (docs/side-studies.md); "
-    "seven minutes or more per run on one core; the main answer (docs/answer.md) is from the study streets",
+    about="fine-tune with semantic losses under four kinds of ground truth; "
+    "seven minutes or more per run on one core; the main answer (docs/findings.md) is from the study streets",
     question="Do semantic labels improve a network that has already learned flow?",
     experiment=True,
     variants={

@@ -1,6 +1,6 @@
 """The divergence studies, which test why training with V1 can get worse where the base loss does not.
 
-docs/divergence.md has the conclusions, and benchmarks/results/divergence.py has the other findings.
+docs/findings.md has the conclusions, and benchmarks/results/divergence.py has the other findings.
 """
 
 from dataclasses import replace
@@ -85,7 +85,7 @@ def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
 DIVERGENCE = Study(
     name="divergence",
     about="the original code's other bugs and the safeguards, with a softmax in float32; several hours; to "
-    "test the divergence itself (docs/divergence.md), run viper with --only as-committed-base,as-committed",
+    "test the divergence itself (docs/findings.md), run viper with --only as-committed-base,as-committed",
     question="Does semantic smoothness V1 make training worse, and under which conditions?",
     experiment=True,
     variants={
@@ -132,7 +132,7 @@ _PLANES, _THINGS = "motion-model:0.25,where=static", "boundary-weight:0.02,where
 DIVERGENCE_CURED = Study(
     name="divergence-cured",
     about="a replacement for V1 on unseen scenes: motion models, boundary weights on objects, and both "
-    "together; an hour; the remedy for the divergence is in docs/divergence.md",
+    "together; an hour; the remedy for the divergence is in docs/findings.md",
     question="Do motion models and boundary weights improve the flow of moving objects?",
     metric="epe_moving",
     experiment=True,

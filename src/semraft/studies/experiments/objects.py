@@ -1,6 +1,6 @@
 """The study `objects`, which tests whether more weight on people and vehicles improves their flow.
 
-docs/side-studies.md has its results.
+benchmarks/results/side-studies.md has its results.
 """
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms

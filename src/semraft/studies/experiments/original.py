@@ -1,4 +1,4 @@
-"""The original study on VIPER, its miniature, and its next steps (docs/how-to/run-the-original-study.md)."""
+"""The original study on VIPER, its miniature, and its next steps (docs/original-study.md)."""
 
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
@@ -77,7 +77,7 @@ def with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
 
 
 def with_v1_and_half_softmax(base: RunConfig) -> dict[str, RunConfig]:
-    """Return a base and the base with V1, each also with the original code's softmax (docs/divergence.md)."""
+    """Return a base and the base with V1, each also with the original code's softmax (docs/findings.md)."""
     unaltered = {"base": base, "v1": with_terms(base, ORIGINAL_V1)}
     altered = (*base.altered, HALF_SOFTMAX)
     return unaltered | {

@@ -1,6 +1,6 @@
 """The study `real-drives`, which tests on real frames whether labels make a better network.
 
-docs/side-studies.md has its results, and benchmarks/results/real_drives.py has the commands that
+benchmarks/results/side-studies.md has its results, and real_drives.py beside it has the commands that
 prepare its data.
 """
 
@@ -25,7 +25,7 @@ _REFINED_LABELS = changed(_LIDAR, data={"train": "files-refined-labels"})
 REAL_DRIVES = Study(
     name="real-drives",
     about="fine-tune on real drives with lidar, census or the refined flow, each without and with labels; "
-    "needs --data.root (docs/side-studies.md)",
+    "needs --data.root (benchmarks/results/side-studies.md)",
     question="Do labels make a better network on real drives?",
     metric="fl",
     experiment=True,

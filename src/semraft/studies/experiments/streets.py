@@ -1,6 +1,6 @@
 """The study `streets`, which trains on synthetic scenes and is judged on real ones, like the original.
 
-docs/answer.md has its results.
+docs/findings.md has its results.
 """
 
 from semraft.config import LossConfig, changed

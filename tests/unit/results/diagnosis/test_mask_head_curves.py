@@ -1,4 +1,4 @@
-"""The rule for the upsampling, replayed on the trained mask heads of docs/divergence.md."""
+"""The rule for the upsampling, replayed on the trained mask heads of benchmarks/results/divergence.md."""
 
 import pytest
 from benchmarks.results.mask_head.curves import find_best, find_collapse, load_runs

@@ -1,4 +1,4 @@
-"""The scripts that compute the numbers of docs/side-studies.md."""
+"""The scripts that compute the numbers of benchmarks/results/side-studies.md."""
 
 import json
 from dataclasses import replace

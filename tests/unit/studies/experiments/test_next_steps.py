@@ -14,7 +14,7 @@ from semraft.studies.folder import store_study
 from tests.unit.results.analysis.fake_runs import make_config
 from tests.unit.results.analysis.fake_studies import write_study
 
-GUIDE = Path(__file__).parents[4] / "docs/how-to/run-the-original-study.md"
+GUIDE = Path(__file__).parents[4] / "docs/original-study.md"
 
 
 def test_the_guide_names_the_reference_of_each_variant():

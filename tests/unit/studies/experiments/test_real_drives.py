@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 from benchmarks.results.real_drives import count_outliers, table, table_of_regions
 
-DOCS = Path(__file__).parents[4] / "docs"
+RESULTS = Path(__file__).parents[4] / "benchmarks" / "results"
 
 
 def test_outliers_are_counted_on_objects_and_on_the_rest(tmp_path):
@@ -21,9 +21,9 @@ def test_outliers_are_counted_on_objects_and_on_the_rest(tmp_path):
 
 
 def test_the_page_has_the_numbers_of_the_results_file():
-    page = (DOCS / "side-studies.md").read_text(encoding="utf-8")
-    others = json.loads((DOCS / "results/real_drives.json").read_text("utf-8"))
-    refined = json.loads((DOCS / "results/real_drives_refined.json").read_text("utf-8"))
+    page = (RESULTS / "side-studies.md").read_text(encoding="utf-8")
+    others = json.loads((RESULTS / "stored/real_drives.json").read_text("utf-8"))
+    refined = json.loads((RESULTS / "stored/real_drives_refined.json").read_text("utf-8"))
     assert table(others | refined) in page
     near_cars = table_of_regions(refined).split("|")[-2]
     assert near_cars.replace(" (", " points (").strip() in page

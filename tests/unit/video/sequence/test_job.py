@@ -452,11 +452,10 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
         "against-labels",
         "class-overlay",
     }
-    guide = (request.config.rootpath / "docs/how-to/predict.md").read_text("utf-8")
+    reference = (request.config.rootpath / "docs/reference/formats.md").read_text("utf-8")
     assert [
-        name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in guide
+        name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in reference
     ] == []
-    reference = (request.config.rootpath / "docs/reference/frames-and-video.md").read_text("utf-8")
     columns = [*tables.SHARED_COLUMNS, *" ".join(one.columns for one in tables.TABLES.values()).split()]
     assert [name for name in columns if f"`{name}`" not in reference] == []
     write_folder(tmp_path, [frame(0), frame(1)])

@@ -1,4 +1,4 @@
-"""The resizing, masking and averaging of the original study's code, bugs included (docs/divergence.md)."""
+"""The resizing, masking and averaging of the original study's code, bugs included (docs/findings.md)."""
 
 import dataclasses
 from collections.abc import Mapping

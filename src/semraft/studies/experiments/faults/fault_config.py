@@ -42,7 +42,7 @@ AS_IT_WAS = {
     HALF_SOFTMAX: "the softmax of the convex upsampling is computed in float16",
     UNSCALED_MASK: "the logits of the convex upsampling lack RAFT's factor 0.25",
 }
-"""The behavior of the original study's code that each alteration reproduces (docs/divergence.md)."""
+"""The behavior of the original study's code that each alteration reproduces (docs/findings.md)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

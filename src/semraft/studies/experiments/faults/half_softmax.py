@@ -1,6 +1,6 @@
 """Convex upsampling with its softmax in float16, as the original study's code computed it.
 
-docs/divergence.md explains why this can make the upsampling collapse.
+docs/findings.md explains why this can make the upsampling collapse.
 """
 
 from collections.abc import Callable, Iterator
