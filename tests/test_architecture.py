@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import semraft
-from tests.documented import stable_table, value_of
+from tests.documented import shown_names, value_of
 from tests.manual import ROOT
 from tests.systems import run_python
 
@@ -143,7 +143,7 @@ def test_the_design_lists_the_packages_in_their_order() -> None:
 
 
 def test_no_internal_class_has_a_public_name() -> None:
-    public = {path.rpartition(".")[2]: value_of(path) for path in stable_table(ROOT)}
+    public = {path.rpartition(".")[2]: value_of(path) for path in shown_names()}
     namesakes = [
         f"{module}.{name}"
         for module, file in MODULES.items()

@@ -10,8 +10,7 @@ import torch
 from semraft.sample import Pair
 from semraft.storage import pickles
 from semraft.storage.pickles import MOVED_MODULES, accepts_old_pickles
-from tests.documented import stable_table, value_of
-from tests.manual import ROOT
+from tests.documented import shown_names, value_of
 
 LATER = [("number", int, 7), ("cache", dict, field(default_factory=dict))]
 
@@ -67,7 +66,5 @@ def test_torch_finds_a_moved_class(tmp_path, monkeypatch):
 
 
 def test_every_stable_dataclass_has_the_decorator():
-    kinds = [
-        kind for kind in map(value_of, stable_table(ROOT)) if isinstance(kind, type) and is_dataclass(kind)
-    ]
+    kinds = [kind for kind in map(value_of, shown_names()) if isinstance(kind, type) and is_dataclass(kind)]
     assert [kind for kind in kinds if vars(kind).get("__setstate__") is not Pair.__setstate__] == []
