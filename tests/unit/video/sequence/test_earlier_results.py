@@ -12,6 +12,8 @@ from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.drives import write_folder
 from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
 
+ONLY_OVERLAY = {"out": None, "formats": None, "overlay": "flow.avi"}
+
 
 @pytest.fixture(autouse=True)
 def in_empty_folder(tmp_path, monkeypatch):
@@ -35,7 +37,7 @@ def assert_refused(cause, inputs, **options):
     assert contents(Path()) == before
 
 
-@pytest.mark.parametrize("outputs", [{}, {"out": None, "formats": None, "overlay": "flow.avi"}])
+@pytest.mark.parametrize("outputs", [{}, ONLY_OVERLAY])
 @pytest.mark.parametrize("names", [("monday", "tuesday"), ("front/a.mp4", "rear/a.mp4"), ("a.mp4", "a.mp4")])
 def test_the_results_of_another_input_are_replaced_only_on_request(names, outputs):
     predict(write_drive(names[0], range(3)), **outputs)
@@ -51,13 +53,22 @@ def test_a_pair_keeps_its_flow_if_its_first_image_gets_another_partner():
     assert predict("frames") == 2
 
 
-def test_the_results_of_another_method_are_replaced_only_on_request(monkeypatch):
+@pytest.mark.parametrize("outputs", [{}, ONLY_OVERLAY])
+def test_the_results_of_another_method_are_replaced_only_on_request(outputs, monkeypatch):
     video = write_drive("a.mp4", range(3))
     with monkeypatch.context() as patch:
         patch.setattr(identity, "METHOD_REVISION", 0)
-        predict(video)
-    assert_refused("another version.*restart", video)
-    assert predict(video, restart=True) == 2
+        predict(video, **outputs)
+    assert_refused("another version.*restart", video, **outputs)
+    assert predict(video, restart=True, **outputs) == 2
+
+
+def test_an_overlay_without_a_seal_is_replaced_only_on_request():
+    """The releases up to 0.19.0 only named the kind of the file in its comment."""
+    predict(video := write_drive("a.mp4", range(3)), **ONLY_OVERLAY)
+    Path("flow.avi").write_bytes(Path("flow.avi").read_bytes().replace(b"checksum=", b" " * 9))
+    assert_refused("another version.*restart", video, **ONLY_OVERLAY)
+    assert predict(video, restart=True, **ONLY_OVERLAY) == 2
 
 
 @pytest.mark.parametrize("name", ["frames", "a.mp4"])

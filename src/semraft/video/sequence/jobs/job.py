@@ -29,7 +29,7 @@ from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.finished import find_finished
 from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_change
 from semraft.video.sequence.jobs.input_watch import InputWatch
-from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost, other_origin
+from semraft.video.sequence.jobs.job_folder import OTHER_METHOD, JobFolder, find_lost, other_origin
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.meters import report_unknown_scale
 from semraft.video.sequence.jobs.pipeline import Pipeline
@@ -133,16 +133,19 @@ class Job:
             if not done:
                 self._folder.require_same_origin(clip.is_result)
         if options.overlay is not None and options.overlay.is_file() and not (options.restart or done):
-            self._require_same_input(options.overlay)
+            self._require_same_origin(options.overlay)
 
-    def _require_same_input(self, overlay: Path) -> None:
-        """Raise a ValueError if the seal of an overlay names another input."""
+    def _require_same_origin(self, overlay: Path) -> None:
+        """Raise a ValueError unless an overlay is empty, or its seal names this method and this input."""
+        if not overlay.stat().st_size:
+            return
         seal = read_seal(overlay)
-        if seal is not None and seal.sources:
-            start, *frames = seal.sources
-            digests = InputDigests(set(self.clip.digest_each(self.clip.files)), self.clip.start)
-            if not digests.has_made({"file": overlay.name, "start": start, "frames": frames}):
-                raise other_origin(overlay, "another input", "overlay")
+        if seal is None or seal.sources[:1] != [str(self._description["settings"]["method_revision"])]:
+            raise other_origin(overlay, OTHER_METHOD, "overlay")
+        _, start, *frames = seal.sources
+        digests = InputDigests(set(self.clip.digest_each(self.clip.files)), self.clip.start)
+        if not digests.has_made({"file": overlay.name, "start": start, "frames": frames}):
+            raise other_origin(overlay, "another input", "overlay")
 
     def _build_result(self, progress: Progress) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)

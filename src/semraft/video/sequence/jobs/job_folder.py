@@ -27,6 +27,7 @@ EARLIER = ".semraft-earlier"
 """The subfolder to which the results of an earlier job on the same frames are moved."""
 NO_JOB = "--"
 """The empty key, for the files of single images and those that belong to no job."""
+OTHER_METHOD = "another version of semraft's method"
 
 
 class JobFolder(OutputFolder):
@@ -109,7 +110,7 @@ class JobFolder(OutputFolder):
             is_own = self._job_of(file) == self.job != NO_JOB
             if not is_own and belongs_to_input(file) and (self.path / file).exists():
                 self._require_ended(self._job_of(file), file)
-                origin = "another input" if is_other_input else "another version of semraft's method"
+                origin = "another input" if is_other_input else OTHER_METHOD
                 raise other_origin(self.path / file, origin, "out")
 
     def require_inputs_stay(self, inputs: Iterable[Path], belongs_to_input: Callable[[str], bool]) -> None:

@@ -172,7 +172,8 @@ class Publisher:
         progress = self.progress
         overlay = self.options.overlay
         if self.parts is not None:
-            self.parts.join([self.clip.start, *self._sources])
+            revision = self._description["settings"]["method_revision"]
+            self.parts.join([str(revision), self.clip.start, *self._sources])
         if source is not None:
             source.finish()
         sizes = dict(progress.table_bytes)

@@ -188,7 +188,7 @@ class OverlayParts(ExitStack):
     def join(self, sources: Sequence[str] = ()) -> None:
         """Copy all parts into the overlay's file at their frames' times, without encoding them again.
 
-        The file's seal lists `sources`, which are digests of the input.
+        The file's seal lists `sources`, which identify the method and the input.
         """
         if self.state.pictures:
             self._end_part()
