@@ -238,10 +238,10 @@ def car() -> None:
 
 
 def first_screen(report: Path) -> None:
-    """Take a screenshot of the opening of a report, down to the caption of its curves."""
+    """Take a screenshot of the opening of a report, down to the legends of its pictures."""
     with tempfile.TemporaryDirectory() as folder:
         flags = ["--headless", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"]
-        flags += [f"--user-data-dir={folder}", "--window-size=1280,816", f"--screenshot={folder}/screen.png"]
+        flags += [f"--user-data-dir={folder}", "--window-size=1280,796", f"--screenshot={folder}/screen.png"]
         flags += ["--no-sandbox"] if hasattr(os, "geteuid") and os.geteuid() == 0 else []
         subprocess.run(
             [shutil.which("chromium") or "chromium", *flags, report.resolve().as_uri()],
