@@ -87,7 +87,6 @@ class IterativeNetwork(NetworkWithHeads):
         self.correlation = correlation
         self.recompute = recompute
         self.validation_updates = self.architecture.validation_updates
-        self._has_checked_range = False  # Nothing reads this, but the keys of stored jobs include it.
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the matching features at 1/8 resolution of padded images in -1..1."""

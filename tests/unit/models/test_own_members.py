@@ -8,7 +8,6 @@ import torch
 from torch import nn
 
 import semraft
-from semraft.inference.identity.networks import identify_network
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model
 from semraft.plugins.registry import use_plugins
@@ -101,15 +100,3 @@ def test_a_raft_may_have_a_decoder_of_another_class_also_in_a_plugin():
     with use_plugins([plugin_of(ARCHITECTURES={"mine": with_own_decoder})]):
         loaded = load_model({"semraft": 1, "arch": "mine", "model": model.state_dict()})
     torch.testing.assert_close(loaded(*images, 1).segmentation1, expected)
-
-
-def test_the_key_of_a_job_lists_rafts_attributes_as_finished_jobs_have_them():
-    model = semraft.raft_tiny()
-    model.mine = 1
-    stored = (
-        "{'training': False, 'arch': 'tiny', 'batch_norm_is_frozen': False, 'validation_updates': 24, "
-        "'validation_precision': 'float32', 'has_validation_updates': False, 'validation_start': 'zero', "
-        "'validation_finish': 'none', 'levels': 3, 'radius': 3, 'unit_features': True, "
-        "'correlation': 'auto', 'recompute': 'nothing', '_has_checked_range': False, 'mine': 1, 'source': ''}"
-    )
-    assert identify_network(model).attributes[0] == stored

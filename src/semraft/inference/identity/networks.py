@@ -1,11 +1,10 @@
 """The identity of a network: its weights, its attributes and its code."""
 
 import inspect
-from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import torch
 
@@ -47,9 +46,7 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
     for module in network.modules():
         package = type(module).__module__.partition(".")[0]
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
-        if "_has_checked_range" in plain:  # The first prediction sets it, and the same model must resume.
-            plain["_has_checked_range"] = False
-        attributes.append(repr(_in_stored_order(plain) | {"training": False, "source": ""}))
+        attributes.append(repr(plain | {"training": False, "source": ""}))
         if package not in LIBRARIES:
             own_attributes.append(attributes[-1])
         with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
@@ -83,14 +80,3 @@ def has_included_weights(network: FlowNetwork) -> bool:
 def _fingerprint_included_weights() -> str:
     with torch.random.fork_rng(devices=[]), torch.device("cpu"):
         return fingerprint_of(load_model("").float())
-
-
-def _in_stored_order(attributes: Mapping[str, Any]) -> dict[str, Any]:
-    """Order the attributes of a RAFT as the keys of finished jobs have them. Others keep their order."""
-    set_last = ("correlation", "recompute", "_has_checked_range")
-    names = list(attributes)
-    if {"unit_features", *set_last} <= attributes.keys():
-        names = [name for name in names if name not in set_last]
-        after = names.index("unit_features") + 1
-        names[after:after] = set_last
-    return {name: attributes[name] for name in names}
