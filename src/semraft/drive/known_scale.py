@@ -29,8 +29,11 @@ def measured_travel(step: Step) -> Travel:
 
 
 def measured_motions(motions: list[ObjectMotion], camera: Camera) -> list[ObjectMotion]:
-    """Leave out the objects' distances and speeds unless the scale is known. A speed of 0 needs no scale."""
-    if camera.has_scale:
+    """Leave out the objects' distances and speeds unless the scale is known. A speed of 0 needs no scale.
+
+    A distance follows mostly from the object's size in the image, so it also needs the focal length itself.
+    """
+    if camera.has_scale and not camera.has_only_known_speed:
         return motions
     return [
         replace(motion, distance_m=None, speed_m_s=0.0 if motion.speed_m_s == 0 else None)

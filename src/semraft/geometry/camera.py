@@ -80,6 +80,12 @@ class Camera:
         return self.focal_certainty.source == "assumed" and self.measured_scale_std is None
 
     @property
+    def has_only_known_speed(self) -> bool:
+        """Whether a known speed has given the focal length times the height, but neither of the two."""
+        std = min(self.focal_certainty.std, self.height_certainty.std)
+        return self.measured_scale_std is not None and std > MAX_SCALE_STD
+
+    @property
     def is_pinhole(self) -> bool:
         """Whether the lens has no distortion."""
         return self.model != "equidistant" and not any(self.distortion)

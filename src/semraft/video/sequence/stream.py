@@ -28,7 +28,7 @@ from semraft.models.custom import as_network
 from semraft.sample import Image
 from semraft.storage.paths import PathName
 from semraft.system.notices import inform, warn
-from semraft.video.sequence.calibration.stated import describe_unknown_scale
+from semraft.video.sequence.calibration.stated import describe_missing_distances, describe_unknown_scale
 from semraft.video.sequence.feed.clock import Clock, to_stamp
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.options import (
@@ -213,6 +213,8 @@ class Stream:
         if not (self._frames or camera.has_scale) and self._feed.settings.finish == "rigid":
             report = inform if self._feed.options.camera_height is None else warn
             report(describe_unknown_scale(camera, other_remedy="pass the result of `calibrate` as camera"))
+        elif not self._frames and camera.has_only_known_speed:
+            inform(describe_missing_distances())
         previous_frame = self._latest
         self._latest = _Frame(image, instances, time_s)
         frame_number = self._frames - 1

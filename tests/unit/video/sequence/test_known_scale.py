@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import make_dataclass, replace
 
 import numpy as np
 import pytest
@@ -12,8 +13,10 @@ from semraft.data.files.pictures import read_image, write_image
 from semraft.data.frames import Cut
 from semraft.drive.camera.state import Step
 from semraft.drive.camera.travel import Travel
+from semraft.drive.camera_parameters.height import with_known_scale
 from semraft.drive.hints import Hints
-from semraft.drive.known_scale import measured_travel
+from semraft.drive.known_scale import measured_motions, measured_travel
+from semraft.drive.optics.camera_file import read_camera
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.table_rows import read_table
 from semraft.video.sequence.writers.captions import caption_pair
@@ -116,6 +119,7 @@ def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(
     assert speeds_km_h == pytest.approx([45] * 4, rel=0.1)
     printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", capsys.readouterr().out, re.MULTILINE)[1])
     assert printed_km_h == pytest.approx(np.mean(speeds_km_h), abs=0.51)
+    assert read_camera(tmp_path / "in_camera.yaml").has_scale
 
 
 @needs_real_data
@@ -162,3 +166,34 @@ def test_a_wide_angle_has_no_scale_if_the_frames_show_no_edges(tmp_path):
     with pytest.warns(semraft.SemraftWarning, match="fisheye .* intrinsics"):
         camera = semraft.calibrate(write_folder(tmp_path / "in", noise), field_of_view=130, camera_height=1.3)
     assert not camera.has_scale
+
+
+def test_objects_need_the_lens_or_the_height_in_addition_to_a_known_speed():
+    car = make_dataclass("Motion", ["distance_m", "speed_m_s"])(20.0, 5.0)
+    for stated, kept in (({}, None), ({"camera_height": 1.3}, 20), ({"field_of_view": 80}, 20)):
+        camera = with_known_scale(camera_for((40, 60), **stated), 1.5, 0.04)
+        assert measured_motions([car], camera)[0].distance_m == kept
+
+
+@needs_real_data
+@pytest.mark.extended
+@pytest.mark.parametrize("assumed_m", [0.9, 1.3])
+def test_cars_settle_how_a_known_speed_is_split_between_the_lens_and_the_height(tmp_path, assumed_m):
+    drive = REAL_DATA / "kitti_raw/2011_09_26/2011_09_26_drive_0009_sync"
+    stated = {"intrinsics": (721.5, 721.5, 609.6, 172.9), "camera_height": 1.65}
+    camera = replace(camera_for((375, 1242)), height_m=assumed_m)
+    distances_m = []
+    for options in (stated, {"camera": camera, "known_speed": (0.5, 38.5)}):
+        *_, last = semraft.predict_video(
+            semraft.load(),
+            drive / "image_02/data",
+            drive / "tracking_label_02_0001.txt",
+            fast=True,
+            cut=Cut(0, 10),
+            max_side=640,
+            **options,
+        )
+        cars = [motion for motion in last.objects if motion.is_labeled]
+        distances_m.append({car.id: car.distance_m or 0 for car in cars})
+    assert sum(map(bool, distances_m[0].values())) >= 3
+    assert distances_m[1] == pytest.approx(distances_m[0], rel=0.1)

@@ -13,7 +13,12 @@ from semraft.video.sequence.calibration.distortion_search import measure_distort
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars
-from semraft.video.sequence.calibration.stated import describe_stated, state_camera
+from semraft.video.sequence.calibration.stated import (
+    describe_missing_distances,
+    describe_stated,
+    state_camera,
+    with_height,
+)
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.options import StreamOptions
 
@@ -31,7 +36,7 @@ CAR_FRAMES = (6, 20)
 
 
 def is_calibrated(camera: Camera, sequence: range, options: StreamOptions, is_drive: bool) -> bool:
-    """Return whether a sequence with this camera calibrates itself. A camera file is used as it is."""
+    """Return whether a sequence with this camera calibrates itself. A camera file keeps its lens."""
     is_open = options.camera is None and camera.focal_certainty.source != "stated"
     return is_open and is_drive and len(sequence) >= MIN_PAIRS
 
@@ -56,10 +61,13 @@ def find_camera(
     footage = Footage.of(clip, sequence, beyond_cut=is_drive)
     if options.lens.may_be_fisheye:
         return settle_wide_lens(options, shape, [footage.widened(WARM_UP_PAIRS)], clip.name)
+    fixed = options.mask_for(shape.size)
+    if camera.has_only_known_speed and source is not None:
+        heights = measure_cars(camera, footage, source, CAR_FRAMES[1], fixed) if is_drive else []
+        return _with_height_of_cars(camera, heights, clip.name)
     if not is_drive or options.camera is not None or len(footage.available) == 1:
         return camera
 
-    fixed = options.mask_for(shape.size)
     if not is_calibrated(camera, sequence, options, is_drive):
         return measure_distortion(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
     effort = Effort(
@@ -75,7 +83,15 @@ def find_camera(
     frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
     if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:
         heights = measure_cars(camera, footage, source, frames, fixed)
-        if (measured := with_measured_height(camera, heights)) is not None:
-            camera = measured
-            inform(f"camera of {clip.name}, from the size of cars: {camera.describe()[2]}")
+        return _with_height_of_cars(camera, heights, clip.name)
+    return camera
+
+
+def _with_height_of_cars(camera: Camera, heights: list[tuple[float, float]], name: str) -> Camera:
+    """Give a camera the height that the result of `measure_cars` shows, if it shows one."""
+    if (measured := with_measured_height(camera, heights)) is not None:
+        inform(f"camera of {name}, from the size of cars: {measured.describe()[2]}")
+        camera = with_height(camera, measured.height_m, measured.height_certainty)
+    if camera.has_only_known_speed:
+        inform(describe_missing_distances())
     return camera

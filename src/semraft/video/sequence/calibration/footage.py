@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import accumulate, islice, pairwise
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -59,6 +60,12 @@ class Footage(NamedTuple):
         stop = min(max(self.chosen.stop, self.chosen.start + count), self.available.stop)
         start = max(min(self.chosen.start, stop - count), self.available.start)
         return self._replace(chosen=range(start, stop))
+
+    def frame_of(self, index: int) -> int | Path:
+        """Return the number or the file of a pair's first frame."""
+        if self.frame_pairs.video is None:
+            return self.frame_pairs.files[index][0]
+        return self.cut.first + index * self.cut.every
 
     def read_consecutive(self, start: int, count: int) -> Iterator[FramePair]:
         """Read at most `count` pairs from an index on, up to the next gap."""

@@ -47,10 +47,11 @@ def measure_cars(
     if state is None or state.mounting.fault is not None:
         return []
     down = ground_axes(CameraMotion(np.eye(3), np.eye(3), -state.heading.direction), state.tilt)[:, 2]
-    indices = np.unique(np.linspace(chosen.start, chosen.stop - 1, frames).round().astype(int)).tolist()
+    labeled = [index for index in chosen if footage.frame_of(index) not in source.skipped]
+    indices = [labeled[round(at)] for at in np.linspace(0, len(labeled) - 1, min(frames, len(labeled)))]
     heights = []
     for pair in chain.from_iterable(footage.read_pairs(index, 1) for index in indices):
-        if pair.source in source.skipped or pair.image1.shape[:2] != camera.size:
+        if pair.image1.shape[:2] != camera.size:
             continue
         objects = pinhole.rectify_objects(source.instances(pair.source, pair.image1))
         hidden = resize_mask(state.parts.fixed, objects.ids.shape)

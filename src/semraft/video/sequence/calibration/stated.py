@@ -8,7 +8,7 @@ from semraft.drive.optics.frames import (
     FrameShape,
     scale_camera,
 )
-from semraft.geometry.camera import MAX_SCALE_STD, STATED, Camera, scale_focal_length
+from semraft.geometry.camera import MAX_SCALE_STD, STATED, Camera, Certainty, scale_focal_length
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.options import StreamOptions
 
@@ -29,7 +29,7 @@ def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = 
     camera = of_kitti or options.lens.for_frames(shape)
     if options.camera_height is None:
         return camera
-    return _with_height(camera, options.camera_height)
+    return with_height(camera, options.camera_height, STATED)
 
 
 def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
@@ -45,16 +45,16 @@ def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
     return camera
 
 
-def _with_height(camera: Camera, height_m: float) -> Camera:
+def with_height(camera: Camera, height_m: float, certainty: Certainty) -> Camera:
     """Set the height. If a known speed has determined the scale, adjust the focal length to keep it."""
     scale_std = None
-    if camera.measured_scale_std is not None and camera.focal_certainty.source == "assumed":
+    if camera.measured_scale_std is not None and camera.focal_certainty.std > MAX_SCALE_STD:
         camera = scale_focal_length(camera, camera.height_m / height_m)
         scale_std = camera.measured_scale_std
     return replace(
         camera,
         height_m=height_m,
-        height_certainty=STATED,
+        height_certainty=certainty,
         measured_scale_std=scale_std,
     )
 
@@ -104,6 +104,14 @@ def describe_unknown_scale(
     return (
         f"{effect}, because {explain_unknown_scale(camera)}: for meters, state {' and '.join(missing)}, "
         f"or {other_remedy}"
+    )
+
+
+def describe_missing_distances() -> str:
+    """Return the line that says how a camera with only a known speed gets the distances of objects."""
+    return (
+        "the distances and speeds of objects are left empty, because they need the camera's height in "
+        f"addition to a known speed: state {option('camera_height')}"
     )
 
 

@@ -18,7 +18,7 @@ WITH_METERS = ONLY_METERS | {"pairs", "objects", "report"}
 
 
 def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOptions) -> JobOptions:
-    """Replace the known speed and the camera's options by the camera that they give on the first input."""
+    """Replace the camera's options by the camera that they and the known speed give on the first input."""
     if options.known_speed is None:
         return options
     clip = Clip(paths, options, name)
@@ -28,7 +28,7 @@ def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOpt
     check_known_speed(options.known_speed, footage, paths[0])
     camera = find_camera(clip, first, options, is_drive=True)
     camera = apply_known_speed(camera, footage, options.known_speed, options.mask_for(first.image1.shape[:2]))
-    unstated = dict.fromkeys(("known_speed", "intrinsics", "field_of_view", "fisheye", "camera_height"))
+    unstated = dict.fromkeys(("intrinsics", "field_of_view", "fisheye", "camera_height"))
     return replace(options, camera=camera, **unstated)  # type: ignore[arg-type]
 
 

@@ -212,11 +212,10 @@ class Publisher:
             self.workspace.clear()
 
     def _save_camera(self, folder: JobFolder, task: Task) -> None:
-        """Write the camera of a sequence that has calibrated itself, with the sequence's first pair."""
+        """Write a camera that was measured or scaled to a known speed, with its sequence's first pair."""
         sequence = self.clip.sequence_of(task.pair)
-        if sequence.start != self.progress.sequence and is_calibrated(
-            task.seen.pinhole.camera, sequence, self.options, self._is_drive
-        ):
+        is_measured = is_calibrated(task.seen.pinhole.camera, sequence, self.options, self._is_drive)
+        if sequence.start != self.progress.sequence and (is_measured or self.options.known_speed):
             name = self.clip.name if len(self.clip.sequences) == 1 else task.pair.name
             file = f"{name}_camera.yaml"
             path = folder.path / file
