@@ -46,7 +46,7 @@ from semraft.data.frames import Cut
 from semraft.drive.optics.camera_file import read_camera, write_camera
 from semraft.geometry.sizes import resize, scaling
 from semraft.sample import Image
-from semraft.video.sequence.jobs import job
+from semraft.video.sequence.jobs import pipeline
 
 WHEELBASE_M, STEERING_RATIO = 2.85, 14.8
 """The car that recorded `hills`."""
@@ -84,7 +84,7 @@ def collect_notices() -> Iterator[list[str]]:
 def predict(source: Path, work: Path, formats: Sequence[str] = (), **options: object) -> Result:
     """Run a job, and measure the CPU time of its calibration, which includes the decoding."""
     out = Path(tempfile.mkdtemp(dir=work))
-    find_camera = job.find_camera
+    find_camera = pipeline.find_camera
     spent_s = []
 
     def timed(*arguments: object) -> semraft.Camera:
@@ -95,7 +95,7 @@ def predict(source: Path, work: Path, formats: Sequence[str] = (), **options: ob
 
     model = semraft.load()
     start_s = time.process_time()
-    with patch.object(job, "find_camera", timed), collect_notices() as notices:
+    with patch.object(pipeline, "find_camera", timed), collect_notices() as notices:
         semraft.predict_files(
             model, source, out, formats=["pairs", *formats], fast=True, workers=1, **options
         )

@@ -16,7 +16,7 @@ from semraft.drive.optics.camera_file import read_camera, write_camera
 from semraft.drive.optics.pinhole import Pinhole
 from semraft.drive.optics.rectification import Rectifier
 from semraft.geometry.camera import STATED, Certainty
-from semraft.video.sequence.jobs import job
+from semraft.video.sequence.jobs import pipeline
 from semraft.video.sequence.jobs.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
@@ -115,7 +115,7 @@ def test_a_job_calibrates_itself_once_and_its_file_gives_the_same_speeds(tmp_pat
         patched.setattr(Publisher, "publish", stop)
         assert run([*command, str(tmp_path / "own"), "--camera-height", str(height_m)]) == 1
     with monkeypatch.context() as patched:
-        patched.delattr(job, "find_camera")
+        patched.delattr(pipeline, "find_camera")
         assert run([*command, str(tmp_path / "own"), "--camera-height", str(height_m)]) == 0
     camera = read_camera(tmp_path / "own/in_camera.yaml")
     assert camera.focal_certainty.source == "measured"
