@@ -135,9 +135,10 @@ def test_a_known_speed_of_a_real_drive_serves_another_range(tmp_path):
 
 @pytest.mark.extended
 def test_the_color_images_of_a_sequence_share_one_recorded_scale(frames, tmp_path):
-    assert predict(frames, tmp_path, "--formats npy color --frames 0 3") == 0
+    for selected in ("0 3", "3 5"):
+        assert predict(frames, tmp_path, f"--formats npy color --frames {selected}") == 0
     scale_px = json.loads((tmp_path / "in_settings.json").read_text("utf-8"))["color_scale_px"]
-    for number in range(3):
+    for number in range(5):
         expected = semraft.flow_to_image(np.load(tmp_path / f"f{number}.npy"), max_px=scale_px)
         np.testing.assert_array_equal(read_image(tmp_path / f"f{number}_flow.png"), expected)
 

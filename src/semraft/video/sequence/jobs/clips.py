@@ -4,6 +4,7 @@ import re
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property
 from itertools import accumulate, chain, islice, pairwise
@@ -202,9 +203,18 @@ class Clip:
 
     @cached_property
     def color_scale_px(self) -> float:
-        """The flow that has the full color, which is chosen from the classical flow of some pairs."""
-        places = np.unique(np.linspace(0, self.frame_pairs.count - 1, SCALE_PAIRS).astype(int)).tolist()
-        pairs = (pair for at in places for pair in pairs_at(self.frame_pairs, self.cut, at))
+        """The flow that has the full color, which is chosen from the classical flow of some pairs.
+
+        They are spread over the whole input, so that all its ranges get the same colors.
+        """
+        cut = Cut(0, None, self.cut.every)
+        if (video := self.frame_pairs.video) is None:
+            whole = self.whole_folder
+        else:
+            frames = len(range(0, video.frames, cut.every))
+            whole = replace(self.frame_pairs, frames=frames, count=frames - 1)
+        places = np.unique(np.linspace(0, whole.count - 1, SCALE_PAIRS).astype(int)).tolist()
+        pairs = (pair for at in places for pair in pairs_at(whole, cut, at))
         flows = []
         for pair in pairs:
             if not is_scene_change(pair.image1, pair.image2):
