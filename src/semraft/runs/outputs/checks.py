@@ -18,9 +18,12 @@ LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""
 FILE_SUFFIXES = (
     *(".mp4", ".avi", ".webm", ".mov", ".mkv", ".gif", ".png", ".jpg", ".jpeg"),
-    *(".flo", ".pfm", ".npy", ".npz", ".csv", ".json", ".html", ".yaml", ".pt", ".pth"),
+    *(".flo", ".pfm", ".npy", ".npz", ".csv", ".html", ".pt", ".pth"),
 )
-"""A name with one of these endings means a file, so no output folder gets it."""
+"""A name with one of these endings means a file, so no output folder gets it.
+
+JSON and YAML are not listed, because a script may name its folders after such inputs.
+"""
 
 
 def require_writable(
