@@ -6,6 +6,7 @@ import torch
 from jaxtyping import Float32
 from torch.nn import functional as F
 
+from semraft.config.run import DECODERS
 from semraft.drive.scene.picture.bars import find_picture
 from semraft.geometry.sizes import interpolate, reduced_size, shrink
 from semraft.inference.network import padding_of, predicting
@@ -35,12 +36,17 @@ def has_occlusion_head(network: FlowNetwork) -> bool:
 
 
 def require_decoder(network: FlowNetwork, purpose: str) -> None:
-    """Raise a ValueError that starts with `purpose` if a network has no decoder."""
+    """Raise a ValueError that starts with `purpose` if a network has no trained decoder."""
     if not has_decoder(network):
         source = f" ({network.source})" if network.source else ""
         raise ValueError(
             f"{purpose} needs a segmentation decoder, which the network{source} does not have: "
             f"train one with {option('model.heads', 'segmentation')}, or use `semraft label` instead"
+        )
+    if not set(network.untrained_heads).isdisjoint(DECODERS):
+        raise ValueError(
+            f"{purpose} needs a trained decoder, but this one has random weights: use a checkpoint that was "
+            "trained with the decoder's loss"
         )
 
 

@@ -11,7 +11,6 @@ from torch.nn import functional as F
 from semraft.ops import warp as warping
 from semraft.ops.bounds import in_frame
 from semraft.ops.color import UNKNOWN_FLOW_PX, flow_to_color
-from semraft.system.notices import warn
 
 MAX_FEW_VALUES = 32
 """A channel with at most this many values is a map of ids."""
@@ -221,12 +220,7 @@ def _holds_ids(images: Tensor) -> bool:
     count = len(torch.unique(values))
     if count > MAX_FEW_VALUES:
         return not is_blurred and bool(changes <= (1 - MIN_FLAT_FRAC) * steps.numel())
-    if is_blurred and (steps.abs() == 1).count_nonzero() > changes / 2:
-        warn(
-            f"warp takes the image for labels, because it has only {count} values: pass mode='bilinear' if "
-            "it is a dark frame, and otherwise mode='nearest'"
-        )
-    return True
+    return True  # A dark frame has so few levels too, but the nearest of them is nearly its interpolation.
 
 
 def _warp_nearest(images: Tensor, flows: Tensor) -> tuple[Tensor, Tensor]:

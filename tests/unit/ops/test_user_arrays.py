@@ -80,10 +80,11 @@ def test_many_ids_and_a_sparse_depth_are_not_mixed(rng):
         np.testing.assert_array_equal(warp_half_a_pixel(image), image[:, 1:])
 
 
-def test_a_frame_with_few_levels_is_reported_as_labels():
+@pytest.mark.filterwarnings("error")
+def test_a_frame_with_few_levels_is_warped_to_within_a_level():
     gray = night_frame(12)
-    with pytest.warns(semraft.SemraftWarning, match="mode='bilinear'"):
-        np.testing.assert_array_equal(warp_half_a_pixel(gray), gray[:, 1:])
+    halfway = (gray[:, :-1].astype(float) + gray[:, 1:]) / 2
+    assert np.abs(warp_half_a_pixel(gray) - halfway).mean() < 0.5
 
 
 @pytest.mark.parametrize("mode", ["bilinear", "nearest"])

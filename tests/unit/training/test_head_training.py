@@ -123,7 +123,9 @@ def test_an_untrained_head_is_reported_in_training_and_when_it_is_loaded(tmp_pat
     with pytest.warns(UserWarning, match="segmentation keeps its random weights"):
         run = train(config, tmp_path / "run")
     with pytest.warns(UserWarning, match="segmentation .* untrained"):
-        semraft.load(run)
+        network = semraft.load(run)
+    with pytest.raises(ValueError, match="segment needs a trained decoder"):
+        semraft.segment(network, torch.zeros(3, 64, 64, dtype=torch.uint8))
 
 
 def test_the_temporal_loss_on_a_new_decoder_is_reported():

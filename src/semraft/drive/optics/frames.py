@@ -21,6 +21,8 @@ MAX_OFF_CENTER_FRAC = 0.12
 """A principal point that is farther from the center, in widths, is probably meant for another size."""
 MIN_SIZE_RATIO = 1.15
 """The same holds if both coordinates differ from the center's by a common factor above this value."""
+CERTAIN_SIZE_RATIO = 1.3
+"""No lens is decentered by this factor, and the usual sizes of a video differ by at least as much."""
 
 
 class FrameShape(NamedTuple):
@@ -100,7 +102,7 @@ def check_stated_size(camera: Camera, name: str) -> None:
     """Check a file's matrix against the file's own size. The frames may have been cropped on any side."""
     x, y = _locate_principal_point(camera)
     remedy = "state the size that the matrix is for, and any cropping as roi"
-    if not (0 < x < 1 and 0 < y < 1):
+    if not (0 < x < 1 and 0 < y < 1) or _seems_scaled(x, y, CERTAIN_SIZE_RATIO):
         raise ValueError(f"{_describe_principal_point(camera)}: {remedy}")
     if _seems_scaled(x, y):
         warn(f"{name}: {_describe_principal_point(camera)}: unless they were cropped, {remedy}")
@@ -111,9 +113,8 @@ def _locate_principal_point(camera: Camera) -> np.ndarray:
     return np.asarray((camera.intrinsics[:2, 2] + 0.5) / required(camera.size)[::-1])
 
 
-def _seems_scaled(x: float, y: float) -> bool:
-    limit = np.log(MIN_SIZE_RATIO)
-    return bool(abs(np.log(2 * x)) >= limit and abs(np.log(x / y)) <= limit)
+def _seems_scaled(x: float, y: float, ratio: float = MIN_SIZE_RATIO) -> bool:
+    return bool(abs(np.log(2 * x)) >= np.log(ratio) and abs(np.log(x / y)) <= np.log(MIN_SIZE_RATIO))
 
 
 def _describe_principal_point(camera: Camera) -> str:

@@ -241,7 +241,8 @@ class Stream:
             self._lens.restart()
         # The warnings come last, because a caller may have turned them into errors.
         feed.note_observation(seen)
-        if not (is_stamped or seen.motion.is_repeated) and pair.has_geometry:
+        wants_seconds = first.time_s is not None or seen.pinhole.camera.has_scale
+        if wants_seconds and not (is_stamped or seen.motion.is_repeated) and pair.has_geometry:
             self._clock.explain(first.time_s, second.time_s, duration_s)
         return self._results.build(frame_number, StepResult(seen, estimate, motions))
 

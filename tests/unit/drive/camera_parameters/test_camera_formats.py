@@ -109,7 +109,7 @@ def test_an_off_center_roi_is_cropped_before_it_is_binned(tmp_path):
 @pytest.mark.parametrize(
     ("text", "named"),
     [
-        (message(1280, 720, binning_x=2, binning_y=2), r"principal point \(322, 178\).*1280x720"),
+        (message(768, 432), r"principal point \(322, 178\).*768x432"),
         (message(roi=[3, 5, 600, 340]), "not read: roi"),
         (message(resolution=[1280, 720]), "not read: resolution"),
         (message(resolution="720p"), "not read: resolution"),
@@ -161,6 +161,7 @@ REJECTED = {
     "contradicts": KALIBR.replace("pinhole", "fisheye").encode(),
     "roi .* 640x360": message(roi=roi(100, 0, 640, 360)).encode(),
     "principal point": message(320, 180).encode(),
+    "1280x720 pixels: state the size": message(1280, 720, binning_x=2, binning_y=2).encode(),
     "aliases": f"{ALIASES}camera_matrix: *a40".encode(),
     "nested": b"camera_matrix: &a [*a]",
     "M1, M2": opencv(M1=K, M2=K).encode(),

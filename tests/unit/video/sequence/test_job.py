@@ -396,7 +396,7 @@ def test_one_corrupt_video_does_not_stop_the_others(tmp_path):
     ]
 
 
-def test_a_second_track_is_reported_and_can_be_selected(tmp_path):
+def test_a_second_track_is_reported_and_can_be_selected(tmp_path, caplog):
     with av.open(str(tmp_path / "two.mkv"), "w") as container:
         streams = [container.add_stream("ffv1", 10) for _ in range(2)]
         for stream, width in zip(streams, (96, 80), strict=True):
@@ -406,8 +406,9 @@ def test_a_second_track_is_reported_and_can_be_selected(tmp_path):
                 image = np.ascontiguousarray(frame(number)[:, : stream.codec_context.width])
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
     arguments = Shift(), tmp_path / "two.mkv", tmp_path / "out"
-    with pytest.warns(SemraftWarning, match="2 video tracks"):
+    with caplog.at_level("INFO", "semraft"):
         predict_plain(*arguments, formats=["npy"])
+    assert "2 video tracks" in caplog.text
     with pytest.raises(ValueError, match="another input"):
         predict_plain(*arguments, formats=["npy"], track=1)
     for track, width in enumerate((96, 80)):
@@ -434,10 +435,16 @@ def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, end
     assert sorted(path.name for path in tmp_path.iterdir()) == [path.name, "wide.mp4"]
 
 
-def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, monkeypatch):
+def test_formats_without_a_folder_are_refused(pan, tmp_path):
+    with pytest.raises(ValueError, match=r"formats .* add out"):
+        semraft.predict_files(Shift(), pan, overlay=tmp_path / "flow.mp4", formats=["npy"])
+
+
+def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(feed, "LARGE_PIXELS", 1000)
-    with pytest.warns(SemraftWarning, match="max_side"):
+    with caplog.at_level("INFO", "semraft"):
         predict_plain(Shift(), pan, tmp_path / "out", formats=["npy"])
+    assert "max_side" in caplog.text
     large = write_folder(tmp_path / "large", [cv2.resize(frame(n), None, fx=2, fy=2) for n in range(2)])
     predict_plain(Shift(1.0), large, tmp_path / "out", formats=["npy"], max_side=96)
     np.testing.assert_allclose(np.load(tmp_path / "out" / "f0.npy"), np.full((128, 192, 2), 2), atol=1e-5)

@@ -80,6 +80,15 @@ def test_a_stream_with_a_height_asks_for_the_lens():
         semraft.Stream(semraft.load(), camera_height=1.3).push(drive_pairs()[0].sample.image1)
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("camera", [{}, STATED])
+def test_a_stream_asks_for_the_frame_rate_only_if_it_could_give_speeds(camera, recwarn):
+    stream = semraft.Stream(semraft.load(), fast=True, **camera)
+    for pair in drive_pairs()[:2]:
+        stream.push(pair.sample.image1)
+    assert any("frames_per_s" in str(warning.message) for warning in recwarn) == bool(camera)
+
+
 @pytest.fixture(scope="module")
 def frames(tmp_path_factory):
     """A drive at 36 km/h."""

@@ -113,6 +113,8 @@ def test_late_refinements_that_undo_earlier_ones_are_found(rng: np.random.Genera
         assert undone.best == 2
         assert undone.best_residual < undone.last_residual
         assert undone_refinements(frames, flows[:3]) is None
+    faint = FramePair("a", pair.image1 // 160, pair.image2 // 160)
+    assert undone_refinements(faint, flows) is None
 
 
 def test_pixels_without_a_way_back_are_not_trusted(rng: np.random.Generator) -> None:

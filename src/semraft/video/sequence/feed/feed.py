@@ -29,7 +29,7 @@ from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Image, required
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, option
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.feed.classes import ClassFollower, ClassTask, FrameClasses
 from semraft.video.sequence.feed.labels import LabelFollower
@@ -113,7 +113,7 @@ class Feed:
         self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
         height, width = camera.size
         if height * width > LARGE_PIXELS and self.options.max_side is None:
-            warn(
+            inform(
                 f"frames of {width}x{height} pixels (width x height) take much time and memory: "
                 f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
             )

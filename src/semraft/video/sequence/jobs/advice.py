@@ -6,7 +6,7 @@ from semraft.config.label_models import warn_of_unused
 from semraft.inference.objects import InputFrames
 from semraft.inference.objects.readers.file_source import require_separate_labels
 from semraft.inference.settings import Settings
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, option
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.lengths import read_length
 from semraft.video.sequence.scheduling.recordings import Recording
@@ -23,8 +23,6 @@ def advise(recordings: Sequence[Recording], options: JobOptions, settings: Setti
     if is_drive and shows_traffic and not options.objects:
         remedy = option("objects", "detect")
         inform(f"without labels, traffic that drives along the road is mostly missed: add {remedy}")
-    if options.formats and options.out is None:
-        warn(f"{option('formats')} writes no files without {option('out')}")
     warn_of_unused(options.object_options, options.objects, is_tracked=not options.independent)
     if options.objects and len(recordings) > 1:
         inputs = [_list_frames(recording, options) for recording in recordings]

@@ -77,7 +77,7 @@ class Clip:
         if video is not None:
             video.name = self.name
             if video.tracks > 1 and options.track is None:
-                warn(
+                inform(
                     f"{video.path} has {video.tracks} video tracks, and track {video.track} is used: "
                     f"{option('track')} selects another, counted from 0"
                 )

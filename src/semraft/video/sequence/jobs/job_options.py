@@ -90,6 +90,8 @@ class JobOptions(StreamOptions):
 
     def resolve_outputs(self, network: FlowNetwork) -> Settings:
         """Return the settings of each pair, or raise a ValueError if they cannot give the outputs."""
+        if self.out is None and self.formats:
+            raise ValueError(f"{option('formats')} needs a folder for its files: add {option('out')} DIR")
         if self.out is None and self.overlay is None:
             raise ValueError(
                 f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"

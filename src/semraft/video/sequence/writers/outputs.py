@@ -35,6 +35,8 @@ from semraft.video.sequence.writers.panels import draw_class_overlay
 
 UNDONE_RESIDUAL = 1.05
 """Minimum ratio of the last iteration's residual to an earlier residual for a warning."""
+UNDONE_LEVELS = 0.5
+"""Minimum difference of these residuals. On compressed video, a healthy network loses up to 0.2 levels."""
 UNDONE_PX = 0.5
 """Minimum mean change of the flow since the better, earlier iteration for a warning."""
 _BLUR_PX = 15
@@ -220,6 +222,7 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
             continue
         here = float(difference[both].mean())
         last = float(last_difference[both].mean())
-        if last > UNDONE_RESIDUAL * here and (best is None or here < best.best_residual):
+        is_worse = last > max(UNDONE_RESIDUAL * here, here + UNDONE_LEVELS)
+        if is_worse and (best is None or here < best.best_residual):
             best = Undone(number, here, last)
     return best
