@@ -1,4 +1,4 @@
-"""Time SEA-RAFT S in turn with ptlflow 0.4.2, which must be installed, for benchmarks/timing/README.md.
+"""Time SEA-RAFT S in turn with ptlflow 0.4.2, which must be installed, for benchmarks/results/weights.md.
 
     python -m benchmarks.timing.sea_raft --data FOLDER
 
