@@ -19,7 +19,7 @@ def continued_losses(folder, command):
         return readings.read_losses(folder)
 
 
-def record(name, *, runs=(), weights=(), datasets=(), studies=(), jobs=(), cameras=(), plugins=()):
+def record(name, *, runs, weights, datasets, studies, jobs, adaptations, labels, cameras, plugins):
     """Store the working directory as the fixture `name`, together with this release's readings.
 
     Args:
@@ -29,12 +29,14 @@ def record(name, *, runs=(), weights=(), datasets=(), studies=(), jobs=(), camer
         datasets: The name, the root and the split of each dataset.
         studies: Maps each study to the command that continues it.
         jobs: Maps each finished prediction job to its command.
+        adaptations: Maps each folder of `adapt` to its command.
+        labels: Maps each folder of `label` to its input.
         cameras: Maps each camera file to the `Camera` that it holds.
         plugins: The plugins that the weights and the datasets need.
     """
     states = {folder: readings.read_states(folder) for folder in studies}
     shrink_checkpoints(Path())
-    commands = {folder: f"train --resume {folder} {options}" for folder, options in dict(runs).items()}
+    commands = {folder: f"train --resume {folder} {options}" for folder, options in runs.items()}
     files = [*(f"{folder}/checkpoints/last.pt" for folder in commands), *weights]
     expected = {
         "plugins": plugins,
@@ -45,11 +47,12 @@ def record(name, *, runs=(), weights=(), datasets=(), studies=(), jobs=(), camer
         "weights": {file: readings.read_predictions(file, plugins) for file in files},
         "datasets": {" ".join(place): readings.read_dataset(*place, plugins) for place in datasets},
         "studies": {
-            folder: {"command": command, "states": states[folder]}
-            for folder, command in dict(studies).items()
+            folder: {"command": command, "states": states[folder]} for folder, command in studies.items()
         },
-        "jobs": dict(jobs),
-        "cameras": {file: readings.read_camera_values(camera) for file, camera in dict(cameras).items()},
+        "jobs": jobs,
+        "adaptations": adaptations,
+        "labels": labels,
+        "cameras": {file: readings.read_camera_values(camera) for file, camera in cameras.items()},
     }
     (FIXTURES / f"{name}.json").write_text(json.dumps(expected) + "\n", "utf-8")
     pack(Path(), name)

@@ -6,6 +6,7 @@ from pathlib import Path
 from statistics import mean
 
 import pytest
+import torch
 from packaging.version import Version
 
 import semraft
@@ -15,7 +16,7 @@ from tests.e2e import commands
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases import readings
 from tests.releases.archives import FIXTURES, unpack
-from tests.small_runs import run
+from tests.small_runs import run, small_adaptation
 
 READINGS = {file.stem: json.loads(file.read_text("utf-8")) for file in sorted(FIXTURES.glob("*.json"))}
 LAST_RELEASE = max(READINGS, key=lambda name: Version(name.partition("-")[0]))
@@ -30,7 +31,7 @@ pytestmark = [
 
 def releases_with(kind):
     """Run a test in a copy of each fixture that holds one kind of files."""
-    names = [name for name, expected in READINGS.items() if expected[kind]]
+    names = [name for name, expected in READINGS.items() if expected.get(kind)]
     return pytest.mark.parametrize("expected", names, indirect=True)
 
 
@@ -141,6 +142,28 @@ def test_a_finished_job_is_not_overwritten(expected):
         done = commands.semraft(*command.split(), check=False)
         assert contents(folder, "[!.]*") == before
         assert "--restart" in done.stderr
+
+
+@releases_with("adaptations")
+def test_an_adaptation_finishes_on_its_stored_targets(expected):
+    torch.save(semraft.raft_small().state_dict(), "other.pt")
+    for folder, command in expected["adaptations"].items():
+        targets = contents(folder, "targets/**/*")
+        with small_adaptation():
+            refused = commands.semraft(*command.split(), "--weights", "other.pt", check=False)
+            assert "other weights" in refused.stderr
+            run(command)
+        assert {file: file.read_bytes() for file in targets} == targets
+        assert readings.read_log(folder)[-1]["step"] == 2
+        assert Path(folder, "checkpoints/last.pt").exists()
+
+
+@releases_with("labels")
+def test_a_folder_of_labels_gives_its_objects(expected):
+    for folder, frames in expected["labels"].items():
+        run(f"predict {frames} --objects {folder} --out objects --formats objects --fast --workers 1")
+        (table,) = Path("objects").glob("*_objects.csv")
+        assert "car" in {row["class"] for row in rows_of(table)}
 
 
 @releases_with("cameras")

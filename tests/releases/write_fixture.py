@@ -30,6 +30,7 @@ ARCHITECTURES = {"mine": semraft.raft_tiny}
 TERMS = {"length": semraft.Term(values=lambda inputs: inputs.prediction.flow.abs().mean())}
 """
 STUDY = "study run mine.py --out study"
+ADAPTATION = "adapt drive.mp4 --out adapted --objects labels --steps 2 --device cpu"
 JOB = (
     "predict drive.mp4 --out job --objects labels --camera camera.yaml --fast --workers 1 "
     "--formats npy objects pairs trajectory depth report"
@@ -93,7 +94,7 @@ def write_drive():
     camera = semraft.calibrate("drive.mp4", "camera.yaml", field_of_view=90)
     run(JOB)
     with small_adaptation():
-        run_and_stop("adapt drive.mp4 --out adapted --objects labels --steps 2 --device cpu")
+        run_and_stop(ADAPTATION)
     return camera
 
 
@@ -113,6 +114,8 @@ def main():
             datasets=[*datasets, ("files", "adapted/targets", "train")],
             studies={"study": STUDY},
             jobs={"job": JOB},
+            adaptations={"adapted": ADAPTATION},
+            labels={"labels": "drive.mp4"},
             cameras={"camera.yaml": camera},
             plugins=["parts.py"],
         )
