@@ -18,12 +18,14 @@ from semraft.drive.optics.camera_syntax import (
 from semraft.drive.optics.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_stated_size
 from semraft.geometry.camera import (
     ASSUMED_DISTORTION,
+    MAX_SCALE_STD,
     STATED,
     Camera,
     Certainty,
     LensModel,
     Source,
     scale_distortion,
+    scale_focal_length,
 )
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import scaling
@@ -271,6 +273,12 @@ def _with_certainties(camera: Camera, notes: object, path: Path) -> Camera:
                 )
     scale = noted("scale", focal_px * camera.height_m)
     focal = noted("focal_length", focal_px)
+    if scale is None and focal and focal.std > MAX_SCALE_STD and isinstance(notes.get("height"), dict):
+        # A corrected height keeps the scale of a known speed, and thereby settles the focal length.
+        noted_m = float(read_numbers(notes["height"], "value", 1)[0])
+        if scale := noted("scale", focal_px * noted_m):
+            camera = replace(camera, focal_certainty=focal, distortion_certainty=distortion)
+            camera = scale_focal_length(camera, noted_m / camera.height_m)
     return replace(
         camera,
         focal_certainty=focal or STATED,

@@ -97,7 +97,8 @@ def test_a_file_keeps_what_is_assumed_until_the_user_edits_it(tmp_path):
 
     edited = read(tmp_path, format_camera(camera).replace(f"_m: {camera.height_m}", "_m: 2.1"))
     assert (edited.height_m, edited.height_certainty.source) == (2.1, "stated")
-    assert (edited.scale_std, edited.has_assumed_lens) == (0.3, True)
+    assert (edited.scale_std, edited.has_only_known_speed) == (0.04, False)
+    assert edited.intrinsics[0, 0] * 2.1 == pytest.approx(camera.intrinsics[0, 0] * camera.height_m)
 
 
 def test_a_stated_height_keeps_the_scale_of_a_known_speed():
