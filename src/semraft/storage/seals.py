@@ -55,9 +55,9 @@ def seal_bytes(content: bytes) -> bytes:
     return file.getvalue()
 
 
-def seal_text(text: str, kind: Kind, suffix: str) -> str:
+def seal_text(text: str, kind: Kind, suffix: str, *sources: str) -> str:
     """End a text with a seal. `suffix` selects the syntax of the comment."""
-    comment = _COMMENTS.get(suffix.lower(), "\n<!-- {} -->\n").format(blank_seal(kind))
+    comment = _COMMENTS.get(suffix.lower(), "\n<!-- {} -->\n").format(blank_seal(kind, *sources))
     return seal_bytes((text + comment).encode()).decode()
 
 

@@ -347,6 +347,6 @@ def format_camera(camera: Camera) -> str:
     return comments + str(yaml.safe_dump(entries, sort_keys=False, default_flow_style=None, width=200))
 
 
-def write_camera(path: Path, camera: Camera) -> None:
-    """Write a camera file atomically."""
-    write_text(path, seal_text(format_camera(camera), "camera", ".yaml"))
+def write_camera(path: Path, camera: Camera, *sources: str) -> None:
+    """Write a camera file atomically. `sources` are the digests of the inputs that it was measured on."""
+    write_text(path, seal_text(format_camera(camera), "camera", ".yaml", *sources))

@@ -170,6 +170,18 @@ def test_predict_prints_the_camera_that_it_has_read(tmp_path, capsys):
         assert value in line
 
 
+def test_the_file_of_one_camera_survives_the_calibration_of_another(tmp_path):
+    front, rear = (write_folder(tmp_path / str(index), drive_frames(index)) for index in (0, 1))
+    file = tmp_path / "camera.yaml"
+    semraft.calibrate(front, file, field_of_view=70, camera_height=1.2)
+    semraft.calibrate(front, file, field_of_view=70, camera_height=1.3, cut=Cut(2, 5))
+    with pytest.raises(ValueError, match="another input"):
+        semraft.calibrate(rear, file, field_of_view=90, camera_height=0.9)
+    assert read_camera(file).height_m == 1.3
+    semraft.calibrate(rear, file, camera=file, camera_height=1.4)
+    assert read_camera(file).height_m == 1.4
+
+
 def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     folder = write_folder(tmp_path / "in", film("hill")[1][:2])
     file = tmp_path / "camera.yaml"

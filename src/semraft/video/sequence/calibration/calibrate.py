@@ -1,6 +1,7 @@
 """The implementation of `semraft calibrate`, which measures a camera on its own drives."""
 
 import math
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -17,7 +18,9 @@ from semraft.drive.optics.frames import FrameShape, scale_camera
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import open_objects
 from semraft.runs.outputs.checks import require_writable
-from semraft.storage.paths import PathName, expand_home, user_path, user_paths
+from semraft.storage.hashes import digest_files
+from semraft.storage.paths import PathName, expand_home, is_same_path, user_path, user_paths
+from semraft.storage.seals import read_seal
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
 from semraft.video.sequence.calibration.footage import Footage
@@ -89,7 +92,7 @@ def calibrate(
 
     Raises:
         ValueError: An input or an option is invalid, the inputs have different aspect ratios, or `out`
-            is a file that semraft did not write.
+            is a file that semraft did not write, or that it has measured on other inputs.
 
     Examples:
         >>> import cv2
@@ -118,6 +121,9 @@ def calibrate(
     if out is not None:
         _check_output(user_path(out))
     sequences = _open_inputs(paths, options, needs_first=known_speed is not None)
+    sources = list(dict.fromkeys(_identify(sequence.clip) for sequence in sequences))
+    if out is not None:
+        _require_same_input(user_path(out), sources, camera)
     calibration = state_camera(options, sequences[0].shape, sequences[0].file)
     for sequence in sequences:
         _scale_to(calibration, sequence)
@@ -148,7 +154,7 @@ def calibrate(
     if not calibration.has_scale:
         warn(describe_unknown_scale(calibration))
     if out is not None:
-        write_camera(user_path(out), calibration)
+        write_camera(user_path(out), calibration, *sources)
     return calibration
 
 
@@ -156,6 +162,22 @@ def _check_output(out: Path) -> None:
     if out.suffix.lower() not in (".yaml", ".yml"):
         raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
     require_writable(out, "camera")
+
+
+def _identify(clip: Clip) -> str:
+    """Hash the first frame of an input, whichever frames are selected."""
+    if clip.frame_pairs.video is not None:
+        return clip.start
+    return digest_files([clip.whole_folder.files[0][0]])
+
+
+def _require_same_input(out: Path, sources: Sequence[str], camera: PathName | Camera | None) -> None:
+    """Raise a ValueError if a camera file was measured on none of the inputs, unless it is being refined."""
+    if isinstance(camera, str | os.PathLike) and is_same_path(user_path(camera), out):
+        return
+    seal = read_seal(out) if out.is_file() else None
+    if seal is not None and seal.sources and set(seal.sources).isdisjoint(sources):
+        raise ValueError(f"{out} is a result of another input: delete it, or choose another {option('out')}")
 
 
 def _open_inputs(paths: Sequence[Path], options: JobOptions, needs_first: bool) -> list[_Input]:
