@@ -153,8 +153,22 @@ def _select_files(folder: Path, cut: Cut) -> set[Path]:
 def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
     """Yield at most `most` pairs of the frames in `cut`, spread evenly over the video."""
     pair_source = _video_pairs(index_video(path), cut)
-    for start in np.linspace(0, pair_source.count - 1, min(most, pair_source.count)).astype(int).tolist():
-        yield from pairs_at(pair_source, cut, start)
+    places = np.linspace(0, pair_source.count - 1, min(most, pair_source.count)).astype(int)
+    yield from sample_pairs(pair_source, cut, places.tolist())
+
+
+def sample_pairs(pair_source: FramePairs, cut: Cut, places: Sequence[int]) -> Iterator[FramePair]:
+    """Read the pairs at some increasing places, as `pairs_at` does for each."""
+    if (video := pair_source.video) is None or not places:
+        yield from (pair for place in places for pair in pairs_at(pair_source, cut, place))
+        return
+    # A seek decodes from the last keyframe on, so it is faster to read on to a place that is near.
+    file = video.chapters[0] if video.chapters else video
+    frames_per_seek = file.frames / max(len(file.key_numbers), 1) / 2
+    numbers = {cut.first + place * cut.every for place in places}
+    for run in np.split(places, 1 + np.flatnonzero(np.diff(places) * cut.every > frames_per_seek)):
+        pairs = pairs_at(pair_source, cut, int(run[0]), int(run[-1] - run[0]) + 1)
+        yield from (pair for pair in pairs if pair.source in numbers)
 
 
 def pairs_at(pair_source: FramePairs, cut: Cut, start: int, count: int = 1) -> Iterator[FramePair]:

@@ -8,8 +8,14 @@ from semraft.drive.camera_parameters.height import with_measured_height
 from semraft.drive.optics.frames import FrameShape
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.system.notices import inform
-from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
+from semraft.video.sequence.calibration.distortion_search import (
+    apply_distortion,
+    choose_distortion,
+    measure_distortion,
+    settle_wide_lens,
+)
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars
@@ -74,11 +80,15 @@ def find_camera(
         scanned=min(SCANNED_PER_PAIR * len(sequence), MAX_EFFORT.scanned),
         turns=min(1 + len(sequence) // PAIRS_PER_TURN, MAX_EFFORT.turns),
     )
-    lens = measure_lens(camera, [footage], effort, fixed)
-    if lens.camera is not None:
-        camera = lens.camera
-        inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
-    camera = measure_distortion(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
+    with joining_side_tasks():
+        # Most footage has no turn, so a spare core already measures the distortion that it then needs.
+        distortion = SideTask(choose_distortion, camera, [footage.widened(WARM_UP_PAIRS)], fixed)
+        lens = measure_lens(camera, [footage], effort, fixed)
+        if lens.camera is None:
+            camera = apply_distortion(camera, distortion.result(), clip.name)
+        else:
+            camera = lens.camera
+            inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
 
     frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
     if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:

@@ -2,9 +2,11 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import pairwise
 
 import numpy as np
 
+from semraft.data.frames.reading import sample_pairs
 from semraft.drive.optics.bending import (
     Evidence,
     describe_distortion,
@@ -27,9 +29,17 @@ SAMPLE_RANGE = 4, 24
 
 def measure_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask | None, name: str) -> Camera:
     """Give a camera with an unknown lens the distortion that the footage clearly shows, and report it."""
-    if not is_distortion_unknown(camera):
-        return camera
-    if candidate := _gather_evidence(camera, footages, fixed).choose():
+    return apply_distortion(camera, choose_distortion(camera, footages, fixed), name)
+
+
+def choose_distortion(camera: Camera, footages: Sequence[Footage], fixed: Mask | None) -> int:
+    """Return the candidate of `with_bending` that the footage clearly shows for an unknown lens, or 0."""
+    return _gather_evidence(camera, footages, fixed).choose() if is_distortion_unknown(camera) else 0
+
+
+def apply_distortion(camera: Camera, candidate: int, name: str) -> Camera:
+    """Give a camera the result of `choose_distortion`, and report it."""
+    if candidate:
         camera = with_bending(camera, candidate)
         inform(f"camera of {name}, {describe_distortion(camera)}")
     return camera
@@ -55,11 +65,11 @@ def settle_wide_lens(
 def _gather_evidence(camera: Camera, footages: Sequence[Footage], fixed: Mask | None) -> Evidence:
     offsets = np.cumsum([0, *(len(footage.chosen) for footage in footages)])
     count = int(np.clip(offsets[-1] // PAIRS_PER_SAMPLE, *SAMPLE_RANGE))
+    places = np.unique(np.linspace(0, offsets[-1] - 1, count).astype(int)).tolist()
     evidence = Evidence()
-    for place in np.unique(np.linspace(0, offsets[-1] - 1, count).astype(int)):
-        number = np.searchsorted(offsets, place, "right") - 1
-        footage = footages[number]
-        for pair in footage.read_pairs(footage.chosen[place - offsets[number]], 1):
+    for footage, (start, stop) in zip(footages, pairwise(offsets), strict=True):
+        chosen = [footage.chosen[place - start] for place in places if start <= place < stop]
+        for pair in sample_pairs(footage.frame_pairs, footage.cut, chosen):
             if pair.image1.shape[:2] == camera.size:
                 evidence = evidence.plus(examine_pair(camera, pair.image1, pair.image2, fixed))
     return evidence

@@ -15,12 +15,19 @@ import numpy as np
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
 from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, FramePairs, files_below
 from semraft.data.frames.image_files import common_folder
-from semraft.data.frames.reading import are_listed_frames, is_video, name_selected, open_pairs, pairs_at
+from semraft.data.frames.reading import (
+    are_listed_frames,
+    is_video,
+    name_selected,
+    open_pairs,
+    pairs_at,
+    sample_pairs,
+)
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import in_order
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.geometry.sizes import reduced_size, resize
+from semraft.geometry.sizes import reduced_size, shrink
 from semraft.inference.identity.digests import digest
 from semraft.inference.objects import InputFrames
 from semraft.storage.hashes import hash_file, join_hashes
@@ -214,12 +221,11 @@ class Clip:
             frames = len(range(0, video.frames, cut.every))
             whole = replace(self.frame_pairs, frames=frames, count=frames - 1)
         places = np.unique(np.linspace(0, whole.count - 1, SCALE_PAIRS).astype(int)).tolist()
-        pairs = (pair for at in places for pair in pairs_at(whole, cut, at))
         flows = []
-        for pair in pairs:
+        for pair in sample_pairs(whole, cut, places):
             if not is_scene_change(pair.image1, pair.image2):
                 small = reduced_size(pair.image1.shape, SCALE_PIXELS)
-                flow = opencv_flow(resize(pair.image1, small), resize(pair.image2, small))
+                flow = opencv_flow(shrink(pair.image1, small), shrink(pair.image2, small))
                 flows.append(flow * np.float32(pair.image1.shape[1] / small[1]))
         return choose_scale(flows)
 

@@ -19,6 +19,7 @@ from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.storage.output_folder import InputDigests
 from semraft.storage.seals import read_seal
 from semraft.system.notices import inform, option
@@ -219,18 +220,12 @@ class Job:
             self._folder = JobFolder(self.options.out, key, digests, revision, self.options.restart, prefix)
 
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
-        options = self.options
         frame_pairs = self.clip.frame_pairs
         saved_progress = publisher.progress
         done = saved_progress.done
         network_steps = self._open_steps(saved_progress)
         workers = self._pipeline.count_workers()
         inform(describe_settings(self.settings, self._pipeline.is_drive, workers))
-        if "color" in options.formats and (options.overlay_scale or max(map(len, self.clip.sequences)) > 1):
-            self._color_scale_px = options.overlay_scale or self.clip.color_scale_px
-            self._description["color_scale_px"] = self._color_scale_px
-        if options.overlay is not None:
-            publisher.open_overlay(self._size)
 
         def solve(indexed_tasks: tuple[int, list[Task]]) -> Solved:
             index, tasks = indexed_tasks
@@ -241,10 +236,7 @@ class Job:
                     task.release()
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        remaining = islice(pairs, done, None)
-        prepared = self._pipeline.prepare(
-            remaining, network_steps, self._report_camera, saved_progress.sequence
-        )
+        prepared = self._prepare(islice(pairs, done, None), network_steps, publisher)
         self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
             evaluation_mode(network_steps[-1].feed.network),
@@ -254,6 +246,27 @@ class Job:
                 publisher.publish(solved, *network_steps)
                 self.meter.record(self.clip.name, publisher.progress.done, frame_pairs.count)
         publisher.finish(self._pipeline.source)
+
+    def _prepare(
+        self, pairs: Iterator[FramePair], network_steps: list[Steps], publisher: Publisher
+    ) -> Iterator[list[Task]]:
+        """Yield the tasks of each pair. A spare core chooses the colors' scale during the look ahead."""
+        options = self.options
+        progress = publisher.progress
+        has_sequence = max(map(len, self.clip.sequences)) > 1
+        shares_scale = "color" in options.formats and bool(options.overlay_scale or has_sequence)
+        starts_overlay = options.overlay is not None and progress.overlay is None
+        prepared = self._pipeline.prepare(pairs, network_steps, self._report_camera, progress.sequence)
+        with joining_side_tasks():
+            if (shares_scale or starts_overlay) and not options.overlay_scale:
+                SideTask(getattr, self.clip, "color_scale_px")
+            first_tasks = list(islice(prepared, 1))
+        if shares_scale:
+            self._color_scale_px = options.overlay_scale or self.clip.color_scale_px
+            self._description["color_scale_px"] = self._color_scale_px
+        if options.overlay is not None:
+            publisher.open_overlay(self._size)
+        yield from chain(first_tasks, prepared)
 
     def _open_steps(self, progress: Progress) -> list[Steps]:
         """Return the steps of the network, followed by the steps of a second network if there is one."""

@@ -31,7 +31,7 @@ JOURNALS = "journals"
 LOCK = "lock"
 PROGRESS = "progress.msgpack"
 SETTINGS = "settings.json"
-SAVE_RATIO = 30
+SAVE_RATIO = 100
 """The progress is saved after this multiple of the time that saving takes."""
 MAX_UNSAVED_S = 10.0
 """The progress is saved at least this often."""

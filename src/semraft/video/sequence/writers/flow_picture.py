@@ -6,6 +6,8 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
+from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import interpolate
 from semraft.inference.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
@@ -21,14 +23,13 @@ WHEEL_RADIUS = 256
 
 def draw_flow(frame: Image, flow: Flow, fastest_px: float, moving: Mask | None = None) -> Image:
     """Tint the grayscale frame with the flow colors, outline moving objects, and draw the legend."""
-    gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
-    # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
-    x, y = cv2.split(flow)
-    scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(fastest_px))
-    places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
-    colors = cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST)
-    image = cv2.addWeighted(colors, 1, gray, 1, -128).astype(np.uint8)
-    short_side = min(frame.shape[:2])
+    # A video stores its colors at half the size anyway.
+    size = frame.shape[:2]
+    half = (size[0] + 1) // 2, (size[1] + 1) // 2
+    colors = interpolate(_look_up_colors(interpolate(flow, half), fastest_px), size)
+    gray = cv2.cvtColor(to_gray(frame), cv2.COLOR_GRAY2RGB)
+    image = np.asarray(cv2.addWeighted(colors, 1, gray, 1, -128))
+    short_side = min(size)
     line_px = max(round(short_side / 400), 1)
     if moving is not None and moving.any():
         regions = (moving_regions(moving).ids > 0).view(np.uint8)
@@ -36,7 +37,7 @@ def draw_flow(frame: Image, flow: Flow, fastest_px: float, moving: Mask | None =
         for color, width_px in (((0, 0, 0), 2 * line_px), ((255, 255, 255), line_px)):
             cv2.drawContours(image, outlines, -1, color, width_px, cv2.LINE_AA)
     side = short_side // LEGEND_PARTS
-    height, width = image.shape[:2]
+    height, width = size
     image[-side:, -side:] = _wheel(side)
     draw_captions(image, (Caption(f"{fastest_px:.1f} px", width, height - side),))
     return image
@@ -46,6 +47,14 @@ def choose_scale(flows: Iterable[Flow]) -> float:
     """Return the flow magnitude for full saturation from the flows of some pairs. It is at least 1 px."""
     fastest = [np.percentile(np.hypot(*flow[::4, ::4].T), 99) for flow in flows]
     return max(float(np.quantile(fastest or [0], SCALE_QUANTILE, method="lower")), 1.0)
+
+
+def _look_up_colors(flow: Flow, fastest_px: float) -> Image:
+    # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
+    x, y = cv2.split(flow)
+    scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(fastest_px))
+    places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
+    return np.asarray(cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST))
 
 
 @lru_cache(maxsize=4)

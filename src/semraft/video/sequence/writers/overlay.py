@@ -28,7 +28,8 @@ _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_availa
 CODECS = {".mp4": (*_H264, "libvpx-vp9")[0], ".avi": "mjpeg", ".webm": "libvpx-vp9"}
 """FFmpeg's encoder for each extension. Every player opens H.264, but not every build of PyAV encodes it."""
 ENCODER_OPTIONS = {
-    "libx264": {"crf": "21", "preset": "superfast", "bf": "0", "x264-params": "stitchable=1"},
+    # These few tools make the files of the fastest preset half as large, in a quarter more time.
+    "libx264": {"crf": "22", "preset": "ultrafast", "x264-params": "stitchable=1:cabac=1:deblock=1:subme=1"},
     "libopenh264": {"rc_mode": "off", "qmin": "22", "qmax": "22"},
     "libvpx-vp9": {"crf": "24", "b": "0", "deadline": "realtime", "cpu-used": "7", "lag-in-frames": "0"},
     "mjpeg": {"qmin": "3", "qmax": "3"},
@@ -84,9 +85,12 @@ class Overlay:
             picture = np.asarray(cv2.resize(picture, self.size[::-1], interpolation=cv2.INTER_AREA))
         if self.codec in _H264:  # The profile that players support needs even sides.
             picture = np.pad(picture, ((0, self.size[0] % 2), (0, self.size[1] % 2), (0, 0)), "edge")
+            planes = np.asarray(cv2.cvtColor(picture, cv2.COLOR_RGB2YUV_I420))  # FFmpeg takes longer.
+            encoded = av.VideoFrame.from_numpy_buffer(planes, format="yuv420p")
+        else:
+            encoded = av.VideoFrame.from_ndarray(picture, format="rgb24")
         if self._stream is None:
             self._stream = self._open(*picture.shape[:2])
-        encoded = av.VideoFrame.from_ndarray(picture, format="rgb24")
         encoded.pts = self.frames
         self._container.mux(self._stream.encode(encoded))
         self.frames += 1
@@ -100,7 +104,7 @@ class Overlay:
         context.height, context.width = height, width
         context.sample_aspect_ratio = self.pixel_aspect / self._stretch
         context.pix_fmt = "yuvj420p" if self.codec == "mjpeg" else "yuv420p"
-        # FFmpeg converts RGB with the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
+        # RGB is converted with the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
         context.colorspace = BT601
         context.thread_count = 1  # The encoded bytes would depend on the number of cores.
         self._open_files.push(self._flush)
