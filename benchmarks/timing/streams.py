@@ -46,17 +46,17 @@ def time_calls(name: str) -> None:
 
 
 @cache
-def open_stream(fast: bool) -> semraft.Stream:
+def open_stream(fast: bool, frames_per_s: float) -> semraft.Stream:
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
-    return semraft.Stream(load_model(), fast=fast, frames_per_s=10)
+    return semraft.Stream(load_model(), fast=fast, frames_per_s=frames_per_s)
 
 
-def push(image: np.ndarray, fast: bool) -> Counter[str]:
+def push(image: np.ndarray, fast: bool, frames_per_s: float = 10) -> Counter[str]:
     """Return the time of one frame, in all and by function."""
     seconds.clear()
     started_s = time.process_time()
-    open_stream(fast).push(image)
+    open_stream(fast, frames_per_s).push(image)
     return seconds + Counter(all=time.process_time() - started_s)
 
 

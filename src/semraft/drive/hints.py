@@ -63,6 +63,8 @@ class Hints:
     """The labeled objects that a duplicate detection or an earlier frame has called a car."""
     is_trial: bool = False
     """Whether a better flow is computed if the pair is rejected. An uncertain stop is then rejected."""
+    is_small_step: bool = False
+    """Whether a drive at a video's frame rate has given the road, so that a rough dense flow is enough."""
     levels: Levels | None = None
     """The contrast, noise and compression of the images. By default they are measured."""
     unseen: Region | None = None

@@ -142,7 +142,7 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
     memory = memory if seen.follows else Memory()
     with sharing_work(draft.picture):
         draft, cars = shape_near_cars(draft, recall_cars(memory, seen))
-        scene = build_scene(draft, stays_reduced=draft.picture.full.flow is None)
+        scene = build_scene(draft, stays_reduced=True)
     # Whether a labeled object moves is decided by its track, which has seen more than one pair.
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
     if not seen.is_in_drive:

@@ -18,6 +18,9 @@ from semraft.geometry.sizes import interpolate, limit_side, resize_flow, resize_
 from semraft.geometry.types import Scene
 from semraft.sample import Estimate, Flow, Image, Mask, required
 
+MAX_SMALL_STEP_S = 1 / 16
+"""Slower footage, such as KITTI's 10 frames per second, needs the full search for its large motions."""
+
 
 class Views(NamedTuple):
     """The images of an observed pair, with all that is known of them in their pixels."""
@@ -106,6 +109,7 @@ def build_views(seen: Observation) -> Views:
         fixed=masks[0] | masks[-1] if masks else None,
         unseen=stated.unseen,
         levels=seen.levels,
+        is_small_step=hints.road is not None and (seen.rectified.duration_s or np.inf) < MAX_SMALL_STEP_S,
         bodies=tuple(reading.expected_body for reading in seen.readings),
         incomplete=seen.labels.incomplete if seen.readings else frozenset(),
         dropped=None if seen.objects is None or ids is None else seen.objects.ids != ids,

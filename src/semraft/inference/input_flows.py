@@ -43,7 +43,9 @@ def predict_input_flows(
     rectified = PairInputs(views.rectified.image1, views.rectified.image2, labels=labels)
     pair, settings = _reduce(rectified, settings)
     if settings.fast or settings.short_pass:
-        estimate = Estimate(flows=[]) if settings.fast else run_short_pass(network, pair, settings, request)
+        estimate = Estimate(flows=[])
+        if not settings.fast:
+            estimate = run_short_pass(network, pair, settings, request, views.working.hints.is_small_step)
         if "occlusion" in request.outputs and has_occlusion_head(network):
             full_pass = run_network(network, pair, settings, request._replace(keep="last", backward=False))
             estimate = replace(estimate, occluded1=full_pass.occluded1)

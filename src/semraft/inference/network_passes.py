@@ -4,11 +4,12 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.scene.correspondence.dense import dense_inverse_search
+from semraft.drive.scene.correspondence.dense import search_roughly
 from semraft.drive.scene.picture.bars import find_picture
 from semraft.drive.views import resize_estimate
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
+from semraft.geometry.types import SceneOptions
 from semraft.inference.network import (
     EARLY_UPDATES,
     network_turn,
@@ -19,22 +20,29 @@ from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.settings import (
     SHORT_PASS_PIXELS,
     SHORT_PASS_UPDATES,
+    SMALL_STEP_PIXELS,
+    SMALL_STEP_UPDATES,
     Settings,
 )
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate
 
 
-def run_short_pass(network: FlowNetwork, pair: PairInputs, settings: Settings, request: Request) -> Estimate:
+def run_short_pass(
+    network: FlowNetwork, pair: PairInputs, settings: Settings, request: Request, is_small_step: bool = False
+) -> Estimate:
     """Run a few iterations on small images, starting from a rough DIS. The heads do not run.
 
     The skipped iterations repeat the last flow, so that all pairs have the same number of flows.
     """
+    size = pair.image1.shape[:2]
+    matched_size = reduced_size(size, SceneOptions().max_pixels) if is_small_step else size
+    grays = (to_gray(resize(image, matched_size)) for image in (pair.image1, pair.image2))
     short_settings = replace(
         settings,
-        num_updates=min(SHORT_PASS_UPDATES, settings.num_updates),
-        start=dense_inverse_search(to_gray(pair.image1), to_gray(pair.image2), is_rough=True),
-        network_pixels=SHORT_PASS_PIXELS,
+        num_updates=min(SMALL_STEP_UPDATES if is_small_step else SHORT_PASS_UPDATES, settings.num_updates),
+        start=resize_flow(search_roughly(*grays), size),
+        network_pixels=SMALL_STEP_PIXELS if is_small_step else SHORT_PASS_PIXELS,
     )
     estimate = run_network(network, pair, short_settings, request._replace(backward=False, outputs=()))
     if request.keep == "all":

@@ -54,6 +54,9 @@ SHORT_PASS_UPDATES = 3
 This is known only for the included weights. Other weights, and a given `num_updates` or `start`, get the full
 pass. The other options do not choose the pass, so that `max_side`, for example, cannot make a pair slower.
 """
+SMALL_STEP_PIXELS = 50_000
+SMALL_STEP_UPDATES = 1
+"""The short pass of a pair with `Hints.is_small_step`."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

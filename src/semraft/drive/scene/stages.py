@@ -39,8 +39,12 @@ def select_flow(proposed: Proposed) -> Draft:
     """Select among the proposals, repeat that with labels, and add subpixel detail."""
     picture, proposals, dense_flow = proposed
     *_, full, working, options = picture
-    if full.flow is None and full.objects is None and proposals.is_road_known:
-        return _select_on_half_grid(proposed)
+    if full.objects is None and proposals.is_road_known:
+        if full.flow is None:
+            return _select_on_half_grid(proposed)
+        # A trial's flow has no detail either, and refining a street at a larger size does not add any.
+        if full.hints.is_trial:
+            full = working
     input_flow = resize_flow(dense_flow, full.size) if full.flow is None else full.flow
     selection = select(proposals, input_flow, None)
     objects = full.objects

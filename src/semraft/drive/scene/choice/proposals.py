@@ -16,7 +16,7 @@ from semraft.drive.imaging.levels import Levels
 from semraft.drive.scene.background.static_scene import refill_static_scene, solve_static_scene
 from semraft.drive.scene.choice.ratings import Rating, find_cells, rate_proposal
 from semraft.drive.scene.correspondence.affinities import Affinities, add_local_offset, cut_outlines
-from semraft.drive.scene.correspondence.dense import dense_inverse_search, opencv_flow
+from semraft.drive.scene.correspondence.dense import dense_inverse_search, search_briefly
 from semraft.drive.scene.correspondence.matches import Matches, ObjectIds, find_matches, separate_objects
 from semraft.drive.scene.correspondence.matching import (
     HALF,
@@ -34,6 +34,7 @@ from semraft.drive.scene.foreground.boxes import find_background, rate_boxes
 from semraft.drive.scene.foreground.objects import move_objects
 from semraft.drive.scene.foreground.unlabeled import Discovery, find_unlabeled_objects
 from semraft.drive.scene.inputs import SceneInputs
+from semraft.geometry.derived import to_gray
 from semraft.geometry.types import SceneOptions
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
 from semraft.sample import Flow
@@ -120,8 +121,10 @@ def match_pair(inputs: SceneInputs, options: SceneOptions, earlier: MatchedPair 
         flow = dense_inverse_search(*pair.grays, is_rough=hints.road is not None)
         input_targets = dis = pair.targets_of(flow)
     else:
-        input_targets = pair.targets_of(flow)
-        dis = pair.targets_of(opencv_flow(image1, image2, start=flow)) if options.dis else input_targets
+        input_targets = dis = pair.targets_of(flow)
+        if options.dis:
+            search = search_briefly if hints.is_small_step else dense_inverse_search
+            dis = pair.targets_of(search(to_gray(image1), to_gray(image2), flow))
     nowhere = np.zeros(pair.texture.shape, bool)
     labeled = nowhere if objects is None else objects[HALF] > 0
     fixed = nowhere if closed is None else closed[HALF]

@@ -46,16 +46,27 @@ def dense_inverse_search(
     return np.asarray(search.calc(gray1, gray2, first), np.float32)
 
 
+def search_briefly(gray1: np.ndarray, gray2: np.ndarray, start: Flow) -> Flow:
+    """Improve a flow of two gray images with few iterations of DIS, in a third of the usual time."""
+    search = _create_brief_search(refinements=2)
+    return np.asarray(search.calc(gray1, gray2, start.copy()), np.float32)
+
+
 @once_per_pair
 def search_roughly(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
     """Compute the flow of two reduced gray images with few iterations of DIS, and return it at that size."""
-    search: Any = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
+    search = _create_brief_search(refinements=3)
     search.setFinestScale(0)
-    search.setPatchStride(5)
-    search.setGradientDescentIterations(12)
-    search.setVariationalRefinementIterations(3)
     size = reduced_size(gray1.shape, np.clip(_ROUGH_PIXELS, gray1.size / 9, gray1.size / 4), 24)
     return np.asarray(search.calc(shrink(gray1, size), shrink(gray2, size), None), np.float32)
+
+
+def _create_brief_search(refinements: int) -> Any:
+    search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
+    search.setPatchStride(5)
+    search.setGradientDescentIterations(12)
+    search.setVariationalRefinementIterations(refinements)
+    return search
 
 
 def refine_variationally(
