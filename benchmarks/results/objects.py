@@ -30,7 +30,7 @@ import numpy as np
 import torch
 from benchmarks.results import scene_geometry
 from benchmarks.results.tables import Table, add_store_option, print_header, print_row, report_table
-from benchmarks.timing.drive_cost import time_dis
+from benchmarks.timing.streams import time_dis
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft

@@ -8,10 +8,10 @@ from itertools import pairwise
 from pathlib import Path
 from statistics import fmean
 
-import cv2
 import numpy as np
 from benchmarks.results import camera
 from benchmarks.results.tables import Table
+from benchmarks.timing.streams import time_dis
 
 import semraft
 from semraft import runtime
@@ -28,14 +28,6 @@ STREAMS = {
 
 Method = Callable[[np.ndarray, np.ndarray], np.ndarray]
 """Returns the flow of a drive's next pair."""
-
-
-def time_dis(image1: np.ndarray, image2: np.ndarray) -> tuple[np.ndarray, float]:
-    """Return the flow of OpenCV's DIS (medium), and its CPU seconds."""
-    started_s = time.process_time()
-    grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2)]
-    flow = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM).calc(*grays, None)
-    return flow, time.process_time() - started_s
 
 
 def start_stream(stream: semraft.Stream, first: np.ndarray) -> Method:

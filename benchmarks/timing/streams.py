@@ -60,6 +60,14 @@ def push(image: np.ndarray, fast: bool, frames_per_s: float = 10) -> Counter[str
     return seconds + Counter(all=time.process_time() - started_s)
 
 
+def time_dis(image1: np.ndarray, image2: np.ndarray) -> tuple[np.ndarray, float]:
+    """Return the flow of OpenCV's DIS (medium), and its CPU seconds."""
+    started_s = time.process_time()
+    grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2)]
+    flow = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM).calc(*grays, None)
+    return flow, time.process_time() - started_s
+
+
 def time_pair(image1: np.ndarray, image2: np.ndarray, fast: bool) -> float:
     model = load_model()
     started_s = time.process_time()
