@@ -65,6 +65,7 @@ def test_a_drive_becomes_a_run_that_resumes(tmp_path, capsys):
     assert "held-out pairs: Fl" in printed.out
     assert "no better" in printed.err
     assert "two splits" not in printed.err
+    assert "--known-speed" not in printed.err
     config = load_config(out / "config.json")
     assert (config.data.crop, [term.name for term in config.loss.terms]) == (SIZE, ["signed-distance"])
     assert not np.array_equal(*(next(semraft.load(one).parameters()).detach() for one in (out, None)))

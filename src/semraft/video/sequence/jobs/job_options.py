@@ -39,6 +39,8 @@ class JobOptions(StreamOptions):
     """The file that `mask` was read from, which the job must not replace."""
     known_speed: tuple[float, float] | None = None
     """A time of the first input in seconds, and the speed at that time in km/h."""
+    wants_meters: bool = True
+    """Whether the job says how to get the meters that its outputs lack."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
