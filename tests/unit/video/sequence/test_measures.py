@@ -47,8 +47,8 @@ def trace(pairs):
     ("function", "options", "others"),
     [
         (semraft.Stream, StreamOptions, {"objects", "finish"}),
-        (semraft.predict_files, JobOptions, {"compares", "device", "mask_file"}),
-        (predict, JobOptions, {"compares", "cut", "object_options", "device", "mask_file"}),
+        (semraft.predict_files, JobOptions, {"compares", "device", "mask_file", "wants_meters"}),
+        (predict, JobOptions, {"compares", "cut", "object_options", "device", "mask_file", "wants_meters"}),
     ],
 )
 def test_each_option_is_an_argument_with_the_same_default(function, options, others):
@@ -176,7 +176,9 @@ def durations(monkeypatch):
 )
 def test_a_stream_reports_a_fault_of_its_clock_once(rate, stamps, expected, notice, durations, rng):
     def push_all():
-        stream = semraft.Stream(semraft.raft_tiny(), frames_per_s=rate, num_updates=1)
+        stream = semraft.Stream(
+            semraft.raft_tiny(), frames_per_s=rate, num_updates=1, field_of_view=80, camera_height=1.3
+        )
         with pytest.raises(ValueError, match="time_s: expected"):
             stream.push(IMAGE, time_s=float("nan"))
         for stamp in stamps:
