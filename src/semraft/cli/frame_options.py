@@ -34,7 +34,8 @@ Fast = Annotated[
     bool,
     arg(
         help="Refine OpenCV's DIS flow with the scene's geometry, and run the network only for scenes that "
-        "are not rigid. On driving scenes this is several times as fast and nearly as accurate."
+        "are not rigid. In a video, solve about six pairs per second, and carry their scene to the others. "
+        "On driving scenes this is several times as fast and nearly as accurate."
     ),
 ]
 CarShape = Annotated[

@@ -17,7 +17,7 @@ from semraft.drive.state import Memory
 from semraft.drive.views import Views
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Region, Scene
-from semraft.sample import Flow, Image, Mask
+from semraft.sample import Flow
 
 
 class Corrected(NamedTuple):
@@ -26,7 +26,6 @@ class Corrected(NamedTuple):
     scene: Scene
     own_flow: Flow
     """The flow without the depth of earlier pairs."""
-    previous: Scene | None = None
     sources: DepthSources | None = None
     """It is None unless the pair is part of a drive."""
 
@@ -55,24 +54,29 @@ def apply_known_depth(
 ) -> tuple[Corrected, KnownDepth | None]:
     """Give the static pixels without a match their earlier depth. Also return the depth of image 2."""
     seen = views.seen
-    size = views.working.size
-    hints = views.rectified.hints
-    images: tuple[Image, Image] = views.working.image1, views.working.image2
-    picture = find_picture(*images)
-    on_object = _pad_bars(proposals.on_object, picture, size)
-    fixed = resize_mask(_mark_bars(hints.fixed, picture, size), scene.moving.shape)
-    first, second = (standardize(image, seen.levels.without_amplified_artifacts()) for image in images)
-    corrected, depth = use_known_depth(memory.depth, scene, first, second, fixed, on_object)
-    sources = DepthSources(
-        first, fixed, hints.road, seen.motion.travel.distance_m, seen.objects, seen.readings
-    )
-    return Corrected(corrected, scene.flow, memory.scene, sources), depth
+    working = views.working
+    on_object = _pad_bars(proposals.on_object, find_picture(working.image1, working.image2), working.size)
+    sources = collect_depth_sources(views, resize_mask(find_fixed(views), scene.moving.shape))
+    second = standardize(working.image2, seen.levels.without_amplified_artifacts())
+    corrected, depth = use_known_depth(memory.depth, scene, sources.image, second, sources.fixed, on_object)
+    return Corrected(corrected, scene.flow, sources), depth
 
 
-def _mark_bars(known: Mask | None, picture: Box, size: tuple[int, ...]) -> Region:
-    """Return the fixed pixels with the black bars."""
-    fixed = np.ones(size, bool)
-    fixed[picture] = False if known is None else resize_mask(known, size)[picture]
+def collect_depth_sources(views: Views, fixed: Region) -> DepthSources:
+    """Return what decides the depth of a scene whose pixels `fixed` are fixed to the camera."""
+    seen = views.seen
+    image = standardize(views.working.image1, seen.levels.without_amplified_artifacts())
+    road = views.rectified.hints.road
+    return DepthSources(image, fixed, road, seen.motion.travel.distance_m, seen.objects, seen.readings)
+
+
+def find_fixed(views: Views) -> Region:
+    """Return the fixed pixels with the black bars, at the working size."""
+    working = views.working
+    picture = find_picture(working.image1, working.image2)
+    known = views.rectified.hints.fixed
+    fixed = np.ones(working.size, bool)
+    fixed[picture] = False if known is None else resize_mask(known, working.size)[picture]
     return fixed
 
 

@@ -32,6 +32,8 @@ class DrivePair(NamedTuple):
     describes_objects: bool = True
     is_pipelined: bool = False
     """Whether other pairs are solved meanwhile, so that no core is spare."""
+    may_be_carried: bool = False
+    """Whether the scene of the preceding pair may be carried to this one, instead of solving it."""
 
 
 class FrameLabels(NamedTuple):
@@ -62,3 +64,7 @@ class InputFlow(NamedTuple):
     def is_finite(self) -> bool:
         """False for a diverged network, which must not seem to work."""
         return not self.estimate.flows or bool(np.isfinite(self.estimate.flows[-1]).all())
+
+
+NO_INPUT_FLOW = InputFlow(Estimate(flows=[]))
+"""The input flow of a pair for which no network has run."""

@@ -13,6 +13,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive.camera.follower import CameraFollower
 from semraft.drive.camera.lenses import convert_state, restore_step
 from semraft.drive.camera.state import MAX_ROAD_STD_FRAC, DriveState, Step
+from semraft.drive.carrying.schedule import Schedule
 from semraft.drive.imaging.levels import Levels
 from semraft.drive.inputs import DrivePair, FrameLabels
 from semraft.drive.objects.facts import CameraFacts, Outlook
@@ -51,6 +52,8 @@ class Observation(NamedTuple):
     """The rectified objects of `labels`."""
     readings: tuple[Reading, ...] = ()
     """The tracks' estimates for `objects`. A pair that is alone or a cut has none."""
+    must_solve: bool = True
+    """Whether the pair is solved, however well the scene of the preceding pair would fit it."""
 
     @property
     def is_in_drive(self) -> bool:
@@ -146,7 +149,7 @@ def _precomputing(
     pair: DrivePair, rectified: FramePair, levels: Levels, camera: DriveState | None
 ) -> Iterator[None]:
     """Let a spare core begin the work on the flow that does not depend on the ego-motion."""
-    if pair.is_pipelined or not count_spare_threads():
+    if pair.is_pipelined or pair.may_be_carried or not count_spare_threads():
         yield
         return
     size = limit_side(rectified.image1.shape, pair.max_side)
@@ -156,6 +159,15 @@ def _precomputing(
         precomputation = SideTask(precompute, first, second, levels, expects_road)
         yield
         precomputation.result()
+
+
+def follow_schedule(schedule: Schedule, seen: Observation) -> tuple[Observation, Schedule]:
+    """Decide whether a pair must be solved. The speed's filter may have found a frame that was dropped."""
+    schedule = schedule if seen.follows else Schedule()
+    if not (seen.pair.may_be_carried and seen.is_in_drive):
+        return seen, schedule
+    schedule = schedule.followed_by(seen.facts.travel.duration_s)
+    return seen._replace(must_solve=schedule.must_solve), schedule
 
 
 def follow_labels(

@@ -6,6 +6,7 @@ import numpy as np
 
 from semraft.drive.camera.depth import KnownDepth
 from semraft.drive.camera.state import DriveState
+from semraft.drive.carrying.schedule import Schedule
 from semraft.drive.imaging.levels import Levels
 from semraft.drive.objects.tracker import FIRST_DISCOVERED_ID, Tracker
 from semraft.drive.objects.tracks import ObjectTracks
@@ -29,6 +30,7 @@ class Observer:
     """The tracks of the labeled objects."""
     is_warm: bool = False
     """Whether `camera` comes from a look ahead, and holds for the next pair whatever its name."""
+    schedule: Schedule = field(default_factory=Schedule)
 
     def leads_to(self, name: str) -> bool:
         """Return whether the pair with this name comes next, without a gap or a cut before it."""
@@ -44,6 +46,8 @@ class Memory:
     depth: KnownDepth | None = None
     cars: dict[int, KnownCar] = field(default_factory=dict)
     """The near cars by their track ids."""
+    has_new_marks: bool = False
+    """Whether the scene has moving regions that no earlier pair has confirmed."""
 
 
 @dataclass(frozen=True)

@@ -4,25 +4,43 @@ Most of a drive's image is a static scene, whose flow follows from the camera's 
 pixel. The road is a plane, so its flow is known even where the asphalt is blank. A step estimates this
 geometry, turns it into candidate flows, and chooses for each pixel among them and the flow of a network.
 
+Neighboring pairs are almost alike, so a fast video solves only some of them, and carries their scene on.
+
 A single pair is a step from the empty `State()`. A stream calls `step` for each pair. A job calls the same
 stages for several pairs at once, which works because each stage needs only its own field of the state.
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from semraft.drive.camera.agreement import adopt_travel
+from semraft.drive.carrying.stage import carry_scene, carry_traffic
 from semraft.drive.depth_map import keep_measured_depth
 from semraft.drive.description import describe_motions, find_moving_regions
-from semraft.drive.history import Corrected, apply_known_depth, recall_cars, remember
-from semraft.drive.inputs import DrivePair, FrameLabels, InputFlow
+from semraft.drive.history import (
+    Corrected,
+    apply_known_depth,
+    collect_depth_sources,
+    find_fixed,
+    recall_cars,
+    remember,
+)
+from semraft.drive.inputs import NO_INPUT_FLOW, DrivePair, FrameLabels, InputFlow
 from semraft.drive.lost_road import adopt_likely_road
 from semraft.drive.objects.facts import Outlook
 from semraft.drive.objects.marks import confirm_moving, mark_tracked
 from semraft.drive.objects.motions import ObjectMotion
-from semraft.drive.observation import Observation, find_pinhole, follow_camera, follow_labels, follow_levels
+from semraft.drive.observation import (
+    Observation,
+    find_pinhole,
+    follow_camera,
+    follow_labels,
+    follow_levels,
+    follow_schedule,
+)
 from semraft.drive.scene.bare_road import replace_lost_road, restore_bare_road
 from semraft.drive.scene.cropping import sharing_work
 from semraft.drive.scene.draft import Draft, Proposed, build_scene
@@ -37,6 +55,7 @@ from semraft.drive.scene.stages import (
 from semraft.drive.scene.traffic.stage import add_traffic
 from semraft.drive.state import Memory, Observer, State, Traffic
 from semraft.drive.views import Views, build_views
+from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene, SceneOptions
 from semraft.sample import Estimate, Flow
 
@@ -62,16 +81,24 @@ def step(
     """Estimate one pair, and return its result with the state for the next pair."""
     seen, observer = observe(state.observer, pair, find_labels)
     views = build_views(seen)
-    input_flow, proposed = propose(views, predict_flow)
-    if proposed is None:
-        estimate, traffic, memory = views.restore(input_flow), Traffic(), Memory()
+    if carried := carry(state.traffic, state.memory, views):
+        corrected, traffic, memory = carried
+        estimate = finish(views, NO_INPUT_FLOW, corrected)
     else:
-        proposed, traffic = follow_traffic(state.traffic, seen, proposed)
-        draft = choose(proposed)
-        corrected, memory = correct(state.memory, views, draft)
-        estimate = finish(views, input_flow, corrected)
+        estimate, traffic, memory = solve(state, views, predict_flow)
     objects, discovered = describe_motions(state, seen, estimate, find_moving_regions(seen, estimate))
     return StepResult(seen, estimate, objects), State(observer, traffic, memory, discovered)
+
+
+def solve(state: State, views: Views, predict_flow: FlowSource) -> tuple[Estimate, Traffic, Memory]:
+    """Estimate a pair from its own images, with the help of the state."""
+    input_flow, proposed = propose(views, predict_flow)
+    if proposed is None:
+        return views.restore(input_flow), Traffic(), Memory()
+    proposed, traffic = follow_traffic(state.traffic, views.seen, proposed)
+    draft = choose(proposed)
+    corrected, memory = correct(state.memory, views, draft)
+    return finish(views, input_flow, corrected), traffic, memory
 
 
 def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tuple[Observation, Observer]:
@@ -85,7 +112,26 @@ def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tu
     seen, camera = follow_camera(observer, pair, pinhole, levels)
     # A filter tracks the distance and the velocity of each labeled object.
     seen, tracks = follow_labels(observer.tracks, seen, find_labels(seen.outlook))
-    return seen, Observer(pair.frames.name2, seen.motion.is_cut, levels, camera, tracks)
+    # A fast video must solve a pair after a cut, after a dropped frame, and six times per second.
+    seen, schedule = follow_schedule(observer.schedule, seen)
+    return seen, Observer(pair.frames.name2, seen.motion.is_cut, levels, camera, tracks, schedule=schedule)
+
+
+def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Traffic, Memory] | None:
+    """Move the preceding pair's scene on, or return None if the pair must be solved."""
+    seen = views.seen
+    # Only a second solved pair can confirm a new moving object.
+    if seen.must_solve or memory.has_new_marks:
+        return None
+    fixed = find_fixed(views)
+    # The static scene follows the camera's measured motion, and a short search measures the moving objects.
+    # If the images contradict the result, the pair is solved.
+    if (scene := carry_scene(memory.scene, views, fixed)) is None:
+        return None
+    next_traffic, next_memory = carry_traffic(traffic, scene, views), remember(seen, scene, None, {})
+    scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
+    sources = collect_depth_sources(views, resize_mask(fixed, scene.moving.shape))
+    return Corrected(scene, scene.flow, sources), next_traffic, next_memory
 
 
 def propose(views: Views, predict_flow: FlowSource) -> tuple[InputFlow, Proposed | None]:
@@ -149,15 +195,17 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
         return Corrected(scene, scene.flow), memory if seen.motion.is_repeated else Memory()
     # A pixel that leaves the image or becomes hidden has no match, but it had one some frames before.
     corrected, depth = apply_known_depth(memory, views, draft.proposals, scene)
-    return corrected, remember(seen, corrected.scene, depth, cars)
+    # A false match seldom recurs, so a moving region must have moved in the preceding pair too.
+    confirmed = confirm_moving(memory.scene, corrected.scene, views.rectified.objects)
+    has_new_marks = not np.array_equal(confirmed.moving, corrected.scene.moving)
+    memory = replace(remember(seen, corrected.scene, depth, cars), has_new_marks=has_new_marks)
+    return corrected._replace(scene=confirmed), memory
 
 
 def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimate:
-    """Keep only the marks and the depths that are confirmed, and return to the pixels of the frames."""
-    scene, own_flow, previous, sources = corrected
+    """Keep only the depths that were measured, and return to the pixels of the frames."""
+    scene, own_flow, sources = corrected
     if sources is not None:
-        # A false match seldom recurs, so a moving region must have moved in the preceding pair too.
-        scene = confirm_moving(previous, scene, views.rectified.objects)
         # The drive knows the camera's motion better than one pair does, and gives the depth its scale.
         travel = views.seen.motion.travel.resized(views.rectified.size, scene.moving.shape)
         scene = adopt_travel(scene, travel, sources.fixed)

@@ -101,7 +101,7 @@ class CameraFollower:
         travel = step.travel.resized(fixed.shape, size)
         if duration_s is None:
             travel = replace(travel, duration_s=None)
-        return step._replace(hints=replace(hints, intrinsics=self.intrinsics), travel=travel)
+        return step._replace(hints=replace(hints, intrinsics=self.intrinsics), travel=travel, tracked=pair)
 
     def observe_alone(self, image1: Image, image2: Image) -> Step:
         """Return the estimates of a pair that is no part of a drive. It has at most a likely road."""

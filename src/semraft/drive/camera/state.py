@@ -47,6 +47,8 @@ class Step(NamedTuple):
     """The mounting fault that prevents a speed estimate."""
     is_resampled: bool = False
     """Whether the pair's duration is based on a changed frame rate."""
+    tracked: GrayPair | None = None
+    """The reduced frames with their tracked corners."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

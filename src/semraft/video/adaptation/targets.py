@@ -69,6 +69,7 @@ def refine_frames(network: FlowNetwork, drive: Drive, folder: Path, options: Job
         wants_meters=False,
         # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
         fast=network.architecture.is_light,
+        is_for_training=True,
         objects=str(labels) if labels.is_dir() else "",
         mask=options.mask_for(first.image1.shape),
         # Only the input has its calibration files, its pixels' aspect and all of its turns.

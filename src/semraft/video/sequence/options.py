@@ -76,6 +76,11 @@ class StreamOptions:
         """The outputs of heads to compute. The occlusion needs the network's flow, which `fast` avoids."""
         return ("labels",) if self.fast else HEAD_OUTPUTS
 
+    @property
+    def may_carry(self) -> bool:
+        """Whether a solved pair's scene may be carried through the next pairs."""
+        return self.fast
+
     def mask_for(self, size: tuple[int, ...]) -> Mask | None:
         """Scale the mask to a height and width, or raise a ValueError if it has other proportions."""
         if self.mask is None:

@@ -103,8 +103,7 @@ class ImagePair(NamedTuple):
 
     def cost_of_points(self, points: Positions, targets: Positions) -> Map:
         """Compute the cost of matching any points of image 1 with their targets."""
-        apart = cv2.absdiff(sample(self.features[0], points), sample(self.features[1], targets))
-        cost = np.minimum(cv2.transform(apart, _COST_WEIGHTS), 1)
+        cost = point_costs(sample(self.features[0], points), sample(self.features[1], targets))
         return np.where(self.contains(targets), cost, NEUTRAL_COST)
 
     def targets_of(self, flow: Float32[np.ndarray, "_ _ 2"]) -> Positions:
@@ -124,6 +123,11 @@ def prepare_pair(
     pixels = 2 * np.indices(gray.shape, np.float32)[::-1]
     is_open = None if fixed is None else np.ascontiguousarray(~fixed).view(np.uint8)
     return ImagePair(image1, grays, features, sources, np.ascontiguousarray(pixels), texture, is_open, levels)
+
+
+def point_costs(first: Features, second: Features) -> Map:
+    """Compute the cost (0 to 1) of matching the features of each point with the other's."""
+    return np.asarray(np.minimum(cv2.transform(cv2.absdiff(first, second), _COST_WEIGHTS), 1))
 
 
 def to_half_grid(image: np.ndarray) -> np.ndarray:

@@ -25,7 +25,7 @@ from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import ObjectSource
 from semraft.inference.objects.traffic import KeyFrames
 from semraft.inference.pair_inputs import Keep, Request
-from semraft.inference.segmentation import has_decoder
+from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Image, required
@@ -90,6 +90,9 @@ class Feed:
         self.labels = LabelFollower(source, options.independent, backward, state.labeled, state.key_frames)
         self.start = state.start
         self._request = Request(backward=backward, outputs=outputs).without_labels()
+        # The backward flow and the network's occlusion cannot be carried.
+        needs_network = "occlusion" in outputs and has_occlusion_head(network)
+        self._may_carry = options.may_carry and not backward and not needs_network
         self._speed_notice = SpeedNotice()
         self._has_reported_lens = False
         self._pinhole: Pinhole | None = None
@@ -144,6 +147,7 @@ class Feed:
             is_alone=is_alone,
             measures_lens=is_alone and self.may_measure_distortion,
             has_geometry=self.settings.finish == "rigid",
+            may_be_carried=self._may_carry,
         )
 
     def open_pair(self, observer: Observer, pair: DrivePair, detections: Instances | None = None) -> FedPair:

@@ -41,6 +41,13 @@ class JobOptions(StreamOptions):
     """A time of the first input in seconds, and the speed at that time in km/h."""
     wants_meters: bool = True
     """Whether the job says how to get the meters that its outputs lack."""
+    is_for_training: bool = False
+    """Whether a network will learn from the flow."""
+
+    @property
+    def may_carry(self) -> bool:
+        """A carried flow has less detail, and repeats the errors of its solved pair."""
+        return self.fast and not self.is_for_training
 
     def __post_init__(self) -> None:
         super().__post_init__()

@@ -11,11 +11,12 @@ from typing import NamedTuple
 
 from semraft.data.frames import FramePair
 from semraft.drive.description import describe_motions
+from semraft.drive.inputs import NO_INPUT_FLOW
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.observation import Observation, warm_up
 from semraft.drive.state import Memory, Observer, State, Traffic
-from semraft.drive.step import choose, correct, finish, follow_traffic, observe, propose
+from semraft.drive.step import carry, choose, correct, finish, follow_traffic, observe, propose
 from semraft.drive.views import build_views
 from semraft.sample import Estimate
 from semraft.video.sequence.feed.feed import FedPair, Feed, FeedState
@@ -102,6 +103,12 @@ class Steps:
         fed, seen, _, _, incoming, outgoing = task
         try:
             views = build_views(seen)
+            if not seen.must_solve and (
+                carried := carry(incoming.traffic.result(), incoming.memory.result(), views)
+            ):
+                corrected, traffic, memory = carried
+                outgoing.close(State(traffic=traffic, memory=memory))
+                return self.feed.add_classes(fed, seen, finish(views, NO_INPUT_FLOW, corrected))
             input_flow, proposed = propose(views, self.feed.flow_source(fed, "all" if keeps_all else "last"))
             if proposed is None:
                 return self.feed.add_classes(fed, seen, views.restore(input_flow))

@@ -1,0 +1,72 @@
+"""The stages that carry the scene and the traffic of the preceding pair to the present one."""
+
+import numpy as np
+
+from semraft.drive.carrying.measurement import measure_changes
+from semraft.drive.carrying.static_scene import predict_scene
+from semraft.drive.hints import Hints
+from semraft.drive.scene.correspondence.matching import sample
+from semraft.drive.scene.ego_motion.camera import to_parallax_model, to_pixels
+from semraft.drive.scene.picture.bars import find_picture
+from semraft.drive.scene.traffic.seeds import KnownObject
+from semraft.drive.state import Traffic
+from semraft.drive.views import Views
+from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.geometry.types import Region, Scene
+from semraft.sample import required
+
+GRID_PIXELS = 60_000
+"""A scene is carried on a grid of at most this size."""
+MAX_CHANGED_FRAC = 0.03
+"""A pair is solved if the images contradict the carried flow on more of its pixels."""
+
+
+def carry_scene(previous: Scene | None, views: Views, fixed: Region) -> Scene | None:
+    """Return a pair's scene on a coarse grid, or None if the preceding scene does not fit the pair."""
+    motion = views.seen.motion
+    if previous is None or previous.is_rejected or motion.tracked is None:
+        return None
+    # The drive may have found the road, or a stop, since the latest solved pair.
+    if motion.hints.road is not None and not (previous.has_road and previous.status == "driving"):
+        return None
+    if motion.hints.is_stationary and previous.status == "driving":
+        return None
+    size = reduced_size(previous.moving.shape, GRID_PIXELS)
+    pixels = np.ascontiguousarray(np.indices(size, np.float32)[::-1])
+    fixed = resize_mask(fixed, size)
+    to_grid = scaling(motion.tracked.ignored.shape, size)
+    starts, ends = (points * to_grid.diagonal()[:2] + to_grid[:2, 2] for points in motion.tracked.tracks[:2])
+    hints = Hints(road=motion.hints.road, veiled=motion.hints.veiled).resized(views.rectified.size, size)
+    prediction = predict_scene(previous.resized(size), pixels, starts, ends, hints)
+    if prediction is None:
+        return None
+
+    gray1, gray2 = (shrink(gray, size) for gray in motion.tracked.grays)
+    measured, is_changed = measure_changes(prediction, pixels, (gray1, gray2), fixed)
+    if is_changed.mean() > MAX_CHANGED_FRAC:
+        return None
+    prediction.scene.flow[is_changed] = measured[is_changed]
+    return prediction.scene.resized(size, fixed)
+
+
+def carry_traffic(traffic: Traffic, scene: Scene, views: Views) -> Traffic:
+    """Move the remembered objects along a carried flow, so that the next solved pair finds them."""
+    if not traffic:
+        return ()
+    # The objects are in the pixels at which the picture between the black bars is matched.
+    rows, columns = find_picture(views.working.image1, views.working.image2)
+    cropped = rows.stop - rows.start, columns.stop - columns.start
+    matched = reduced_size(cropped, views.seen.pair.options.max_pixels)
+    uncrop = np.array([[1.0, 0, columns.start], [0, 1, rows.start], [0, 0, 1]])
+    to_grid = scaling(views.working.size, scene.moving.shape) @ uncrop @ scaling(matched, cropped)
+    factors, offsets = to_grid.diagonal()[:2, None].astype(np.float32), to_grid[:2, 2:].astype(np.float32)
+    camera = required(scene.camera)
+
+    def move(known: KnownObject) -> KnownObject:
+        points = known.points * factors + offsets
+        flow = sample(scene.flow, points[:, None])[0].T
+        model = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, points)
+        turn = to_pixels(model.at_infinity) - points
+        return KnownObject(known.points + flow / factors, (flow - turn) / factors)
+
+    return tuple(move(known) for known in traffic if known.points.size)
