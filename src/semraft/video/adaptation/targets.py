@@ -66,7 +66,6 @@ def refine_frames(network: FlowNetwork, drive: Drive, folder: Path, options: Job
         out=folder / "flow",
         formats=_FORMATS,
         finish="rigid",
-        wants_meters=False,
         # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
         fast=network.architecture.is_light,
         is_for_training=True,

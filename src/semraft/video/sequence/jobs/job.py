@@ -344,5 +344,5 @@ class Job:
         """Report what is assumed about the camera of the first sequence."""
         if "assumed" not in self._description:
             self._description["assumed"] = describe_assumed(camera)
-            if self.options.wants_meters and not camera.has_scale:
+            if not (camera.has_scale or self.options.is_for_training):
                 report_unknown_scale(camera, self.options, self._pipeline.is_drive)

@@ -39,10 +39,8 @@ class JobOptions(StreamOptions):
     """The file that `mask` was read from, which the job must not replace."""
     known_speed: tuple[float, float] | None = None
     """A time of the first input in seconds, and the speed at that time in km/h."""
-    wants_meters: bool = True
-    """Whether the job says how to get the meters that its outputs lack."""
     is_for_training: bool = False
-    """Whether a network will learn from the flow."""
+    """Whether a network will learn from the flow, which needs no meters."""
 
     @property
     def may_carry(self) -> bool:
