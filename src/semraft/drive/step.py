@@ -4,10 +4,14 @@ Most of a drive's image is a static scene, whose flow follows from the camera's 
 pixel. The road is a plane, so its flow is known even where the asphalt is blank. A step estimates this
 geometry, turns it into candidate flows, and chooses for each pixel among them and the flow of a network.
 
-Neighboring pairs are almost alike, so a fast video solves only some of them, and carries their scene on.
+Neighboring pairs are almost alike, so the option `fast` solves only some pairs, and carries their scene on.
 
-A single pair is a step from the empty `State()`. A stream calls `step` for each pair. A job calls the same
-stages for several pairs at once, which works because each stage needs only its own field of the state.
+A single pair is a step from the empty `State()`. A stream calls `step` for each pair. A job, which predicts a
+whole file, calls the same stages for several pairs at once, and each stage waits only for its own state.
+
+A pair is "in a drive" unless it is alone, a cut or a repeated frame. It "follows" if no gap or cut lies
+before it. It is "rejected" if it shows no rigid scene, and then gets only the better of the dense flows.
+A "mark" says that a pixel moves independently of the static scene.
 """
 
 from collections.abc import Callable, Iterable
@@ -128,10 +132,12 @@ def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Tr
     # If the images contradict the result, the pair is solved.
     if (scene := carry_scene(memory.scene, views, fixed)) is None:
         return None
-    next_traffic, next_memory = carry_traffic(traffic, scene, views), remember(seen, scene, None, {})
+    traffic = carry_traffic(traffic, scene, views)
+    # The next solved pair measures the depth and the cars' shapes again.
+    memory = remember(seen, scene, depth=None, cars={})
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
     sources = collect_depth_sources(views, resize_mask(fixed, scene.moving.shape))
-    return Corrected(scene, scene.flow, sources), next_traffic, next_memory
+    return Corrected(scene, scene.flow, sources), traffic, memory
 
 
 def propose(views: Views, predict_flow: FlowSource) -> tuple[InputFlow, Proposed | None]:
@@ -152,10 +158,10 @@ def propose(views: Views, predict_flow: FlowSource) -> tuple[InputFlow, Proposed
 def _propose_from(inputs: SceneInputs, options: SceneOptions) -> Proposed:
     # Each point gets the better match of the input flow and of OpenCV's DIS.
     picture, matched = match_picture(inputs, options)
-    # Without a known speed, the road that the patches suggest counts only if these matches lag behind it.
+    # Without a known speed, the road that the patches suggest counts only if these matches move too little.
     picture, matched = adopt_likely_road(picture, matched)
     # The matches give the pair's own camera. The candidates are the two dense flows, the static scene from a
-    # search along the epipolar lines, the road's plane, and the motions of what the static scene leaves over.
+    # search along the epipolar lines, the road's plane, and the motions of the objects that fit neither.
     return propose_flows(picture, matched)
 
 
@@ -163,7 +169,8 @@ def follow_traffic(traffic: Traffic, seen: Observation, proposed: Proposed) -> t
     """Propose the motions of the remembered and the new moving objects that the images confirm."""
     traffic = traffic if seen.follows else ()
     if not seen.is_in_drive or proposed.is_rejected:
-        return proposed, traffic if seen.motion.is_repeated else ()
+        # Nothing has moved in a repeated frame, so what is known stays true.
+        return proposed, (traffic if seen.motion.is_repeated else ())
     with sharing_work(proposed.picture):
         proposals, traffic = add_traffic(proposed.proposals, traffic)
     return proposed._replace(proposals=proposals), traffic
@@ -174,7 +181,7 @@ def choose(proposed: Proposed) -> Draft:
     with sharing_work(proposed.picture):
         # Compressed asphalt matches without moving, so many input flows have lost the road.
         proposed = replace_lost_road(proposed)
-        # A small network weighs the candidates by their matching costs. Labels only act near their objects.
+        # A small network weighs the candidates by their matching costs.
         draft = select_flow(proposed)
         # Blank road and reflections in the windshield get the road's flow.
         draft = restore_bare_road(draft)
@@ -192,12 +199,13 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
     # Whether a labeled object moves is decided by its track, which has seen more than one pair.
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
     if not seen.is_in_drive:
-        return Corrected(scene, scene.flow), memory if seen.motion.is_repeated else Memory()
+        return Corrected(scene, scene.flow), (memory if seen.motion.is_repeated else Memory())
     # A pixel that leaves the image or becomes hidden has no match, but it had one some frames before.
     corrected, depth = apply_known_depth(memory, views, draft.proposals, scene)
     # A false match seldom recurs, so a moving region must have moved in the preceding pair too.
     confirmed = confirm_moving(memory.scene, corrected.scene, views.rectified.objects)
     has_new_marks = not np.array_equal(confirmed.moving, corrected.scene.moving)
+    # The unconfirmed marks are remembered too, so that the next pair can confirm them.
     memory = replace(remember(seen, corrected.scene, depth, cars), has_new_marks=has_new_marks)
     return corrected._replace(scene=confirmed), memory
 
