@@ -74,20 +74,22 @@ class RAFT(IterativeNetwork):
         coords = cell_positions(pair.features1)
         hidden, context = self._encode_context(pair)
         # These compute the same as the layers, but do the work that all iterations share only once.
+        # A layer that you have edited, hooked or replaced runs as it is written.
         update_block = self._for_iterations(self.update_block, context)
         mask_head = self._for_iterations(self.mask_head, context)
 
+        # With `recompute`, this runs again in the backward pass instead of storing its activations.
         @self._checkpoint_update(pair)
         def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
             correlation = lookup(coords + flow)
             hidden, delta_flow = update_block(hidden, context, correlation, flow)
             return hidden, flow + delta_flow
 
-        flow = pair.initial_flow()
+        flow = pair.initial_flow()  # It is zero unless the caller has given one.
         for iteration in range(1, pair.num_updates + 1):
             # Detach the flow: no gradient through the lookup coordinates (as in RAFT).
             hidden, flow = update(hidden, flow.detach())
-            if pair.keeps(iteration):
+            if pair.keeps(iteration):  # A loss needs every flow, and a prediction only the last.
                 yield self._read_out(pair, iteration, hidden, flow, mask_head)
 
     def upsample(
@@ -112,6 +114,7 @@ class RAFT(IterativeNetwork):
         """Upsample the flow. The last iteration also has the occlusion, if the network has that head."""
         occlusion_head = self._find_head("occlusion", OcclusionHead)
         if occlusion_head is None or iteration < pair.num_updates:
+            # This is plain RAFT. STRIDE converts the flow from cells to pixels.
             return Refinement(self._checkpoint_end(pair, self.upsample, STRIDE * flow, hidden, mask_head))
         cells = torch.cat([STRIDE * flow, occlusion_head(hidden).to(flow.dtype)], dim=1)
         pixels = self._checkpoint_end(pair, self.upsample, cells, hidden, mask_head)

@@ -41,7 +41,10 @@ class MotionEncoder(nn.Module):
 
 
 class ConvGRU(nn.Module):
-    """A convolutional gated recurrent unit (RAFT, section 3.3)."""
+    """A convolutional gated recurrent unit (RAFT, section 3.3).
+
+    A faster equivalent runs in place of `forward` only as long as you have not edited or hooked this layer.
+    """
 
     def __init__(
         self, hidden_channels: int, context_channels: int, motion_channels: int, kernel: tuple[int, int]
@@ -63,7 +66,7 @@ class ConvGRU(nn.Module):
         update = torch.sigmoid(self.update_gate(inputs))
         reset = torch.sigmoid(self.reset_gate(inputs))
         candidate = torch.tanh(self.candidate(torch.cat([reset * hidden, context, motion], dim=1)))
-        return hidden + update * (candidate - hidden)
+        return hidden + update * (candidate - hidden)  # The paper writes (1 - z) * h + z * q.
 
 
 class UpdateBlock(nn.Module):
@@ -78,7 +81,7 @@ class UpdateBlock(nn.Module):
         head_width: int,
     ) -> None:
         super().__init__()
-        self.channels = (hidden_channels, context_channels)
+        self.channels = (hidden_channels, context_channels)  # These split the context encoder's output.
         self.motion_encoder = motion_encoder
         self.recurrent_units = nn.ModuleList(
             ConvGRU(hidden_channels, context_channels, motion_encoder.out_channels, kernel)
