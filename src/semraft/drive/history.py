@@ -1,5 +1,6 @@
 """The corrections of a pair's scene by the earlier pairs of its drive."""
 
+from copy import deepcopy
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -38,7 +39,10 @@ def recall_cars(memory: Memory, seen: Observation) -> dict[int, KnownCar]:
 def remember(seen: Observation, scene: Scene, depth: KnownDepth | None, cars: dict[int, KnownCar]) -> Memory:
     """Return what the next pair gets. A car that was split from a region has no track, and is forgotten."""
     # The caller may change the arrays of the result.
-    copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
+    if seen.pair.may_be_carried:
+        copy = deepcopy(scene)
+    else:  # A solved pair reads only these.
+        copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
     return Memory(
         copy, depth, {track: cars[number] for number, track in _list_tracks(seen) if number in cars}
     )

@@ -160,3 +160,20 @@ def test_a_job_depends_neither_on_its_workers_nor_on_a_resume(tmp_path, monkeypa
     before = len(solved)
     assert run("resumed", 2) == whole
     assert len(solved) - before == 8
+
+
+def test_a_caller_may_change_the_result_that_the_next_pair_carries():
+    def run(changes_results):
+        stream = semraft.Stream(semraft.load(), frames_per_s=30, fast=True, **CAMERA)
+        for frame in frames_of(street())[:6]:
+            # With black bars, the result has the size of the carried scene.
+            if (result := stream.push(np.pad(frame[10:], [(10, 0), (0, 0), (0, 0)]))) is None:
+                continue
+            scene = result.scene
+            arrays = scene.flow, scene.confidence, scene.inverse_depth, scene.moving, scene.camera.translation
+            latest = [array.copy() for array in arrays]
+            for array in arrays if changes_results else ():
+                array[:] = 0
+        return latest
+
+    np.testing.assert_equal(run(changes_results=True), run(changes_results=False))
