@@ -85,7 +85,7 @@ class Overlay:
             picture = np.asarray(cv2.resize(picture, self.size[::-1], interpolation=cv2.INTER_AREA))
         if self.codec in _H264:  # The profile that players support needs even sides.
             picture = np.pad(picture, ((0, self.size[0] % 2), (0, self.size[1] % 2), (0, 0)), "edge")
-            planes = np.asarray(cv2.cvtColor(picture, cv2.COLOR_RGB2YUV_I420))  # FFmpeg takes longer.
+            planes = np.asarray(cv2.cvtColor(picture, cv2.COLOR_RGB2YUV_I420), np.uint8)  # FFmpeg is slower.
             encoded = av.VideoFrame.from_numpy_buffer(planes, format="yuv420p")
         else:
             encoded = av.VideoFrame.from_ndarray(picture, format="rgb24")
