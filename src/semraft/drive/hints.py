@@ -64,7 +64,7 @@ class Hints:
     is_trial: bool = False
     """Whether a better flow is computed if the pair is rejected. An uncertain stop is then rejected."""
     is_small_step: bool = False
-    """Whether a drive at a video's frame rate has given the road, so that a rough dense flow is enough."""
+    """Whether the pair is part of a drive at a video's frame rate, so that a brief search is enough."""
     levels: Levels | None = None
     """The contrast, noise and compression of the images. By default they are measured."""
     unseen: Region | None = None

@@ -109,7 +109,7 @@ def build_views(seen: Observation) -> Views:
         fixed=masks[0] | masks[-1] if masks else None,
         unseen=stated.unseen,
         levels=seen.levels,
-        is_small_step=hints.road is not None and (seen.rectified.duration_s or np.inf) < MAX_SMALL_STEP_S,
+        is_small_step=seen.is_in_drive and (seen.rectified.duration_s or np.inf) < MAX_SMALL_STEP_S,
         bodies=tuple(reading.expected_body for reading in seen.readings),
         incomplete=seen.labels.incomplete if seen.readings else frozenset(),
         dropped=None if seen.objects is None or ids is None else seen.objects.ids != ids,

@@ -39,12 +39,11 @@ def select_flow(proposed: Proposed) -> Draft:
     """Select among the proposals, repeat that with labels, and add subpixel detail."""
     picture, proposals, dense_flow = proposed
     *_, full, working, options = picture
-    if full.objects is None and proposals.is_road_known:
-        if full.flow is None:
-            return _select_on_half_grid(proposed)
-        # A trial's flow has no detail either, and refining a street at a larger size does not add any.
-        if full.hints.is_trial:
-            full = working
+    if full.flow is None and full.objects is None and proposals.is_road_known:
+        return _select_on_half_grid(proposed)
+    # Only a full pass of a network or a label has more detail than the size at which a video is matched.
+    if full.hints.is_small_step and (full.flow is None or full.hints.is_trial) and full.objects is None:
+        full = working
     input_flow = resize_flow(dense_flow, full.size) if full.flow is None else full.flow
     selection = select(proposals, input_flow, None)
     objects = full.objects
@@ -81,10 +80,12 @@ def _add_subpixel_detail(
     """Refine the selected flow. A network's flow that the selector prefers has its own detail."""
     image1, image2, *_ = working if working.size == full.size else full.standardized(full.size)
     refined_flow = selection.flow.copy()
+    is_brief = full.hints.is_small_step
     if proposals.geometry.road is None:
-        refined_flow = refine_variationally(image1, image2, refined_flow, smoothness=OFF_ROAD_SMOOTHNESS)
+        iterations = 2 if is_brief else 5
+        refined_flow = refine_variationally(image1, image2, refined_flow, iterations, OFF_ROAD_SMOOTHNESS)
     else:  # On a road, occlusions and reflections make further iterations useless.
-        refined_flow = refine_variationally(image1, image2, refined_flow, iterations=2)
+        refined_flow = refine_variationally(image1, image2, refined_flow, iterations=1 if is_brief else 2)
     if full.flow is not None:
         refined_flow += (selection.flow - refined_flow) * cv2.merge([selection.input_share] * 2)
     return refined_flow
