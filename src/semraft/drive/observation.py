@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from itertools import chain, takewhile
 from typing import NamedTuple
 
@@ -199,7 +200,8 @@ def warm_up(
     follower = CameraFollower.of(pinhole, max_side=max_side)
     follower.levels = measure_picture(first.image1, first.image2)
     earlier = (pair for pair in earlier if pair.image1.shape[:2] == size)
-    follower.warm_up(map(pinhole.rectify_pair, chain([first], pairs)), map(pinhole.rectify_pair, earlier))
+    rectify = partial(pinhole.rectify_pair, levels=follower.levels)
+    follower.warm_up(map(rectify, chain([first], pairs)), map(rectify, earlier))
     return replace(observer, camera=follower.state, is_warm=True)
 
 

@@ -2,7 +2,7 @@
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import chain, groupby, islice
 
 import av
@@ -18,7 +18,7 @@ from semraft.system.notices import warn
 
 
 def read_frames(
-    index: VideoIndex, cut: Cut = WHOLE, seek: bool = False
+    index: VideoIndex, cut: Cut = WHOLE, seek: bool = False, only: Container[int] | None = None
 ) -> Iterator[tuple[int, Image | None, float | None]]:
     """Yield the number, the RGB image and the time of each frame in `cut`. A corrupt frame has only a number.
 
@@ -31,14 +31,16 @@ def read_frames(
         seek: Start decoding at the last keyframe before `cut.first`. This is faster, but the numbers can be
             off by a few frames if packets and frames do not correspond one to one, or if reordered frames
             have no time stamps.
+        only: The numbers to return, if they are fewer than those in `cut`. The others are not converted.
     """
     converter, matrix, is_flat = VideoReformatter(), None, False
     for number, frame, time_s in _timed_frames(index, cut.first if seek else 0):
         if number < cut.first or (number - cut.first) % cut.every:
             continue
-        if frame is None:
+        is_wanted = only is None or number in only
+        if is_wanted and frame is None:
             yield number, None, None
-        else:
+        elif is_wanted and frame is not None:
             matrix = matrix or _display_matrix(frame)
             try:
                 pixels = converter.reformat(frame, format="rgb24").to_ndarray()

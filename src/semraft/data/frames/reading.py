@@ -5,6 +5,7 @@ A pair never spans two sequences, a gap or a corrupt frame. Every frame that is 
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 
 import numpy as np
@@ -25,6 +26,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import MAX_PAIR_S, Timing
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, holds_video, index_video, join_chapters
+from semraft.sample import Image
 from semraft.storage.paths import PathName, user_paths
 from semraft.system.notices import join_some, option
 
@@ -153,22 +155,32 @@ def _select_files(folder: Path, cut: Cut) -> set[Path]:
 def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
     """Yield at most `most` pairs of the frames in `cut`, spread evenly over the video."""
     pair_source = _video_pairs(index_video(path), cut)
-    places = np.linspace(0, pair_source.count - 1, min(most, pair_source.count)).astype(int)
-    yield from sample_pairs(pair_source, cut, places.tolist())
+    for start in np.linspace(0, pair_source.count - 1, min(most, pair_source.count)).astype(int).tolist():
+        yield from pairs_at(pair_source, cut, start)
 
 
-def sample_pairs(pair_source: FramePairs, cut: Cut, places: Sequence[int]) -> Iterator[FramePair]:
-    """Read the pairs at some increasing places, as `pairs_at` does for each."""
+def sample_images(pair_source: FramePairs, cut: Cut, places: Sequence[int]) -> Iterator[tuple[Image, Image]]:
+    """Yield the two images of the pairs at some increasing places, as far as they can be read."""
     if (video := pair_source.video) is None or not places:
-        yield from (pair for place in places for pair in pairs_at(pair_source, cut, place))
+        pairs = (pair for place in places for pair in pairs_at(pair_source, cut, place))
+        yield from ((pair.image1, pair.image2) for pair in pairs)
         return
     # A seek decodes from the last keyframe on, so it is faster to read on to a place that is near.
     file = video.chapters[0] if video.chapters else video
     frames_per_seek = file.frames / max(len(file.key_numbers), 1) / 2
-    numbers = {cut.first + place * cut.every for place in places}
-    for run in np.split(places, 1 + np.flatnonzero(np.diff(places) * cut.every > frames_per_seek)):
-        pairs = pairs_at(pair_source, cut, int(run[0]), int(run[-1] - run[0]) + 1)
-        yield from (pair for pair in pairs if pair.source in numbers)
+    numbers = cut.first + cut.every * np.array(places)
+    for run in np.split(numbers, 1 + np.flatnonzero(np.diff(numbers) > frames_per_seek)):
+        firsts = run.tolist()
+        wanted = {*firsts, *(run + cut.every).tolist()}
+        frames = read_frames(video, Cut(min(wanted), max(wanted), cut.every), seek=True, only=wanted)
+        for (number, image1, _), (_, image2, _) in pairwise(frames):
+            if (
+                number in firsts
+                and image1 is not None
+                and image2 is not None
+                and image1.shape == image2.shape
+            ):
+                yield image1, image2
 
 
 def pairs_at(pair_source: FramePairs, cut: Cut, start: int, count: int = 1) -> Iterator[FramePair]:

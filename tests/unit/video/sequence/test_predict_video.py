@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.data.frames import Cut
 from semraft.data.frames.reading import single_frames
 from semraft.storage.table_rows import read_table
 from tests.unit.data.frames.clips import frame, number_of, write_clip
@@ -49,7 +48,7 @@ def drawn_twice(result):
 
 
 def test_a_range_keeps_the_numbers_and_the_times_of_the_video(clip):
-    results = list(semraft.predict_video(Shift(2.0), clip, cut=Cut(4, 8, 2), finish="none"))
+    results = list(semraft.predict_video(Shift(2.0), clip, cut=(4, 8, 2), finish="none"))
     assert [(result.frame, result.time_s) for result in results] == [(4, 0.4), (6, pytest.approx(0.6))]
     assert [number_of(result.image) for result in results] == [4, 6]
     assert (results[0].flow == 2).all()

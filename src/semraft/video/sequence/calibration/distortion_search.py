@@ -6,7 +6,7 @@ from itertools import pairwise
 
 import numpy as np
 
-from semraft.data.frames.reading import sample_pairs
+from semraft.data.frames.reading import sample_images
 from semraft.drive.optics.bending import (
     Evidence,
     describe_distortion,
@@ -16,6 +16,7 @@ from semraft.drive.optics.bending import (
 )
 from semraft.drive.optics.frames import FrameShape, assume_camera
 from semraft.geometry.camera import STATED, Camera
+from semraft.geometry.derived import enable_cache
 from semraft.sample import Mask
 from semraft.system.notices import inform
 from semraft.video.sequence.calibration.footage import Footage
@@ -69,7 +70,8 @@ def _gather_evidence(camera: Camera, footages: Sequence[Footage], fixed: Mask | 
     evidence = Evidence()
     for footage, (start, stop) in zip(footages, pairwise(offsets), strict=True):
         chosen = [footage.chosen[place - start] for place in places if start <= place < stop]
-        for pair in sample_pairs(footage.frame_pairs, footage.cut, chosen):
-            if pair.image1.shape[:2] == camera.size:
-                evidence = evidence.plus(examine_pair(camera, pair.image1, pair.image2, fixed))
+        for image1, image2 in sample_images(footage.frame_pairs, footage.cut, chosen):
+            if image1.shape[:2] == camera.size:
+                enable_cache(image1, image2)
+                evidence = evidence.plus(examine_pair(camera, image1, image2, fixed))
     return evidence

@@ -21,7 +21,7 @@ from semraft.data.frames.reading import (
     name_selected,
     open_pairs,
     pairs_at,
-    sample_pairs,
+    sample_images,
 )
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import in_order
@@ -222,11 +222,11 @@ class Clip:
             whole = replace(self.frame_pairs, frames=frames, count=frames - 1)
         places = np.unique(np.linspace(0, whole.count - 1, SCALE_PAIRS).astype(int)).tolist()
         flows = []
-        for pair in sample_pairs(whole, cut, places):
-            if not is_scene_change(pair.image1, pair.image2):
-                small = reduced_size(pair.image1.shape, SCALE_PIXELS)
-                flow = opencv_flow(shrink(pair.image1, small), shrink(pair.image2, small))
-                flows.append(flow * np.float32(pair.image1.shape[1] / small[1]))
+        for image1, image2 in sample_images(whole, cut, places):
+            if not is_scene_change(image1, image2):
+                small = reduced_size(image1.shape, SCALE_PIXELS)
+                flow = opencv_flow(shrink(image1, small), shrink(image2, small))
+                flows.append(flow * np.float32(image1.shape[1] / small[1]))
         return choose_scale(flows)
 
 

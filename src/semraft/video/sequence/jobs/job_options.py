@@ -49,6 +49,7 @@ class JobOptions(StreamOptions):
 
     def __post_init__(self) -> None:
         super().__post_init__()
+        object.__setattr__(self, "cut", Cut(*self.cut))  # A caller may pass a plain tuple.
         require_positive("overlay_scale", self.overlay_scale)
         if self.cut.every < 1:
             raise ValueError(f"{option('cut')}: every is {self.cut.every}, expected 1 or more")

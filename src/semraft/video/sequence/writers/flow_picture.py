@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate
+from semraft.geometry.sizes import interpolate, reduced_size
 from semraft.inference.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
@@ -15,6 +15,8 @@ from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, draw_
 
 FLOW_FRAC = 0.6
 """The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
+COLOR_PIXELS = 640 * 360
+"""The colors have about this size, but between a third and a half of the sides. A video stores only half."""
 SCALE_QUANTILE = 0.7
 """The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
 WHEEL_RADIUS = 256
@@ -23,10 +25,10 @@ WHEEL_RADIUS = 256
 
 def draw_flow(frame: Image, flow: Flow, fastest_px: float, moving: Mask | None = None) -> Image:
     """Tint the grayscale frame with the flow colors, outline moving objects, and draw the legend."""
-    # A video stores its colors at half the size anyway.
     size = frame.shape[:2]
-    half = (size[0] + 1) // 2, (size[1] + 1) // 2
-    colors = interpolate(_look_up_colors(interpolate(flow, half), fastest_px), size)
+    pixels = size[0] * size[1]
+    small = reduced_size(size, np.clip(COLOR_PIXELS, pixels / 9, pixels / 4))
+    colors = interpolate(_look_up_colors(interpolate(flow, small), fastest_px), size)
     gray = cv2.cvtColor(to_gray(frame), cv2.COLOR_GRAY2RGB)
     image = np.asarray(cv2.addWeighted(colors, 1, gray, 1, -128))
     short_side = min(size)
