@@ -213,7 +213,7 @@ def test_a_run_stays_finished_if_its_own_extension_stops_before_logging():
 
 @pytest.mark.slow
 def test_extending_one_run_in_micro_batches_does_not_block_a_study_that_trains_batch_norm():
-    options = ("--only", "base", "--model.arch", "large", "--optim.steps", "1")
+    options = ("--only", "base", "--model.arch", "large", "--model.weights", "random", "--optim.steps", "1")
     assert run_study(*options) == 0
     semraft.train(RUN, resume=True, extend=1, optim={"micro_batch": 1})
     assert run_study(*options) == 0
