@@ -25,7 +25,7 @@ from benchmarks.tools.footage import draw_footage, drive
 import semraft
 from semraft.drive.carrying import schedule
 from semraft.models.network import FlowNetwork
-from semraft.sample import Sample
+from semraft.sample import FlowSample
 
 RANGE_PAIRS = range(8, 13)
 SIZE = 288, 512
@@ -43,7 +43,7 @@ def score_planes(model: FlowNetwork, data: Path) -> list[float]:
     return list(np.array([score_method(method, pairs) for method in methods], float).mean(axis=0))
 
 
-def draw_clips() -> Iterator[list[Sample]]:
+def draw_clips() -> Iterator[list[FlowSample]]:
     """Yield the drives whose last pair has traffic."""
     for index in count():
         footage = replace(draw_footage(SEED, index), frames_per_s=float(RATE))
@@ -52,7 +52,7 @@ def draw_clips() -> Iterator[list[Sample]]:
             yield samples
 
 
-def score_traffic(model: FlowNetwork, clips: list[list[Sample]]) -> list[float]:
+def score_traffic(model: FlowNetwork, clips: list[list[FlowSample]]) -> list[float]:
     """Average over the pairs with traffic, without the first ones, which are always solved."""
     rows = []
     for samples in clips:

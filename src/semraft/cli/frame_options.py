@@ -35,7 +35,7 @@ Fast = Annotated[
     arg(
         help="Refine OpenCV's DIS flow with the scene's geometry, and run the network only for scenes that "
         "are not rigid. In a video, solve about six pairs per second, and carry their scene to the others. "
-        "On driving scenes this is several times as fast and nearly as accurate."
+        "On driving scenes this is nearly as accurate."
     ),
 ]
 CarShape = Annotated[

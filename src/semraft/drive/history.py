@@ -18,7 +18,7 @@ from semraft.drive.state import Memory
 from semraft.drive.views import Views
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Region, Scene
-from semraft.sample import Flow
+from semraft.sample import Flow, required
 
 
 class Corrected(NamedTuple):
@@ -34,6 +34,14 @@ class Corrected(NamedTuple):
 def recall_cars(memory: Memory, seen: Observation) -> dict[int, KnownCar]:
     """Return the cars of the preceding pair, by their numbers in the present pair's labels."""
     return {number: memory.cars[track] for number, track in _list_tracks(seen) if track in memory.cars}
+
+
+def recall_confirmed(memory: Memory) -> Scene:
+    """Return a copy of the remembered scene, without the marks that are not confirmed."""
+    scene = deepcopy(required(memory.scene))
+    if memory.new_marks is not None:
+        scene.moving[memory.new_marks] = False
+    return scene
 
 
 def remember(seen: Observation, scene: Scene, depth: KnownDepth | None, cars: dict[int, KnownCar]) -> Memory:

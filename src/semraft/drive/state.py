@@ -46,8 +46,8 @@ class Memory:
     depth: KnownDepth | None = None
     cars: dict[int, KnownCar] = field(default_factory=dict)
     """The near cars by their track ids."""
-    has_new_marks: bool = False
-    """Whether the scene has moving regions that no earlier pair has confirmed."""
+    new_marks: np.ndarray | None = None
+    """The marked pixels of the scene that no second solved pair has confirmed, if there are any."""
 
 
 @dataclass(frozen=True)

@@ -30,6 +30,7 @@ from semraft.drive.history import (
     collect_depth_sources,
     find_fixed,
     recall_cars,
+    recall_confirmed,
     remember,
 )
 from semraft.drive.inputs import NO_INPUT_FLOW, DrivePair, FrameLabels, InputFlow
@@ -124,20 +125,18 @@ def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tu
 def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Traffic, Memory] | None:
     """Move the preceding pair's scene on, or return None if the pair must be solved."""
     seen = views.seen
-    # Only a second solved pair can confirm a new moving object.
-    if seen.must_solve or memory.has_new_marks:
+    if seen.must_solve:
         return None
     fixed = find_fixed(views)
     # The static scene follows the camera's measured motion, and a short search measures the moving objects.
     # If the images contradict the result, the pair is solved.
-    if (scene := carry_scene(memory.scene, views, fixed)) is None:
+    if (carried := carry_scene(memory, views, fixed)) is None:
         return None
+    scene = recall_confirmed(carried)
     traffic = carry_traffic(traffic, scene, views)
-    # The next solved pair measures the depth and the cars' shapes again.
-    memory = remember(seen, scene, depth=None, cars={})
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
     sources = collect_depth_sources(views, resize_mask(fixed, scene.moving.shape))
-    return Corrected(scene, scene.flow, sources), traffic, memory
+    return Corrected(scene, scene.flow, sources), traffic, carried
 
 
 def propose(views: Views, predict_flow: FlowSource) -> tuple[InputFlow, Proposed | None]:
@@ -204,9 +203,11 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
     corrected, depth = apply_known_depth(memory, views, draft.proposals, scene)
     # A false match seldom recurs, so a moving region must have moved in the preceding pair too.
     confirmed = confirm_moving(memory.scene, corrected.scene, views.rectified.objects)
-    has_new_marks = not np.array_equal(confirmed.moving, corrected.scene.moving)
+    new_marks = corrected.scene.moving & ~confirmed.moving
     # The unconfirmed marks are remembered too, so that the next pair can confirm them.
-    memory = replace(remember(seen, corrected.scene, depth, cars), has_new_marks=has_new_marks)
+    memory = remember(seen, corrected.scene, depth, cars)
+    if new_marks.any():
+        memory = replace(memory, new_marks=new_marks)
     return corrected._replace(scene=confirmed), memory
 
 

@@ -177,3 +177,21 @@ def test_a_caller_may_change_the_result_that_the_next_pair_carries():
         return latest
 
     np.testing.assert_equal(run(changes_results=True), run(changes_results=False))
+
+
+@pytest.mark.parametrize(("side", "is_solved"), [(6, False), (30, True)])
+def test_a_carried_pair_does_not_confirm_a_new_mark(predict, monkeypatch, side, is_solved):
+    mark_tracked = step.mark_tracked
+
+    def mark_falsely(scene, *inputs):
+        scene = mark_tracked(scene, *inputs)
+        calls.append(None)
+        if len(calls) == 3:
+            scene.moving[20 : 20 + side, 100 : 100 + side] = True
+        return scene
+
+    calls = []
+    monkeypatch.setattr(step, "mark_tracked", mark_falsely)
+    results, solved = predict(frames_of(street())[:6])
+    assert (3 in solved) == is_solved
+    assert not any(result.scene.moving[:70].any() for result in results)

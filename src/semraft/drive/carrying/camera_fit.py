@@ -8,7 +8,8 @@ from semraft.drive.scene.ego_motion.camera import to_pixels
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.types import CameraMotion
 
-MIN_CORNERS = 20
+MIN_CORNERS = 8
+MIN_USED_FRAC = 0.15
 NOISE_STEPS_PX = (4, 2, 1, 0.5, 0.3, 0.3)
 """The scale of the robust weights in each iteration."""
 CHANGE_STD = np.array([0.1, 0.1, 0.1, 0.005, 0.005, 0.02])
@@ -19,7 +20,7 @@ AGREE_FRAC = 0.1
 MIN_AGREEING_FRAC = 0.6
 LAGGING_FRAC = 0.5
 """Reflections and compressed asphalt match without moving. A match below this fraction of the expected motion
-counts for nothing, unless most matches are."""
+counts for nothing, unless nearly all matches are."""
 
 
 def fit_camera(
@@ -46,7 +47,7 @@ def fit_camera(
     expected = project(change)
     motion_px = np.linalg.norm(ends - starts, axis=1)
     is_used = motion_px + AGREE_PX / 2 > LAGGING_FRAC * np.linalg.norm(expected.T - starts, axis=1)
-    if is_used.sum() < max(MIN_CORNERS, len(starts) / 2):
+    if is_used.sum() < max(MIN_CORNERS, MIN_USED_FRAC * len(starts)):
         return None
     # The change is small, so one linearization serves all iterations.
     jacobian = np.stack([(project(step) - expected).ravel() / 1e-3 for step in 1e-3 * np.eye(6)])

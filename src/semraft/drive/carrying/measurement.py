@@ -85,7 +85,7 @@ def _find_better(
     fixed: Region,
 ) -> Region:
     """Return the regions in which a flow matches the images clearly better than the prediction."""
-    scene, on_road = prediction
+    scene, on_road, _ = prediction
     predicted, measured = (np.ascontiguousarray(field.transpose(2, 0, 1)) for field in (scene.flow, flow))
     predicted_cost, predicted_difference = predicted_match
     cost, difference = _match(grays, pixels + measured)

@@ -9,22 +9,32 @@ from semraft.drive.scene.correspondence.matching import sample
 from semraft.drive.scene.ego_motion.camera import to_parallax_model, to_pixels
 from semraft.drive.scene.picture.bars import find_picture
 from semraft.drive.scene.traffic.seeds import KnownObject
-from semraft.drive.state import Traffic
+from semraft.drive.state import Memory, Traffic
 from semraft.drive.views import Views
-from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Region, Scene
 from semraft.sample import required
 
 GRID_PIXELS = 60_000
 """A scene is carried on a grid of at most this size."""
-MAX_CHANGED_FRAC = 0.03
+MAX_CHANGED_FRAC = 0.02
 """A pair is solved if the images contradict the carried flow on more of its pixels."""
+CONTRADICTION = 0.7
+"""A smaller change of the flow, in steps of the grid, is a drift that the measurement corrects well."""
+MAX_NEW_MARKS_FRAC = 0.005
+"""A larger new moving region is confirmed at once by a solved pair. A smaller one waits for the next."""
 
 
-def carry_scene(previous: Scene | None, views: Views, fixed: Region) -> Scene | None:
-    """Return a pair's scene on a coarse grid, or None if the preceding scene does not fit the pair."""
+def carry_scene(memory: Memory, views: Views, fixed: Region) -> Memory | None:
+    """Return the memory with a pair's scene on a coarse grid, or None if the pair must be solved.
+
+    It has neither a depth nor cars, which the next solved pair measures again.
+    """
     motion = views.seen.motion
+    previous, new_marks = memory.scene, memory.new_marks
     if previous is None or previous.is_rejected or motion.tracked is None:
+        return None
+    if new_marks is not None and new_marks.mean() > MAX_NEW_MARKS_FRAC:
         return None
     # The drive may have found the road, or a stop, since the latest solved pair.
     if motion.hints.road is not None and not (previous.has_road and previous.status == "driving"):
@@ -43,10 +53,14 @@ def carry_scene(previous: Scene | None, views: Views, fixed: Region) -> Scene | 
 
     gray1, gray2 = (shrink(gray, size) for gray in motion.tracked.grays)
     measured, is_changed = measure_changes(prediction, pixels, (gray1, gray2), fixed)
-    if is_changed.mean() > MAX_CHANGED_FRAC:
+    flow = prediction.scene.flow
+    changes = np.linalg.norm(measured[is_changed] - flow[is_changed], axis=1)
+    if np.count_nonzero(changes > CONTRADICTION) > MAX_CHANGED_FRAC * is_changed.size:
         return None
-    prediction.scene.flow[is_changed] = measured[is_changed]
-    return prediction.scene.resized(size, fixed)
+    flow[is_changed] = measured[is_changed]
+    if new_marks is not None:
+        new_marks = sample(interpolate(new_marks * np.uint8(255), size), prediction.sources) > 0
+    return Memory(prediction.scene.resized(size, fixed), new_marks=new_marks)
 
 
 def carry_traffic(traffic: Traffic, scene: Scene, views: Views) -> Traffic:

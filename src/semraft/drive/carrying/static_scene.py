@@ -27,6 +27,8 @@ class ExpectedScene(NamedTuple):
 
     scene: Scene
     on_road: Region
+    sources: Positions
+    """Where each point was in the preceding pair."""
 
 
 def predict_scene(
@@ -85,7 +87,7 @@ def predict_scene(
         inverse_depth=None if previous.inverse_depth is None else depth,
         static_flow=cv2.merge([*static]),
     )
-    return ExpectedScene(scene, on_road)
+    return ExpectedScene(scene, on_road, sources)
 
 
 def _to_inverse_depth(road: RoadMotion, pixels: Positions) -> Map:
