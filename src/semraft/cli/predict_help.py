@@ -14,7 +14,8 @@ COMMON = {
     "output": {
         "out": "The folder to write to.",
         "overlay": "Write a video of the flow, and of the classes if the network has a decoder.",
-        "formats": f"The files to write: {', '.join(FORMATS)}. Default: flo, kitti, color and pairs.",
+        "formats": f"The files to write: {', '.join(FORMATS)}. Default: flo, kitti and color, with sheet for "
+        "a single pair or pairs for a video.",
     },
     "network": {
         "weights": "A name from `semraft weights`, a file or a run folder. Default: the included weights.",
@@ -38,6 +39,7 @@ COMMON = {
     },
     "camera": {
         "camera": "A camera file, as from `semraft calibrate`.",
+        "field-of-view": "The camera's horizontal field of view, in degrees.",
         "camera-height": "The camera's height above the road, in meters.",
         "known-speed": "A time and the speed at that time, which give results in meters.",
     },
@@ -52,7 +54,7 @@ ADVANCED = {
         *("object-classes", "min-score", "model", "mask-model", "detect-every"),
         *("objects-format", "objects-start", "objects-step", "label-table", "car-shape"),
     ),
-    "camera": ("intrinsics", "field-of-view", "fisheye", "mask"),
+    "camera": ("intrinsics", "fisheye", "mask"),
 }
 """The options that `--help-all` adds to each group. It lists any others at the end."""
 

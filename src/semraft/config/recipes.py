@@ -135,7 +135,7 @@ def _study_recipes() -> dict[str, Recipe]:
     )
     recipes["viper-then-virtual-kitti-baseline"] = Recipe(
         "the original study's second stage: 100,000 steps on all five scenes of Virtual KITTI; needs a "
-        "checkpoint of viper-baseline as --model.weights",
+        "checkpoint of viper-baseline as --weights",
         second_stage,
         experiment=True,
     )

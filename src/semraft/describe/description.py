@@ -183,11 +183,11 @@ def _choose_recipes(description: Description, columns: set[str]) -> list[list[st
     """Return the recipes that suit a table, each with its options."""
     has_stills = any("image2" not in row for row in description.rows)
     if "flow" in columns and not has_stills:
-        return [["files-base", "--model.weights", "small"]]
+        return [["files-base", "--weights", "small"]]
     of_flow = ["files-unsupervised" if {"labels1", "labels2"} <= columns else "files-frames"]
     if (labels := description.labels) is None:
         return [of_flow]
-    of_decoder = ["files-segmentation", "--model.weights", "small"]
+    of_decoder = ["files-segmentation", "--weights", "small"]
     if labels.is_export and all(entry.common is not None for entry in labels.classes.classes):
         of_decoder += ["--data.classes", "native"]  # Otherwise the common classes would replace the names.
     return [of_decoder] if labels.is_export or has_stills else [of_decoder, of_flow]

@@ -98,7 +98,7 @@ def describe_row(entry: Entry | StepResult, place: str, is_control: bool = False
                 f", and a separate test finds it {describe_decided([change], reference, names_region=True)}"
             )
     if entry.get("remark") and not ending:
-        ending = "but not all of these runs are sound and counted"
+        ending = "but some of these runs had problems or are missing"
     return f"On {place}, {text}{f', {ending}' if ending else ''}."
 
 

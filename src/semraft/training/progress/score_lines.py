@@ -39,6 +39,7 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
     scores = read_scores(run)
     best, last_file = best_score(scores.values()), run / CHECKPOINTS / "last.pt"
     checkpoint = str(last_file)
+    rivals = []
     lines = [f"last: {validation_line(scores, max(scores)) if scores else 'not validated'}"]
     if best is not None:
         lines.append(f"best: {validation_line(scores, best.step)}")
@@ -46,12 +47,13 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
             checkpoint += " (best.pt holds the initial weights: no validation was better)"
         elif best.step != max(scores):
             checkpoint += f" (best.pt holds step {best.step})"
+            rivals.append(last_file.with_name("best.pt"))
     lines.append(f"checkpoint: {checkpoint}")
     if config.model.has_frozen_flow and not supervised_heads(config).isdisjoint(DECODERS):
         predict = ["semraft", "predict", "IMAGES", "--weights", str(run), "--out", "classes"]
         predict += ["--formats", *IMAGE_FORMATS, *plugin_options_of(run)]
         lines.append(f"segment an image or a folder: {shell_command(*predict)}")
-    return [*lines, f"next: {_next_command(run, config, best)}"]
+    return [*lines, f"next: {_next_command(run, config, best, rivals)}"]
 
 
 def _score_text(score: ValidationScore, first: ValidationScore | None) -> str:
@@ -70,7 +72,7 @@ def _flow_text(score: ValidationScore, first: ValidationScore | None) -> str:
     return text
 
 
-def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) -> str:
+def _next_command(run: Path, config: RunConfig, best: ValidationScore | None, rivals: list[Path]) -> str:
     """Suggest `diagnose` for an unhealthy run, `evaluate` if there is ground truth, or else `predict`."""
     if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
         return shell_command("semraft", "diagnose", run)
@@ -78,7 +80,7 @@ def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) ->
         model = config.model
         is_tuned = model.weights and not (model.has_plugin_weights or model.has_frozen_flow)
         initial = [Path(model.weights)] if is_tuned else []
-        return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run, *initial)
+        return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run, *rivals, *initial)
     return shell_command(
         "semraft", "predict", "FRAMES", "--weights", run, "--out", "flow", *plugin_options_of(run)
     )

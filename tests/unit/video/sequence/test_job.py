@@ -199,7 +199,7 @@ def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, c
         assert (
             json.loads((out / "pan_settings.json").read_text("utf-8"))["settings"]["num_updates"] == updates
         )
-    assert "changed: num_updates from 2 to 3\n" in caplog.text
+    assert "change in num_updates (from 2 to 3)\n" in caplog.text
 
 
 @pytest.mark.extended

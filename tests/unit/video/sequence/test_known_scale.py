@@ -126,7 +126,9 @@ def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(
     assert predict(frames, tmp_path, "--known-speed 0.2 45 --frames 4 8") == 0
     speeds_km_h = [3.6 * float(row["speed_m_s"]) for row in read_table(tmp_path / "in_pairs.csv")]
     assert speeds_km_h == pytest.approx([45] * 4, rel=0.1)
-    printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", capsys.readouterr().out, re.MULTILINE)[1])
+    out, err = capsys.readouterr()
+    assert err.count("times of ") == 1
+    printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", out, re.MULTILINE)[1])
     assert printed_km_h == pytest.approx(np.mean(speeds_km_h), abs=0.51)
     assert read_camera(tmp_path / "in_camera.yaml").has_scale
 

@@ -56,12 +56,15 @@ class Clip:
         inputs: Two or more images, a folder of frames, or a video or its chapters.
         options: The options that select the frames.
         name: For a video, the start of the names of its files. Default: the video's name.
+        quiet: Do not report the track and the times.
 
     Raises:
         ValueError: The input cannot be read, or does not have the selected frames.
     """
 
-    def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
+    def __init__(
+        self, inputs: Sequence[Path], options: JobOptions, name: str = "", quiet: bool = False
+    ) -> None:
         self.inputs = inputs
         self.cut = options.cut
         self._stated_rate = options.frames_per_s
@@ -83,12 +86,13 @@ class Clip:
             raise ValueError(f"{option('track')} applies only to a video")
         if video is not None:
             video.name = self.name
-            if video.tracks > 1 and options.track is None:
+            if video.tracks > 1 and options.track is None and not quiet:
                 inform(
                     f"{video.path} has {video.tracks} video tracks, and track {video.track} is used: "
                     f"{option('track')} selects another, counted from 0"
                 )
-        self._report_timing(any(FORMATS[name].is_table for name in options.formats))
+        if not quiet:
+            self._report_timing(any(FORMATS[name].is_table for name in options.formats))
 
     @cached_property
     def _hashes(self) -> dict[Path, bytes]:

@@ -17,6 +17,7 @@ from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.storage.own_code import differing_files
 from semraft.system.notices import inform
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -31,6 +32,19 @@ ALWAYS_LISTED = (
 )
 """The options that the settings hold even at their defaults. A new option must not be added, because it would
 change the key of every job that does not use it."""
+DIGESTED = {
+    "input_content": "the frames",
+    "input_times": "the times of the frames",
+    "weights": "the weights",
+    USER_PARTS: "the network's code or settings",
+    "objects": "the objects",
+    "mask": "the mask",
+    "camera": "the camera",
+    "calibration": "the calibration beside the frames",
+    "against": "the compared network",
+    f"against {USER_PARTS}": "the compared network",
+}
+"""What each entry of a description stands for, if its value is a digest."""
 
 
 class JobKey(NamedTuple):
@@ -168,5 +182,17 @@ def report_change(name: str, earlier: Description | None, now: Description) -> N
     if not old or {"semraft", "method_revision"} & set(changed):
         inform(f"{name}: starting again, because another version of semraft made the earlier results")
     elif changed:
-        changes = (f"{key} from {json.dumps(old.get(key))} to {json.dumps(new.get(key))}" for key in changed)
-        inform(f"{name}: starting again, because these settings have changed: {', '.join(changes)}")
+        # Among the settings, the digest of the weights also covers the network's code and attributes.
+        if "weights" in changed and earlier.get("request", {}).get("weights") == now["request"]["weights"]:
+            changed.remove("weights")
+            changed += [] if EDITS in changed else [USER_PARTS]
+        changes = dict.fromkeys(_describe_change(key, old.get(key), new.get(key)) for key in changed)
+        inform(f"{name}: starting again, because of a change in {', '.join(changes)}")
+
+
+def _describe_change(key: str, old: Any, new: Any) -> str:
+    """Name a changed entry of a description, with its two values unless they are digests."""
+    if key == EDITS:
+        files = ", ".join(differing_files(old or {}, new or {}))
+        return f"the network's code ({files})" if files else "the network's code"
+    return DIGESTED.get(key, f"{key} (from {json.dumps(old)} to {json.dumps(new)})")

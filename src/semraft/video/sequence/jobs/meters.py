@@ -21,7 +21,7 @@ def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOpt
     """Replace the camera's options by the camera that they and the known speed give on the first input."""
     if options.known_speed is None:
         return options
-    clip = Clip(paths, options, name)
+    clip = Clip(paths, options, name, quiet=True)  # The job opens the input again.
     if (first := next(clip.frame_pairs.pairs, None)) is None:
         raise ValueError(f"{option('known_speed')} needs a drive, but {paths[0]} has no pair of frames")
     footage = Footage.of(clip, clip.sequence_of(first), beyond_cut=True)

@@ -46,15 +46,19 @@ class JobResult(NamedTuple):
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
     """Name the post-processing and the other settings in one line."""
     network = f"{settings.num_updates} iterations in {settings.precision}"
-    first = "DIS" if settings.fast else "a short pass of the network"
-    source = f"from {first}, or from the network ({network}) if a pair is not rigid"
+    if settings.fast or settings.short_pass:
+        first = "DIS" if settings.fast else "a short pass of the network"
+        flows = [f"initial flow: {first}", f"pairs that are not rigid: the network with {network}"]
+    else:
+        flows = [f"initial flow: the network with {network}"]
     parts = [
         f"post-processing: {settings.finish}",
-        source if settings.fast or settings.short_pass else f"after {network}",
-        *(["using the sequence"] if uses_sequence else []),
-        *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
+        *flows,
+        *(["each pair builds on the earlier ones"] if uses_sequence else []),
+        *([f"longer side: at most {settings.max_side} px"] if settings.max_side else []),
+        *([f"workers: {workers}"] if workers else []),
     ]
-    return ", ".join(parts) + (f"; workers: {workers}" if workers else "")
+    return "; ".join(parts)
 
 
 def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
