@@ -134,11 +134,15 @@ def evaluate(
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
     if not isinstance(dataset, str) and label_table not in (None, dataset.label_table):
         raise ValueError("label_table cannot change a dataset that is already open: pass it to open_dataset")
-    files = ScoreFiles(expand_home(json), expand_home(per_sample))
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
-        methods, runs = expand_folders(_name_methods(model))
+        named = _name_methods(model)
+        inputs = [method if isinstance(method, str) else f"module {name}" for name, method in named.items()]
+        scored = f"{dataset} {split}" if isinstance(dataset, str) else f"{dataset.name} {dataset.split}"
+        inputs += [str(optional_path(flow) or ""), scored]
+        files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs)
+        methods, runs = expand_folders(named)
         results = evaluate_command.score(
             methods,
             dataset,

@@ -12,6 +12,7 @@ from tyro.conf import Positional
 from semraft.cli import fast_imports
 from semraft.cli.options import Json
 from semraft.runs.outputs.checks import require_writable, require_writable_folder
+from semraft.runs.outputs.sources import claim_output
 from semraft.storage.paths import expand_home
 from semraft.system.notices import warn
 
@@ -116,7 +117,7 @@ def _diagnose_one(
         except ValueError:
             return diagnosis, None
     require_writable(page, "report")
-    write_page(diagnosis, page)
+    write_page(diagnosis, page, claim_output(out, [run]) if out else ())
     return diagnosis, page
 
 

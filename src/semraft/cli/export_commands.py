@@ -10,6 +10,7 @@ from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSi
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.config.ranges import require
 from semraft.runs.outputs.checks import require_writable
+from semraft.runs.outputs.sources import claim_output
 from semraft.system.notices import inform, warn
 
 MIX_FRAC = 0.7
@@ -48,10 +49,11 @@ def convert(
         require_writable(out, "image", source)
         from semraft.export.flow_image import draw_flow_file
 
-        draw_flow_file(Path(source), out)
+        draw_flow_file(Path(source), out, claim_output(out, [source]))
         print(f"image: {out}")
         return
     require_writable(out, "weights", source, mix_with)
+    sources = claim_output(out, [source, mix_with])
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")
     from semraft.export.conversion import convert_weights, mix_weights, remove_heads
@@ -61,7 +63,7 @@ def convert(
     if drop_heads:
         remove_heads(*models)
     model = mix_weights(models[0], models[1], mix_frac) if mix_with else models[0]
-    difference_px, lost = convert_weights(model, out, layout)
+    difference_px, lost = convert_weights(model, out, layout, sources)
     if lost:
         warn(lost)
     print(f"weights: {out} (flow on a synthetic pair differs by {difference_px:.1g} px)")
@@ -92,13 +94,16 @@ def export(
         size: Fix the frame size in the graph. Default: any size.
     """
     require_writable(out, "graph", checkpoint)
+    sources = claim_output(out, [checkpoint])
     from semraft import inference
     from semraft.export.network_export import OPSET, choose_format, export_network
 
     kind = choose_format(out, format)
     model = inference.load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
-    difference_px = export_network(model, out, kind, updates, heads=heads, opset=opset, size=size)
+    difference_px = export_network(
+        model, out, kind, updates, heads=heads, opset=opset, size=size, sources=sources
+    )
     compared = "not compared: onnxruntime is not installed"
     if difference_px is not None:
         compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"

@@ -36,6 +36,7 @@ from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.config import TermConfig
 from semraft.runs.outputs.checks import require_writable
+from semraft.runs.outputs.sources import claim_output
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.lost_output import NO_READER, tolerating_lost_output
 from semraft.system.signals import TERMINATING_SIGNALS, free_signals, listen_for_stop
@@ -47,7 +48,7 @@ OUT_OF_TIME = 75
 def report(
     runs: Positional[tuple[Path, ...]],
     /,
-    out: Path = Path("report.html"),
+    out: Annotated[Path | None, tyro.conf.arg(metavar="PATH")] = None,
     without_pictures: Annotated[tuple[str, ...], tyro.conf.arg(metavar="SPLIT ...")] = (),
     metric: Annotated[str, tyro.conf.arg(metavar="NAME")] = "",
     step: int | None = None,
@@ -56,7 +57,8 @@ def report(
 
     Args:
         runs: Run directories, folders of runs, or one study. The first run's variant is the base.
-        out: The file to write: a page (.html), or a table (.csv, .md or .tex).
+        out: The file to write: a page (.html), or a table (.csv, .md or .tex). Default: report.html,
+            which the next report replaces.
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
             still shown.
         metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.
@@ -66,9 +68,13 @@ def report(
     """
     from semraft.results.report.report import write_report
 
-    require_writable(out, "report")
-    print(write_report(list(runs), out, without_pictures, metric or None, step))
-    print(f"report: {out.resolve()}")
+    file = out or Path("report.html")
+    require_writable(file, "report")
+    sources = claim_output(file, runs)
+    # A page that the user has not named is not reserved for these runs.
+    kept = sources if out else ()
+    print(write_report(list(runs), file, without_pictures, metric or None, step, sources=kept))
+    print(f"report: {file.resolve()}")
 
 
 def losses(json: Json = False) -> None:

@@ -104,9 +104,9 @@ def evaluate(
     if not checkpoints and not flow:
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
     options = object_options(objects, reading, label_table, model, mask_model)
-    files = ScoreFiles(json, per_sample)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     names = [spell_weights(name, BASELINES) for name in checkpoints]
+    files = ScoreFiles(json, per_sample, [*names, str(flow or ""), f"{dataset} {split}"])
     methods, runs = expand_folders({name: name for name in names})
     runtime.keep_freed_memory()
     with use_kernels(kernels):

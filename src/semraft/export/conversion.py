@@ -3,6 +3,7 @@
 import io
 import json
 import struct
+from collections.abc import Sequence
 from pathlib import Path
 
 import cv2
@@ -84,10 +85,13 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     return model
 
 
-def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[float, str]:
+def convert_weights(
+    model: FlowNetwork, out: Path, layout: Layout, sources: Sequence[str] = ()
+) -> tuple[float, str]:
     """Write the weights of a network in a layout, then load the file again and compare the flow.
 
-    The extension of `out` selects the format: .pt or .pth for `torch.save`, or .safetensors.
+    The extension of `out` selects the format: .pt or .pth for `torch.save`, or .safetensors. The file's
+    seal lists `sources`.
 
     Returns:
         The largest difference in pixels between the two flows on a synthetic pair, and a message about the
@@ -126,12 +130,12 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         notes[HISTORY] = history
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else {}
-        metadata["comment"] = blank_seal("weights")
+        metadata["comment"] = blank_seal("weights", *sources)
         content = seal_bytes(_with_sorted_header(safetensors.torch.save(tensors, metadata=metadata)))
     else:
         packed = io.BytesIO()  # torch.save would hide a full disk behind an unrelated error.
         torch.save({**notes, "model": tensors} if layout == "semraft" else tensors, packed)
-        content = seal_archive(packed.getvalue(), "weights")
+        content = seal_archive(packed.getvalue(), "weights", *sources)
     with trial_path(out) as trial:
         write_bytes(trial, content)
         reloaded = load(trial)

@@ -96,6 +96,7 @@ def export_network(
     heads: bool = False,
     opset: int | None = None,
     size: tuple[int, int] | None = None,
+    sources: Sequence[str] = (),
 ) -> float | None:
     """Write a network as a graph with a fixed number of iterations, and compare the file with the network.
 
@@ -108,6 +109,7 @@ def export_network(
             (1, H, W, K), and `occlusion` of shape (1, H, W). SEA-RAFT adds its `uncertainty` (1, H, W).
         opset: The version of ONNX's operator set. Default: `OPSET`.
         size: The only height and width that the graph accepts. By default the size is dynamic.
+        sources: The digests of the inputs, for the file's seal.
 
     Returns:
         The largest difference in pixels from semraft's flow on a synthetic pair. A dynamic graph is compared
@@ -138,7 +140,7 @@ def export_network(
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))
         try:
-            write_graph(_trace(wrapped, size), trial, kind, wrapped.outputs, opset or OPSET, classes)
+            write_graph(_trace(wrapped, size), trial, kind, wrapped.outputs, opset or OPSET, classes, sources)
         except RuntimeError as error:
             remedy = "try the other format" if size else f"try a fixed frame size with {option('size')}"
             cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
@@ -230,6 +232,7 @@ def write_graph(
     outputs: Sequence[str] = ("flow",),
     opset: int = OPSET,
     classes: ClassList = (),
+    sources: Sequence[str] = (),
 ) -> None:
     """Write an exported program to a single file, without the stack traces that hold local paths.
 
@@ -243,7 +246,7 @@ def write_graph(
                     node.meta.pop("stack_trace", None)
         packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
         torch.export.save(program, packed, extra_files=notes)
-        write_bytes(out, seal_archive(packed.getvalue(), "graph"))
+        write_bytes(out, seal_archive(packed.getvalue(), "graph", *sources))
         return
     _require_onnx(opset)
     exported = torch.onnx.export(
@@ -259,7 +262,7 @@ def write_graph(
     for operation in exported.model.graph.all_nodes():
         operation.metadata_props.clear()
     exported.model.metadata_props.update(notes)
-    exported.model.doc_string = blank_seal("graph")
+    exported.model.doc_string = blank_seal("graph", *sources)
     write_bytes(out, seal_bytes(exported.model_proto.SerializeToString()))
 
 

@@ -16,7 +16,7 @@ Kind = Literal["camera", "graph", "image", "list", "overlay", "report", "scores"
 
 HEAD_BYTES = 2**25
 """A seal that does not end its file lies within this many bytes. A long MP4 file starts with its index."""
-_TAIL_BYTES = 256
+_TAIL_BYTES = 2**14
 _DIGITS = 16
 _SEAL = re.compile(rb"semraft ([a-z]+) ((?:[0-9a-f]+ )*)checksum=([0-9a-f]{%d})" % _DIGITS)
 _COMMENTS = {".tex": "% {}\n", ".yaml": "# {}\n", ".yml": "# {}\n"}

@@ -9,10 +9,14 @@ import torch
 
 import semraft
 from semraft.cli.main import run
+from semraft.config import ModelConfig
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.drive.optics.camera_file import format_camera
+from semraft.export.conversion import convert_weights
 from semraft.inference.objects.labeling import labeler
+from semraft.models.weights import build_model
 from tests.unit.data.frames.clips import frame
+from tests.unit.results.analysis.fake_runs import make_config, make_run
 from tests.unit.video.sequence.drives import write_folder
 from tests.unit.video.sequence.jobs import contents
 
@@ -69,6 +73,81 @@ def test_an_output_is_replaced_until_it_is_changed(command, name, monkeypatch):
 @pytest.mark.parametrize("name", ["report.html", "scores.csv", "scores.md", "scores.tex"])
 def test_a_report_is_replaced_until_it_is_changed(trained, name, monkeypatch):
     check_own_output(f"report {trained} --out", name, monkeypatch)
+
+
+def check_refusal(command, name, capsys):
+    before = Path(name).read_bytes()
+    assert run([*command.split(), name]) == 2
+    assert f"{name} is a result of another input" in capsys.readouterr().err
+    assert Path(name).read_bytes() == before
+
+
+def write_input(name, seed):
+    if name.endswith(".flo"):
+        semraft.write_flow(name, np.random.default_rng(seed).normal(size=(4, 6, 2)).astype(np.float32))
+    else:
+        convert_weights(build_model(ModelConfig(arch="tiny"), seed).eval(), Path(name), "semraft")
+
+
+@pytest.mark.parametrize(
+    ("command", "suffix", "name"),
+    [
+        ("convert {}", ".flo", "colors.png"),
+        ("convert {}", ".pt", "out.safetensors"),
+        ("convert {}", ".pt", "out.pth"),
+        ("evaluate {} zero --num-updates 1 --dataset world --size 64 64 --pairs 1 --json", ".pt", "out.json"),
+        pytest.param("export {} --num-updates 1 --size 128 128", ".pt", "out.pt2", marks=pytest.mark.slow),
+    ],
+)
+def test_an_output_follows_its_input_and_no_other(command, suffix, name, monkeypatch, capsys):
+    mine, other, renamed = (stem + suffix for stem in ("private-name", "other", "renamed"))
+    write_input(mine, 0)
+    write_input(other, 1)
+    assert run([*command.format(mine).split(), name]) == 0
+    assert name == "out.json" or b"private-name" not in Path(name).read_bytes()
+    check_refusal(command.format(other), name, capsys)
+
+    monkeypatch.chdir(shutil.copytree(".", "../there"))
+    write_input(mine, 2)
+    assert run([*command.format(mine).split(), name]) == 0
+    Path(mine).rename(renamed)
+    assert run([*command.format(renamed).split(), name]) == 0
+
+
+def test_scores_on_another_dataset_are_kept(capsys):
+    assert run([*EVALUATE.split(), "--json", "scores.json"]) == 0
+    check_refusal(f"{EVALUATE.replace('world', 'shapes')} --json", "scores.json", capsys)
+    with pytest.raises(ValueError, match="another input"):
+        semraft.evaluate("zero", "shapes", size=(64, 64), pairs=1, json="scores.json")
+    semraft.evaluate("zero", "world", size=(64, 64), pairs=1, json="scores.json")
+
+
+def write_run(name, seed):
+    make_run(Path(name), config=make_config(seed=seed))
+
+
+@pytest.mark.parametrize("name", ["page.html", "scores.md"])
+def test_a_named_report_follows_its_runs_and_no_others(name, capsys):
+    write_run("mine/base-seed0", 0)
+    write_run("other/base-seed1", 1)
+    write_run("third/base-seed2", 2)
+    assert run(["report", "mine", "--out", name]) == 0
+    check_refusal("report other --out", name, capsys)
+
+    Path("mine").rename("moved")
+    write_run("moved/base-seed3", 3)
+    assert run(["report", "moved", "--out", name]) == 0
+    assert run(["report", "moved", "other", "--out", name]) == 0
+    check_refusal("report moved third --out", name, capsys)
+    assert run(["report", "other"]) == run(["report", "third"]) == 0
+
+
+def test_a_named_diagnosis_is_kept_from_another_run(capsys):
+    write_run("mine", 0)
+    write_run("other", 1)
+    for _ in range(2):
+        assert run(["diagnose", "mine", "--out", "page.html"]) == 0
+    check_refusal("diagnose other --out", "page.html", capsys)
 
 
 def test_converted_weights_that_the_user_has_saved_again_stay():

@@ -41,11 +41,17 @@ _TEMPLATES = jinja2.Environment(
 _TEMPLATES.globals.update(definition=definition, format_value=format_value)
 
 
-def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
-    """Write the result of `render_html` atomically."""
+def write_html(
+    out: Path,
+    template: str,
+    values: Mapping[str, Any],
+    extra: Sequence[str] = (),
+    sources: Sequence[str] = (),
+) -> None:
+    """Write the result of `render_html` atomically, with a seal that lists `sources`."""
     page = render_html(template, values, extra)
     out.parent.mkdir(parents=True, exist_ok=True)
-    write_text(out, seal_text(page, "report", ".html"))
+    write_text(out, seal_text(page, "report", ".html", *sources))
 
 
 def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> str:

@@ -95,6 +95,7 @@ def write_report(
     step: int | None = None,
     details: bool = True,
     served_from: Path | None = None,
+    sources: Sequence[str] = (),
 ) -> str:
     """Write the page or the table that compares runs, and return the text version of the report.
 
@@ -111,6 +112,7 @@ def write_report(
             unfinished runs, and leaves its summary.json unchanged.
         details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
         served_from: The folder of the viewer that will serve the page, and with it each run's diagnosis.
+        sources: The digests of the inputs, for the file's seal.
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
@@ -149,9 +151,10 @@ def write_report(
             warn(f"{out} has no scores, because no run has been validated yet")
         out.parent.mkdir(parents=True, exist_ok=True)
         table = format_table(numbers)
-        write_text(out, table if out.suffix.lower() == ".csv" else seal_text(table, "report", out.suffix))
+        is_csv = out.suffix.lower() == ".csv"
+        write_text(out, table if is_csv else seal_text(table, "report", out.suffix, *sources))
     else:
-        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from)
+        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, sources)
     return final_table(runs, numbers) if details else short_summary(runs, numbers)
 
 
@@ -175,6 +178,7 @@ def write_page(
     scored: Sequence[Run] = (),
     unfinished: Sequence[Run] = (),
     served_from: Path | None = None,
+    sources: Sequence[str] = (),
 ) -> None:
     """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
 
@@ -257,7 +261,7 @@ def write_page(
         "time_rows": time_rows(runs),
     }
     values["questions"] = dict(_questions(values))
-    write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
+    write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"), sources=sources)
 
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
