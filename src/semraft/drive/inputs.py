@@ -10,6 +10,9 @@ from semraft.drive.optics.pinhole import Pinhole
 from semraft.geometry.types import SceneOptions
 from semraft.sample import Estimate
 
+DRIVE_PIXELS = 960 * 540
+"""The `max_pixels` of a drive. 1080p and 4K are whole multiples of it, and are reduced quickly."""
+
 
 class DrivePair(NamedTuple):
     """Two frames, their camera, and what is wanted of them."""

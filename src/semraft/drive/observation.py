@@ -157,7 +157,7 @@ def _precomputing(
     first, second = (shrink(image, size) for image in (rectified.image1, rectified.image2))
     expects_road = camera is not None and camera.speed_within(MAX_ROAD_STD_FRAC) is not None
     with joining_side_tasks():
-        precomputation = SideTask(precompute, first, second, levels, expects_road)
+        precomputation = SideTask(precompute, first, second, levels, pair.options.max_pixels, expects_road)
         yield
         precomputation.result()
 

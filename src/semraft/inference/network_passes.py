@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import numpy as np
 
+from semraft.drive.inputs import DRIVE_PIXELS
 from semraft.drive.scene.correspondence.dense import search_roughly
 from semraft.drive.scene.picture.bars import find_picture
 from semraft.drive.views import resize_estimate
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
-from semraft.geometry.types import SceneOptions
 from semraft.inference.network import (
     EARLY_UPDATES,
     network_turn,
@@ -36,7 +36,7 @@ def run_short_pass(
     The skipped iterations repeat the last flow, so that all pairs have the same number of flows.
     """
     size = pair.image1.shape[:2]
-    matched_size = reduced_size(size, SceneOptions().max_pixels) if is_small_step else size
+    matched_size = reduced_size(size, DRIVE_PIXELS) if is_small_step else size
     grays = (to_gray(resize(image, matched_size)) for image in (pair.image1, pair.image2))
     short_settings = replace(
         settings,

@@ -11,9 +11,8 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
+import scipy  # Its modules are imported on first use, and most jobs fit no turn.
 from jaxtyping import Float, Integer
-from scipy import linalg, sparse
-from scipy.spatial.transform import Rotation
 
 from semraft.drive.camera_parameters.corner_tracks import Observations
 from semraft.drive.scene.correspondence.corners import Points, Values
@@ -84,7 +83,7 @@ def fit_lens(seen: Observations, side_px: float) -> LensFit | None:
         return None
     try:
         return _adjust(seen, side_px)
-    except linalg.LinAlgError:  # A degenerate turn must not end a job that calibrates itself.
+    except np.linalg.LinAlgError:  # A degenerate turn must not end a job that calibrates itself.
         return None
 
 
@@ -109,7 +108,8 @@ def _adjust(observations: Observations, side_px: float) -> LensFit:
         if number > 3 and np.abs(unknowns.lens - previous_lens).max() < 1e-3:
             break
     residual_px = float(np.median(np.hypot(*_project(unknowns, links).residuals.T)))
-    turn_rad = np.linalg.norm(Rotation.from_matrix(unknowns.steps[:, :3, :3]).as_rotvec().sum(axis=0))
+    rotations = scipy.spatial.transform.Rotation.from_matrix(unknowns.steps[:, :3, :3])
+    turn_rad = np.linalg.norm(rotations.as_rotvec().sum(axis=0))
     return LensFit(unknowns.lens, covariance * residual_px**2, float(np.degrees(turn_rad)), residual_px)
 
 
@@ -164,7 +164,7 @@ def _guess_steps(seen: Observations, focal_px: float) -> Float[np.ndarray, "F 4 
             slopes[:, None], across[:, None], angles, scales, RobustLoss.CAUCHY, ridge=0.0
         )
         if not np.isfinite(angles).all():
-            raise linalg.LinAlgError("the corners of a frame do not determine its rotation")
+            raise np.linalg.LinAlgError("the corners of a frame do not determine its rotation")
         step[:3, :3] = cv2.Rodrigues(angles)[0]
         turned = to_homogeneous(second) @ step[:3, :3].T
         growth += np.median(((turned[:, :2] / turned[:, 2:] - first) * first).sum(axis=1))
@@ -253,10 +253,10 @@ def _improve(
     gradient = cameras.T @ weighted - mixed @ (depth_gradient / curvatures)
     normal[np.diag_indices(count)] += np.r_[np.full(2, 1e12 if holds_lens else 1.0), np.full(count - 2, 1e-6)]
     normal[np.diag_indices(count)] *= 1 + 1e-11
-    factor = linalg.cho_factor(normal, check_finite=False)
-    covariance = linalg.cho_solve(factor, np.eye(count, 2), check_finite=False)[:2]
+    factor = scipy.linalg.cho_factor(normal, check_finite=False)
+    covariance = scipy.linalg.cho_solve(factor, np.eye(count, 2), check_finite=False)[:2]
 
-    change = -linalg.cho_solve(factor, gradient, check_finite=False)
+    change = -scipy.linalg.cho_solve(factor, gradient, check_finite=False)
     depth_change = -(depth_gradient + change @ mixed) / curvatures
 
     def move(length: float) -> tuple[float, _Unknowns]:
@@ -284,10 +284,10 @@ def _improve(
 
 def _to_sparse(
     values: Float[np.ndarray, "N 2 C"], columns: Integer[np.ndarray, "N C"], width: int
-) -> sparse.csr_array:
+) -> "scipy.sparse.csr_array":
     starts = columns.shape[1] * np.arange(2 * len(values) + 1)
     indices = np.repeat(columns, 2, axis=0).ravel()
-    return sparse.csr_array((values.ravel(), indices, starts), shape=(2 * len(values), width))
+    return scipy.sparse.csr_array((values.ravel(), indices, starts), shape=(2 * len(values), width))
 
 
 def _move_steps(steps: Float[np.ndarray, "F 4 4"], changes: Float[np.ndarray, "_ 6"]) -> np.ndarray:
@@ -300,7 +300,7 @@ def _move_steps(steps: Float[np.ndarray, "F 4 4"], changes: Float[np.ndarray, "_
     angles, shifts = changes[:, :3], changes[:, 3:]
     turns = angles[1:] - np.einsum("nji,nj->ni", rotations, angles[:-1])
     moved = steps.copy()
-    moved[:, :3, :3] = rotations @ Rotation.from_rotvec(turns).as_matrix()
+    moved[:, :3, :3] = rotations @ scipy.spatial.transform.Rotation.from_rotvec(turns).as_matrix()
     moved[:, :3, 3] += np.einsum("nij,nj->ni", rotations, shifts[1:])
     moved[:, :3, 3] -= shifts[:-1] + np.cross(angles[:-1], translations)
     return moved

@@ -122,15 +122,15 @@ def measure_levels(gray: np.ndarray) -> Levels:
     """Measure a uint8 gray image that has no black bars, and that has not been resampled."""
     step = max(round((gray.size / 20_000) ** 0.5), 1)
     thumbnail = gray[::step, ::step]
-    darkest, white = np.percentile(thumbnail, [0.1, 99.9]).tolist()
+    darkest, white = _percentiles(thumbnail, 0.1, 99.9)
     if min(thumbnail.shape) < 2 * BLOCK_PX or white == darkest:
         return Levels()
     scene, ground = (
         thumbnail[int(top * len(thumbnail)) : int(end * len(thumbnail))]
         for top, end in (SCENE_ROWS, GROUND_ROWS)
     )
-    black = float(np.clip(np.percentile(scene, 1), darkest, white))
-    ground_white = float(np.clip(np.percentile(ground, 99), black, white))
+    black = float(np.clip(_percentiles(scene, 1)[0], darkest, white))
+    ground_white = float(np.clip(_percentiles(ground, 99)[0], black, white))
     levels = Levels(black, white, ground_white, darkest=darkest)
     mean, std, grain = _describe_blocks(gray[len(gray) // 2 :])
     grain = grain[(std > MIN_BLOCK_STD) & (mean < ground_white - 2)]  # Clipping removes the grain too.
@@ -138,6 +138,14 @@ def measure_levels(gray: np.ndarray) -> Levels:
         return levels
     compression = np.interp(np.mean(grain < ERASED_GRAIN), ERASED_FRACS, (0, 1))
     return replace(levels, compression=float(compression))
+
+
+def _percentiles(gray: np.ndarray, *percents: float) -> list[float]:
+    """Return what `numpy.percentile` does for a uint8 image, several times faster."""
+    counts = np.bincount(gray.ravel()).cumsum()
+    ranks, fractions = np.divmod(np.divide(percents, 100) * (gray.size - 1), 1)
+    lower, upper = np.searchsorted(counts, [ranks, np.minimum(ranks + 1, gray.size - 1)], "right")
+    return list((lower + fractions * (upper - lower)).tolist())
 
 
 def _describe_blocks(gray: np.ndarray) -> tuple[np.ndarray, np.ndarray, np.ndarray]:

@@ -66,10 +66,10 @@ def sharing_work(picture: Picture) -> AbstractContextManager[None]:
     return joining_side_tasks() if height * width >= MIN_THREADED_PIXELS else without_spare_threads()
 
 
-def precompute(image1: Image, image2: Image, levels: Levels, with_rough_flow: bool) -> None:
+def precompute(image1: Image, image2: Image, levels: Levels, max_pixels: int, with_rough_flow: bool) -> None:
     """Cache what the proposals derive from two frames and their levels. See `enable_cache`."""
     _, first, second = _crop_bars(image1, image2)
-    working_size = reduced_size(first.shape, SceneOptions().max_pixels)
+    working_size = reduced_size(first.shape, max_pixels)
     first, second = (standardize(resize(image, working_size), levels) for image in (first, second))
     gray1, gray2 = to_gray(first), to_gray(second)
     smooth_colors(first)

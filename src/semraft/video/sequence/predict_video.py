@@ -29,7 +29,6 @@ from semraft.video.sequence.jobs.steps import StepsState, Task
 from semraft.video.sequence.jobs.summary import warn_of_input
 from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.result import ResultBuilder, StreamResult
-from semraft.video.sequence.scheduling.workers import map_in_order
 
 
 def predict_video(
@@ -156,7 +155,7 @@ def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[
     tasks = chain.from_iterable(pipeline.prepare(pairs, [steps], report_camera))
     with (
         naming_max_side(pipeline.network),
-        closing(map_in_order(solve, tasks, pipeline.count_workers(), pipeline.network)) as solved,
+        closing(pipeline.map_in_order(solve, tasks, pipeline.count_workers())) as solved,
     ):
         for task, estimate, regions in solved:
             motions = steps.conclude(task, estimate, regions)

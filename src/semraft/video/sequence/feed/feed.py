@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.inputs import DrivePair
+from semraft.drive.inputs import DRIVE_PIXELS, DrivePair
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.tracker import Tracker
 from semraft.drive.observation import Observation
@@ -139,10 +139,11 @@ class Feed:
         """Combine two frames with their camera and the options. A single pair has no neighbors."""
         pinhole = self.pinhole_for(frames.image1)
         is_alone = is_single_pair or not self.is_drive
+        options = SceneOptions(car_shape=self.settings.car_shape)
         return DrivePair(
             frames,
             pinhole,
-            SceneOptions(car_shape=self.settings.car_shape),
+            options if is_alone else replace(options, max_pixels=DRIVE_PIXELS),
             self.settings.max_side,
             is_alone=is_alone,
             measures_lens=is_alone and self.may_measure_distortion,

@@ -45,7 +45,6 @@ from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_pa
 from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
-from semraft.video.sequence.scheduling.workers import map_in_order
 from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
 from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
 
@@ -240,7 +239,7 @@ class Job:
         self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
             evaluation_mode(network_steps[-1].feed.network),
-            closing(map_in_order(solve, enumerate(prepared, done), workers, self.network)) as results,
+            closing(self._pipeline.map_in_order(solve, enumerate(prepared, done), workers)) as results,
         ):
             for solved in results:
                 publisher.publish(solved, *network_steps)
@@ -256,10 +255,14 @@ class Job:
         has_sequence = max(map(len, self.clip.sequences)) > 1
         shares_scale = "color" in options.formats and bool(options.overlay_scale or has_sequence)
         starts_overlay = options.overlay is not None and progress.overlay is None
-        prepared = self._pipeline.prepare(pairs, network_steps, self._report_camera, progress.sequence)
-        with joining_side_tasks():
+
+        def begin_sequence(camera: Camera) -> None:
+            self._report_camera(camera)
             if (shares_scale or starts_overlay) and not options.overlay_scale:
                 SideTask(getattr, self.clip, "color_scale_px")
+
+        prepared = self._pipeline.prepare(pairs, network_steps, begin_sequence, progress.sequence)
+        with joining_side_tasks():
             first_tasks = list(islice(prepared, 1))
         if shares_scale:
             self._color_scale_px = options.overlay_scale or self.clip.color_scale_px

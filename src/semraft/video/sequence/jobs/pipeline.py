@@ -1,7 +1,7 @@
 """The pairs of one input on their way to the workers, with a look ahead at the camera and its mounting."""
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
@@ -17,7 +17,14 @@ from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
-from semraft.video.sequence.scheduling.workers import choose_workers
+from semraft.video.sequence.scheduling.workers import (
+    WAITING_CARRIED_TASKS,
+    WAITING_TASKS,
+    Given,
+    Result,
+    choose_workers,
+    map_in_order,
+)
 
 
 class Pipeline:
@@ -94,6 +101,13 @@ class Pipeline:
                         self._warm_up(steps, pair, sequence)
             is_single_pair = self._is_single_pair(sequence)
             yield [steps.prepare(pair, is_single_pair) for steps in network_steps]
+
+    def map_in_order(
+        self, solve: Callable[[Given], Result], tasks: Iterable[Given], workers: int
+    ) -> Generator[Result, None, None]:
+        """Solve the prepared tasks in the workers, and yield the results in order. Close it after use."""
+        waiting = WAITING_CARRIED_TASKS if self.settings.fast else WAITING_TASKS
+        return map_in_order(solve, tasks, workers, self.network, waiting)
 
     def _is_single_pair(self, sequence: range) -> bool:
         """Return whether a sequence has no second pair, also outside the selected frames."""

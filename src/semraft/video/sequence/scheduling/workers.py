@@ -41,7 +41,8 @@ MAX_JOBS_PER_GPU = 4
 MIN_PAIRS_PER_JOB = 30
 """Fewer pairs take less time than the start of a process."""
 WAITING_TASKS = 2
-"""The number of tasks that are ready for the next free worker."""
+WAITING_CARRIED_TASKS = 6
+"""Carried pairs wait for the solved pair before them. Meanwhile, the next solved pair must be prepared."""
 _DEFAULT_THREADS_LOCK = process_lock()
 
 
@@ -100,7 +101,11 @@ def choose_workers(
 
 
 def map_in_order(
-    function: Callable[[Given], Result], tasks: Iterable[Given], workers: int, network: FlowNetwork
+    function: Callable[[Given], Result],
+    tasks: Iterable[Given],
+    workers: int,
+    network: FlowNetwork,
+    waiting: int = WAITING_TASKS,
 ) -> Generator[Result, None, None]:
     """Yield the result of each task in order, and take only a few tasks ahead. Close the generator after use.
 
@@ -109,6 +114,8 @@ def map_in_order(
 
     With 0 workers, the tasks run one by one in the calling thread, and the libraries keep their threads.
     The same holds under a mode such as a FLOP counter, which sees only its own thread.
+
+    `waiting` is the number of tasks that are ready for the next free worker.
     """
     if not workers or has_observing_mode():
         yield from map(function, tasks)
@@ -130,7 +137,7 @@ def map_in_order(
         running: deque[Future[Result]] = deque()
         for task in tasks:
             running.append(pool.submit(function, task))
-            while running and (running[0].done() or len(running) >= workers + WAITING_TASKS):
+            while running and (running[0].done() or len(running) >= workers + waiting):
                 yield running.popleft().result()
         while running:
             yield running.popleft().result()

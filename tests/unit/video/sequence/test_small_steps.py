@@ -1,0 +1,52 @@
+"""A drive at a video's frame rate is searched briefly, and samples of a video are decoded once."""
+
+import cv2
+import numpy as np
+import pytest
+
+import semraft
+from semraft.data.frames import Cut, decoding
+from semraft.data.frames.reading import open_pairs, sample_images
+from semraft.drive.imaging.levels import _percentiles
+from semraft.drive.scene import stages
+from tests.unit.data.frames.clips import frame, number_of, write_clip
+from tests.unit.inference.corridor import corridor
+
+
+@pytest.mark.extended
+def test_a_large_video_is_refined_at_the_matched_size_and_keeps_its_flow(monkeypatch):
+    frames = [cv2.resize(image, (1920, 1080)) for image in corridor("clean", 13).frames[:3]]
+    refine = stages.refine_variationally
+    sizes = []
+
+    def record(image1, *arguments, **options):
+        sizes.append(image1.shape[:2])
+        return refine(image1, *arguments, **options)
+
+    monkeypatch.setattr(stages, "refine_variationally", record)
+    streams = (semraft.Stream(semraft.load(), frames_per_s=rate) for rate in (10, 30))
+    full, brief = ([*map(stream.push, frames)][-1] for stream in streams)
+    assert sizes == [(1080, 1920)] * 2 + [(540, 960)] * 2
+    assert brief.scene.moving.shape == brief.scene.confidence.shape == (1080, 1920)
+    difference_px, length_px = (np.linalg.norm(flow, axis=2) for flow in (brief.flow - full.flow, full.flow))
+    assert np.median(difference_px) < 0.05 * np.median(length_px)
+
+
+@pytest.mark.parametrize(("keyframe_step", "seeks"), [(100, 1), (4, 3)])
+def test_near_samples_share_one_seek(tmp_path, monkeypatch, keyframe_step, seeks):
+    options = {"g": str(keyframe_step), "sc_threshold": "0"}
+    video = write_clip(tmp_path / "a.mp4", [frame(number) for number in range(40)], options=options)
+    cut = Cut(1, None, 2)
+    pairs = open_pairs([video], cut)
+    open_video = decoding.open_video
+    opened = []
+    monkeypatch.setattr(decoding, "open_video", lambda *track: opened.append(1) or open_video(*track))
+    numbers = [[*map(number_of, images)] for images in sample_images(pairs, cut, [0, 1, 9, 18])]
+    assert numbers == [[1, 3], [3, 5], [19, 21], [37, 39]]
+    assert len(opened) == seeks
+
+
+@pytest.mark.parametrize("size", [(1, 1), (7, 11), (100, 200)])
+def test_the_percentiles_of_gray_levels_are_numpys(size, rng):
+    gray = rng.integers(0, 256, size, np.uint8)
+    assert _percentiles(gray, 0.1, 37, 99.9) == pytest.approx(np.percentile(gray, [0.1, 37, 99.9]))
