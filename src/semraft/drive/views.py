@@ -81,14 +81,15 @@ class Views(NamedTuple):
 
     def _to_frames(self, estimate: Estimate, border_flow: Flow | None) -> Estimate:
         size = self.rectified.size
-        if estimate.flows[-1].shape[:2] != size:
+        height, width = estimate.flows[-1].shape[:2]
+        if (height, width) != size:
             if estimate.scene is not None:
                 scene = estimate.scene.resized(size, self.rectified.hints.fixed, on_demand=True)
                 estimate = with_scene(estimate, scene)
             estimate = resize_estimate(estimate, size)
         if (rectifier := self.seen.pinhole.rectifier) is None:
             return estimate
-        return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow)
+        return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow, height * width)
 
 
 def build_views(seen: Observation) -> Views:

@@ -15,7 +15,7 @@ from semraft.drive.hints import Hints
 from semraft.geometry.camera import Camera, has_only_distortion
 from semraft.geometry.derived import once_per_frame
 from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, scaling
+from semraft.geometry.sizes import interpolate, reduced_size, scaling
 from semraft.geometry.types import CameraMotion, Region, Scene
 
 Field = Float32[np.ndarray, "_ _ 2"]
@@ -33,6 +33,10 @@ REACH_FRAC = 0.3
 """Flow may leave the pinhole by this fraction of its longer side."""
 MAX_TABLE_PX = 1500
 """The longer side of the table that projects the ends of that flow."""
+MIN_CONVERTED_PIXELS = 640 * 360
+"""The coarsest grid on which a flow is converted to the frame."""
+MAX_CUBIC_PIXELS = 2_000_000
+"""A larger frame is matched at half its size or less, where the slow cubic interpolation gains nothing."""
 RIM_FRAC = 0.012
 """The pinhole's pixels within this fraction of its longer side around the frame count as seen, so that no
 pixel of the frame is interpolated from unseen pixels."""
@@ -98,12 +102,19 @@ class Rectifier:
         column, row = self._from_pinhole[y, x].round().clip(0, np.subtract(self.size[::-1], 1))
         return int(column), int(row)
 
-    def flow_to_frame(self, flow: Field) -> Field:
-        """Convert a flow of the pinhole's images. Zero flow stays exactly zero."""
-        ends = self._from_pinhole + _sample(flow, self._from_pinhole)
-        converted = np.asarray(self._project(ends) - self._starts)
+    def flow_to_frame(self, flow: Field, detail_pixels: float = np.inf) -> Field:
+        """Convert a flow of the pinhole's images. Zero flow stays exactly zero.
+
+        A large flow that was enlarged from `detail_pixels` is converted on a coarser grid.
+        """
+        frame_size = self.beyond.shape
+        size = reduced_size(frame_size, max(2 * detail_pixels, MIN_CONVERTED_PIXELS))
+        positions = interpolate(self._from_pinhole, size)
+        starts = self._starts if size == frame_size else self._project(positions)
+        ends = positions + _sample(flow, positions)
+        converted = np.asarray(self._project(ends) - starts)
         is_finite = np.isfinite(ends)  # A diverged network must not seem to work.
-        return converted if is_finite.all() else np.where(is_finite, converted, ends)
+        return interpolate(converted if is_finite.all() else np.where(is_finite, converted, ends), frame_size)
 
     def flow_to_pinhole(self, flow: Field) -> Field:
         """Convert a flow of the frames."""
@@ -177,7 +188,8 @@ def _look_up(table: Field, to_table: Matrix, positions: Field) -> Field:
 
 @once_per_frame
 def _rectify(image: np.ndarray, rectifier: Rectifier) -> np.ndarray:
-    return _sample(image, rectifier._from_frame, cv2.INTER_CUBIC)
+    method = cv2.INTER_CUBIC if rectifier.beyond.size <= MAX_CUBIC_PIXELS else cv2.INTER_LINEAR
+    return _sample(image, rectifier._from_frame, method)
 
 
 def _sample(values: np.ndarray, positions: Field, method: int = cv2.INTER_LINEAR) -> np.ndarray:

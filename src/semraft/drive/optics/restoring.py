@@ -24,12 +24,14 @@ def restore_estimate(
     image2: Image,
     fixed: Mask | None,
     input_flow: Field | None,
+    detail_pixels: int,
 ) -> Estimate:
     """Convert the estimate of the pinhole's images to two frames, whose `fixed` pixels get zero flow.
 
-    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one.
+    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one. `detail_pixels` is the size
+    from which the flows were enlarged.
     """
-    flows = [rectifier.flow_to_frame(flow) for flow in estimate.flows]
+    flows = [rectifier.flow_to_frame(flow, detail_pixels) for flow in estimate.flows]
     if input_flow is None:
         _fill_border(flows[-1], image1, image2, rectifier.beyond)
     else:

@@ -8,6 +8,9 @@ import semraft
 from semraft.data.frames import Cut, decoding
 from semraft.data.frames.reading import open_pairs, sample_images
 from semraft.drive.imaging.levels import _percentiles
+from semraft.drive.optics.bending import with_bending
+from semraft.drive.optics.frames import FrameShape, assume_camera
+from semraft.drive.optics.rectification import Rectifier
 from semraft.drive.scene import stages
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
@@ -50,3 +53,14 @@ def test_near_samples_share_one_seek(tmp_path, monkeypatch, keyframe_step, seeks
 def test_the_percentiles_of_gray_levels_are_numpys(size, rng):
     gray = rng.integers(0, 256, size, np.uint8)
     assert _percentiles(gray, 0.1, 37, 99.9) == pytest.approx(np.percentile(gray, [0.1, 37, 99.9]))
+
+
+def test_an_enlarged_flow_is_converted_to_a_distorted_frame_on_a_coarse_grid():
+    shape = FrameShape.of(np.full((720, 1280, 3), 99, np.uint8))
+    rectifier = Rectifier(with_bending(assume_camera(shape, is_fisheye=False), 12))
+    rows, columns = np.indices(rectifier.size, np.float32)
+    flow = np.dstack([(columns - 500) / 20, (rows - 300) / 30])
+    flow[-200:] = 0
+    exact, coarse = rectifier.flow_to_frame(flow), rectifier.flow_to_frame(flow, 60_000)
+    assert 0 < np.median(np.abs(coarse - exact)[:400]) < 0.02
+    assert not coarse[-100:].any()
