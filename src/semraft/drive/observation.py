@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from itertools import chain, takewhile
 from typing import NamedTuple
 
@@ -200,8 +199,7 @@ def warm_up(
     follower = CameraFollower.of(pinhole, max_side=max_side)
     follower.levels = measure_picture(first.image1, first.image2)
     earlier = (pair for pair in earlier if pair.image1.shape[:2] == size)
-    rectify = partial(pinhole.rectify_pair, levels=follower.levels)
-    follower.warm_up(map(rectify, chain([first], pairs)), map(rectify, earlier))
+    follower.warm_up(map(pinhole.rectify_pair, chain([first], pairs)), map(pinhole.rectify_pair, earlier))
     return replace(observer, camera=follower.state, is_warm=True)
 
 
