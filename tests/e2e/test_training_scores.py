@@ -22,6 +22,7 @@ from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.quoting import split_command
 from semraft.training.loop import train
+from semraft.training.progress import score_lines
 from semraft.training.state import link_checkpoint
 
 pytestmark = pytest.mark.extended
@@ -78,6 +79,15 @@ def test_the_suggested_evaluation_repeats_the_last_validation(trained):
     (last,) = read_scores(run)[4]
     assert evaluated[str(run)]["metrics"]["epe"] == pytest.approx(last.error, rel=1e-4)
     assert evaluated["zero"]["metrics"]["epe"] == pytest.approx(last.zero_flow_error)
+
+
+@pytest.mark.parametrize("step", [2, 4])
+def test_the_suggested_evaluation_adds_the_best_checkpoint_of_another_step(trained, step, monkeypatch):
+    run, *_ = trained
+    monkeypatch.setattr(score_lines, "best_score", lambda _: read_scores(run)[step][0])
+    lines = score_lines.summary_lines(run, load_config(run / "config.json"))
+    evaluated = json.loads(run_command(*next_command(lines[-1]), "--json", "-")[0])
+    assert (str(run / "checkpoints" / "best.pt") in evaluated) == (step == 2)
 
 
 def test_load_takes_a_run_folder_but_not_a_folder_of_runs(trained):
