@@ -37,7 +37,7 @@ def test_the_scores_belong_to_the_present_method_or_name_their_release():
     revisions = dict.fromkeys(load_tables(), FLOW_REVISION) | dict.fromkeys(OF_VIDEOS, VIDEO_REVISION)
     stale = {name for name, revision in revisions.items() if load_tables()[name].method_revision < revision}
     in_manual = {mark["name"] for page in MANUAL for mark in MARKED.finditer(page.read_text("utf-8"))}
-    assert stale & in_manual <= HELD_OUT | {"frame-rates"}, "measure them as benchmarks/README.md describes"
+    assert stale & in_manual <= HELD_OUT, "measure them as benchmarks/README.md describes"
     texts = [page.read_text("utf-8") for page in WITH_TABLES]
     for name in stale:
         (text,) = (text for text in texts if f"<!-- table: {name} -->" in text)
