@@ -119,7 +119,7 @@ def interrupted(command: list[str], run: Path, number: signal.Signals, whom: str
 
     `whom` is `one` of its two processes, `both`, `torchrun`, or `all`, which includes the loader workers.
     """
-    due, environment = logged(run) + random.randrange(1, 5), {**os.environ, "OMP_NUM_THREADS": "1"}
+    due, environment = logged(run) + random.randrange(1, 4), {**os.environ, "OMP_NUM_THREADS": "1"}
     with open(run.with_suffix(".log"), "w+") as log:
         launcher = subprocess.Popen(
             [*TORCHRUN, "-m", "semraft", *command], env=environment, stdout=log, stderr=log
@@ -127,7 +127,10 @@ def interrupted(command: list[str], run: Path, number: signal.Signals, whom: str
         while logged(run) < due:
             assert launcher.poll() is None, "ended before it was interrupted"
             time.sleep(0.01)
-        time.sleep(random.random() / 2)
+        # The pause ends with the next step, or a fast machine would finish the run before its last signal.
+        resume_s = time.monotonic() + random.random() / 2
+        while time.monotonic() < resume_s and logged(run) <= due:
+            time.sleep(0.005)
         everyone = family(launcher.pid)
         of = {"one": [random.choice(everyone[:2])], "both": everyone[:2], "torchrun": [launcher.pid]}
         for pid in of.get(whom, [launcher.pid, *everyone]):
