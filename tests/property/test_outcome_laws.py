@@ -256,7 +256,7 @@ def check_study(seed: int, folder, pages: list[str], counts: Counter) -> None:
 
 def test_every_form_is_true_for_any_courses_of_the_runs(tmp_path, monkeypatch):
     pages: list[str] = []
-    monkeypatch.setattr(report, "write_html", lambda _, *parts, extra: pages.append(render_html(*parts)))
+    monkeypatch.setattr(report, "write_html", lambda _, *parts, **__: pages.append(render_html(*parts)))
     monkeypatch.setattr(statistics, "DRAWS", 20)  # The bootstrap decides nothing.
     monkeypatch.setattr(scoring, "remarks_on_runs", lambda *_: [])  # No network is scored.
     counts: Counter = Counter()
