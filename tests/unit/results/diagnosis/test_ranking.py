@@ -318,7 +318,7 @@ def test_every_experiment_is_a_command_that_works(
     for name, result in (
         ("training.loop.train", None),
         ("evaluation.evaluate_command.score", {}),
-        ("evaluation.evaluate_command.table", ""),
+        ("evaluation.score_table.table", ""),
         ("cli.diagnose_checkpoints.diagnose_checkpoints", ([], {})),
         ("data.open_dataset", None),
         ("data.checks.check.check_dataset", SimpleNamespace(sound=True, bad_ids=())),
