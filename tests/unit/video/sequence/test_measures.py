@@ -47,8 +47,12 @@ def trace(pairs):
     ("function", "options", "others"),
     [
         (semraft.Stream, StreamOptions, {"objects", "finish"}),
-        (semraft.predict_files, JobOptions, {"compares", "device", "mask_file", "wants_meters"}),
-        (predict, JobOptions, {"compares", "cut", "object_options", "device", "mask_file", "wants_meters"}),
+        (semraft.predict_files, JobOptions, {"compares", "device", "mask_file", "is_for_training"}),
+        (
+            predict,
+            JobOptions,
+            {"compares", "cut", "object_options", "device", "mask_file", "is_for_training"},
+        ),
     ],
 )
 def test_each_option_is_an_argument_with_the_same_default(function, options, others):
