@@ -132,11 +132,13 @@ def predict_video(
     paths = tuple(user_paths(video))
     options = calibrate_by_known_speed(paths, "", options)
     clip = Clip(paths, options)
-    if (first_pair := next(clip.frame_pairs.pairs, None)) is None:
+    # The reader refers to its clip. Without that cycle, the video is closed as soon as the caller stops.
+    pairs, clip.frame_pairs.pairs = clip.frame_pairs.pairs, iter(())
+    if (first_pair := next(pairs, None)) is None:
         reasons = clip.frame_pairs.left_out or ["expected at least two frames of the same size"]
         raise ValueError(f"{paths[0]} has no pair of frames: {reasons[0]}")
     pipeline = Pipeline(network, clip, options, settings, first_pair.image1.shape[:2])
-    return _predict_pairs(pipeline, chain([first_pair], clip.frame_pairs.pairs))
+    return _predict_pairs(pipeline, chain([first_pair], pairs))
 
 
 def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[StreamResult, None, None]:

@@ -3,13 +3,17 @@
 import gc
 import threading
 import weakref
+from contextlib import ExitStack, contextmanager
+from itertools import islice
 
 import cv2
 import numpy as np
 import pytest
 
 import semraft
+from semraft.data.frames import decoding
 from semraft.data.frames.reading import single_frames
+from semraft.data.frames.video import open_video
 from semraft.storage.table_rows import read_table
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
@@ -66,6 +70,30 @@ def test_only_a_few_pairs_are_held_and_closing_ends_the_work(clip):
     assert len(model.calls) <= 14
     assert (threading.active_count(), cv2.getNumThreads()) == threads
     assert [path.name for path in clip.parent.iterdir()] == ["a.mp4"]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("taken", [0, 2])
+def test_leaving_the_loop_closes_the_video_without_the_garbage_collector(clip, monkeypatch, taken):
+    opened = []
+
+    @contextmanager
+    def counted(*arguments):
+        with open_video(*arguments) as parts, ExitStack() as stack:
+            opened.append(None)
+            stack.callback(opened.pop)
+            yield parts
+
+    monkeypatch.setattr(decoding, "open_video", counted)
+    gc.disable()
+    try:
+        results = semraft.predict_video(semraft.load(), clip, workers=2, **OPTIONS)
+        assert len(list(islice(results, taken))) == taken
+        assert opened
+        results.close()
+        assert not opened
+    finally:
+        gc.enable()
 
 
 def test_a_bad_input_is_refused_by_the_call(tmp_path):
