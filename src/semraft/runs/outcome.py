@@ -140,7 +140,7 @@ def find_outcome(run: Evidence) -> Outcome:
     if onsets := [_onset(curve, math.inf) for curve in curves if curve.errors[-1] == math.inf]:
         splits = [split for split, curve in validations.items() if curve.errors[-1] == math.inf]
         first_step = min(*onsets, rise.first_step if rise else onsets[0])
-        return outcome("diverged", first_step, splits, "its flow is not finite", None)
+        return outcome("diverged", first_step, splits, "its flow is not finite", rise or earliest)
     if training and rise:
         return outcome("diverged", rise.first_step, rises, described, rise)
     # A fine-tuning that has lost a validation set and fits no training pairs needs no more time.
@@ -152,6 +152,8 @@ def find_outcome(run: Evidence) -> Outcome:
         first_step = min(_reaches_zero_flow(validations[split]) for split in lost)
         splits = [split for split in validations if split in lost or (rise and split in suspects)]
         return outcome("unlearned", first_step, splits, _describe_lost(run, lost), rise)
+    if training and not validations and _ends_at_zero_flow(training):
+        return outcome("unlearned", _reaches_zero_flow(training), (), _describe_lost(run, ()), None)
     if rise:
         return outcome("suspected", rise.first_step, suspects, described, rise)
     if passed_step := _find_passed_rise(run):

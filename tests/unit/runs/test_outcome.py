@@ -58,6 +58,7 @@ CASES = {
     "stuck at zero flow": (flat(7), flat(7), {}, "collapsed", 100),
     "stuck far above zero flow": (flat(21), flat(21), {}, "collapsed", 100),
     "too young to learn": (flat(21), flat(21), {"steps": 120}, "unlearned", 30),
+    "too young, and no validation set": (flat(21), (), {"steps": 120}, "unlearned", 30),
     "a young run that swings": ((None, 6, 3, 4, 5), (None, 6, 4, 5, 6), {"steps": 120}, "sound", None),
     "a young run that loses all": ((None, 6, 3, 9, 8), (None, 6, 4, 9, 8), {"steps": 120}, "diverged", 90),
     "a trial": (LATE_RISE, LATE_RISE, {"steps": 8}, "sound", None),

@@ -53,6 +53,19 @@ def test_a_run_that_gives_up_a_set_for_its_training_data_is_not_stopped():
     assert acted_on(CONFIG, judge(validated((1.3, 2.0, 2.5), training=(2.0, 1.5, 1.2)))) is None
 
 
+@pytest.mark.parametrize(
+    ("errors", "back_to"),
+    [
+        ((*HEALTHY, np.inf), None),
+        ((*HEALTHY, 1.5, np.inf), 40_000),
+        ((*HEALTHY, np.inf, np.inf), 40_000),
+    ],
+)
+def test_a_flow_that_is_not_finite_is_acted_on_as_a_rise_is(errors, back_to):
+    reason = acted_on(CONFIG, judge(validated(errors)))
+    assert (reason and reason.healthy_step) == back_to
+
+
 def test_a_dropped_term_is_not_blamed_again():
     reason = acted_on(changed(CONFIG, loss={"terms": ()}), judge(validated((*HEALTHY, 1.5, 1.5))))
     assert (reason.name, reason.term) == ("divergence", "")
