@@ -103,6 +103,13 @@ _CONTINUED = changed(
 """250 steps of fine-tuning from a checkpoint of `WORLD`, at a third of its learning rate."""
 
 
+def with_original_bugs(config: RunConfig) -> tuple[RunConfig, RunConfig]:
+    """Return a run without and with V1, with the resizing, masks and means of the original study's code."""
+    base = changed(config, altered=(*config.altered, "as-zero"), loss={"gamma": 0.85, "normalize": "all"})
+    v1 = with_terms(base, "semantic-v1:1")
+    return base, changed(v1, altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask"))
+
+
 def _divergence_recipes() -> dict[str, Recipe]:
     """Build the recipes that test whether V1 makes training worse (docs/findings.md).
 
@@ -111,7 +118,13 @@ def _divergence_recipes() -> dict[str, Recipe]:
     """
     clean = changed(_CONTINUED, data={"world": {"seed": 5}}, loss={"terms": ()})
     about = "fine-tune for 250 steps with only the flow loss; needs --model.weights"
-    return _and_v1("world-divergence-base", about, clean, suffix="v1")
+    base, v1 = with_original_bugs(changed(clean, altered=("fixed-draws",)))
+    remark = "with the bugs of the original study's code; --seed has no effect"
+    return {
+        **_and_v1("world-divergence-base", about, clean, suffix="v1"),
+        "world-as-it-was-base": Recipe(f"world-divergence-base {remark}", base),
+        "world-as-it-was": Recipe(f"world-divergence-v1 {remark}", v1),
+    }
 
 
 def _study_recipes() -> dict[str, Recipe]:
@@ -288,9 +301,9 @@ RECIPES = assign_recipe_names(
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
         **_marked(_study_recipes() | _head_recipes() | _files_recipes(), fine_tunes=True),
         **{
-            name: Recipe(pretraining.about(config), config)
+            name: Recipe(pretraining.about(config), config, fine_tunes=stage > 0)
             for chain in pretraining.CHAINS.values()
-            for name, config in chain.items()
+            for stage, (name, config) in enumerate(chain.items())
         },
     }
 )

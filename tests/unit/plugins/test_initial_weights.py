@@ -33,6 +33,7 @@ def start_of(recipe, options=""):
         ("files-frames", "--model.weights random", ("small", "")),
         ("viper-v1", "--model.arch tiny", ("tiny", "")),
         ("chairs", "", ("large", "")),
+        ("pretrain-1", "", ("small", "")),
     ],
 )
 def test_the_start_of_a_recipe(recipe, options, expected):
@@ -44,6 +45,9 @@ def test_the_start_of_a_recipe(recipe, options, expected):
     [
         ("things", ""),
         ("world-divergence-v1", ""),
+        ("world-as-it-was", ""),
+        ("pretrain-2", ""),
+        ("pretrain-gpu-3", ""),
         ("viper-then-virtual-kitti-baseline", ""),
         ("files-base", "--model.arch large"),
         ("viper-v1", "--model.arch sea-raft-s"),

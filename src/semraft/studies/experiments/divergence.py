@@ -8,7 +8,6 @@ from dataclasses import replace
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES
 from semraft.runs.study_layout import START
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import Study
 
 _SEEDS = (0, 1, 2)
@@ -17,7 +16,7 @@ _EIGHT = tuple(range(8))
 
 def _from_start(recipe: str) -> RunConfig:
     """Start a recipe from its seed's checkpoint, without `fixed-draws`, which makes all seeds identical."""
-    config = (RECIPES | ALTERED_RECIPES)[recipe].config
+    config = RECIPES[recipe].config
     altered = tuple(name for name in config.altered if name != "fixed-draws")
     return changed(config, model={"weights": START}, altered=altered)
 

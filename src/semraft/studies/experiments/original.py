@@ -1,9 +1,8 @@
 """The original study on VIPER, its miniature, and its next steps (docs/original-study.md)."""
 
 from semraft.config import RunConfig, changed, with_terms
-from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
+from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES, with_original_bugs
 from semraft.runs.study_layout import START
-from semraft.studies.experiments.faults.altered_recipes import with_original_bugs
 from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
 from semraft.studies.experiments.objects import objects_and_control
 from semraft.studies.study import OptionalReferences, Study

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from semraft.config import RunConfig, to_json
+from semraft.config.recipes import RECIPES
 from semraft.losses.auxiliary_term import option_values
 from semraft.losses.terms import TERMS
 from semraft.models.weights import build_model
 from semraft.studies.experiments.catalog import STUDIES
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.experiments.faults.altered_training import draw_seed
 from semraft.studies.experiments.faults.fault_config import AS_IT_WAS
 from semraft.studies.job import Job
@@ -138,7 +138,7 @@ def test_the_cure_differs_only_by_its_terms() -> None:
 @pytest.mark.extended
 def test_the_three_seeds_that_were_one_are_refused(tmp_path: Path) -> None:
     """The original code ignored the seed, so its three seeds were the same run."""
-    config = ALTERED_RECIPES["world-as-it-was"].config
+    config = RECIPES["world-as-it-was"].config
     data = replace(config.data, crop=(64, 72), world=replace(config.data.world, size=(72, 96), scenes=5))
     config = replace(config, data=data, model=replace(config.model, weights="things.pth"))
     datasets, shares = training_data(data)

@@ -1,7 +1,7 @@
-"""Recipes for altered training runs, which inject a fault or reproduce the bugs of the original study."""
+"""Recipes for altered training runs, which inject a fault."""
 
-from semraft.config import RunConfig, changed, with_terms
-from semraft.config.recipes import RECIPES, WORLD, Recipe, assign_recipe_names
+from semraft.config import changed, with_terms
+from semraft.config.recipes import WORLD, Recipe, assign_recipe_names
 from semraft.studies.experiments.faults.fault_config import FAULTS, FaultConfig
 
 
@@ -30,21 +30,4 @@ def _fault_recipes() -> dict[str, Recipe]:
     return recipes
 
 
-def with_original_bugs(config: RunConfig) -> tuple[RunConfig, RunConfig]:
-    """Return a run without and with V1, with the resizing, masks and means of the original study's code."""
-    base = changed(config, altered=(*config.altered, "as-zero"), loss={"gamma": 0.85, "normalize": "all"})
-    v1 = with_terms(base, "semantic-v1:1")
-    return base, changed(v1, altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask"))
-
-
-def _as_it_was_recipes() -> dict[str, Recipe]:
-    """Build the divergence recipes with the bugs that the original code had when its runs got worse."""
-    base, v1 = with_original_bugs(changed(RECIPES["world-divergence-base"].config, altered=("fixed-draws",)))
-    remark = "with the bugs of the original study's code; --seed has no effect"
-    return {
-        "world-as-it-was-base": Recipe(f"world-divergence-base {remark}", base),
-        "world-as-it-was": Recipe(f"world-divergence-v1 {remark}", v1),
-    }
-
-
-ALTERED_RECIPES = assign_recipe_names({**_as_it_was_recipes(), **_fault_recipes()})
+ALTERED_RECIPES = assign_recipe_names(_fault_recipes())

@@ -11,12 +11,12 @@ import pytest
 import torch
 
 from semraft.config import RunConfig
+from semraft.config.recipes import RECIPES
 from semraft.data.augment import Resize, resize
 from semraft.data.labels.taxonomy import VIPER_CLASSES
 from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, FlowSample
 from semraft.studies.experiments.faults import altered_training
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.experiments.faults.altered_training import altered_step
 from semraft.studies.experiments.faults.as_it_was import resize_as_it_was
 from semraft.training.state import TrainingState
@@ -150,7 +150,7 @@ def trained_on(
 def test_alterations_reach_the_batches_that_are_trained_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    config = ALTERED_RECIPES["world-as-it-was"].config
+    config = RECIPES["world-as-it-was"].config
     one, two, sound, other = (
         trained_on(replace(config, seed=seed, altered=altered), tmp_path / name, monkeypatch)
         for name, seed, altered in (
