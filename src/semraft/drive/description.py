@@ -13,6 +13,9 @@ from semraft.geometry.types import Scene
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Estimate
 
+GUESS_PIXELS = 60_000
+"""The flow only tells where the search for a moving region starts, so it is rectified on this coarse grid."""
+
 
 def find_moving_regions(seen: Observation, estimate: Estimate) -> Instances | None:
     """Return the moving regions that no label covers, or None if the pair's objects are not described."""
@@ -65,7 +68,7 @@ def _describe(
     if labeled is not None:  # Labels from an earlier job's table have the ids of discovered objects.
         tracker.next_id = max(tracker.next_id, max(labeled.numbers, default=0) + 1)
     regions = tracker.update(seen.pair.frames.image1, regions, previous_flow)
-    flow = pinhole.rectify_flow(scene.flow) if regions.count else None
+    flow = pinhole.rectify_flow(scene.flow, GUESS_PIXELS) if regions.count else None
     readings, tracks = follow_objects(
         tracks, pinhole.rectify_objects(regions), images, facts, flow, is_labeled=False
     )

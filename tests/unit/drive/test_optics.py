@@ -138,6 +138,8 @@ def test_slow_flow_and_flow_that_leaves_the_frame_are_converted_both_ways(flow_p
     ends = camera.to_pixels(camera.to_rays(pixels.astype(float)) + flow_px / rectifier.intrinsics[0, 0])
     assert np.abs(pixels + flow[*pixels.T[::-1]] - ends).mean() < tolerance_px
     assert np.abs(rectifier.flow_to_pinhole(flow) - flow_px)[~rectifier.unseen].mean() < tolerance_px
+    coarse = rectifier.flow_to_pinhole(flow, max_pixels=flow.size // 8)
+    assert np.abs(coarse - flow_px)[~rectifier.unseen].mean() < tolerance_px
 
 
 def test_a_typed_focal_length_keeps_the_measured_bending(tmp_path):

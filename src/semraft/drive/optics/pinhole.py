@@ -9,7 +9,8 @@ from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels
 from semraft.drive.objects.instances import Instances
 from semraft.drive.optics.bending import examine_pair, with_bending
-from semraft.drive.optics.rectification import Field, Rectifier
+from semraft.drive.optics.flow_conversion import Field
+from semraft.drive.optics.rectification import Rectifier
 from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import enable_cache
@@ -52,9 +53,11 @@ class Pinhole:
         """Return the objects in the pinhole's image. An object beyond it keeps one pixel at the border."""
         if self.rectifier is None:
             return objects
+        if not objects.count:
+            return replace(objects, ids=np.zeros(self.size, objects.ids.dtype))
         ids = self.rectifier.labels_to_pinhole(objects.ids)
         ids[self.rectifier.unseen] = 0
-        is_lost = np.bincount(ids.ravel(), minlength=objects.count + 1)[1:] == 0
+        is_lost = np.bincount(ids[ids > 0], minlength=objects.count + 1)[1:] == 0
         for at in np.flatnonzero(is_lost):
             left, top, right, bottom = objects.boxes[at].tolist()
             x, y = self.rectifier.point_to_pinhole((left + right) // 2, (top + bottom) // 2)
@@ -62,9 +65,9 @@ class Pinhole:
             ids[free[np.abs(free - y).argmin()] if len(free) else y, x] = at + 1
         return replace(objects, ids=ids)
 
-    def rectify_flow(self, flow: Field) -> Field:
-        """Convert a flow of the frames."""
-        return flow if self.rectifier is None else self.rectifier.flow_to_pinhole(flow)
+    def rectify_flow(self, flow: Field, max_pixels: float = np.inf) -> Field:
+        """Convert a flow of the frames, on a grid of at most `max_pixels`."""
+        return flow if self.rectifier is None else self.rectifier.flow_to_pinhole(flow, max_pixels)
 
     def rectify_motion(self, motion: CameraMotion) -> CameraMotion:
         """Give a motion of the frames the pinhole's matrix K."""
@@ -73,7 +76,7 @@ class Pinhole:
     def restore_flow(self, flow: Field, size: tuple[int, ...]) -> Field:
         """Convert a flow of the pinhole, which may be reduced, to the vectors of frames of this size."""
         if self.rectifier is not None:
-            return self.rectifier.flow_to_frame(resize_flow(flow, self.rectifier.size))
+            return self.rectifier.flow_to_frame(resize_flow(flow, self.rectifier.size), flow[..., 0].size)
         return flow if flow.shape[:2] == size[:2] else flow * np.float32(size[1] / flow.shape[1])
 
 

@@ -3,23 +3,17 @@
 from copy import deepcopy
 from dataclasses import replace
 from functools import cached_property
-from typing import Any
 
 import cv2
 import numpy as np
-import torch
-from jaxtyping import Float32
-from torch.nn import functional as F
 
 from semraft.drive.hints import Hints
+from semraft.drive.optics.flow_conversion import Field, FlowConverter, sample_at
 from semraft.geometry.camera import Camera, has_only_distortion
 from semraft.geometry.derived import once_per_frame
 from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, reduced_size, scaling
+from semraft.geometry.sizes import interpolate, scaling
 from semraft.geometry.types import CameraMotion, Region, Scene
-
-Field = Float32[np.ndarray, "_ _ 2"]
-"""A position or a flow for each pixel."""
 
 MAX_TANGENTS = (1.8, 1.0)
 """The pinhole ends at 61 degrees along the frame's longer side and at 45 along its shorter side."""
@@ -64,9 +58,9 @@ class Rectifier:
         self._is_seen = _is_inside(self._from_frame, camera.size, 0.5)
         self.unseen = cv2.dilate(self._is_seen.view(np.uint8), rim) == 0
 
-        table_size, self._to_table = _lay_out_table(self.size)
-        self._table = _project_grid(camera, self._to_table @ self.intrinsics, table_size)
-        self._starts = self._project(self._from_pinhole)
+        table_size, to_table = _lay_out_table(self.size)
+        table = _project_grid(camera, to_table @ self.intrinsics, table_size)
+        self._to_frame = FlowConverter(self._from_pinhole, table, to_table)
 
     def complete_hints(self, hints: Hints, fixed: Region | None) -> Hints:
         """Add the pinhole's matrix K to its hints, and its pixels that are unseen or `fixed` in the frame."""
@@ -107,27 +101,17 @@ class Rectifier:
 
         A large flow that was enlarged from `detail_pixels` is converted on a coarser grid.
         """
-        frame_size = self.beyond.shape
-        size = reduced_size(frame_size, max(2 * detail_pixels, MIN_CONVERTED_PIXELS))
-        positions = interpolate(self._from_pinhole, size)
-        starts = self._starts if size == frame_size else self._project(positions)
-        ends = positions + _sample(flow, positions)
-        converted = np.asarray(self._project(ends) - starts)
-        is_finite = np.isfinite(ends)  # A diverged network must not seem to work.
-        return interpolate(converted if is_finite.all() else np.where(is_finite, converted, ends), frame_size)
+        return self._to_frame.convert(flow, max(2 * detail_pixels, MIN_CONVERTED_PIXELS))
 
-    def flow_to_pinhole(self, flow: Field) -> Field:
-        """Convert a flow of the frames."""
-        table, to_table = self._inverse_table
-        ends = self._from_frame + _sample(flow, self._from_frame)
-        return np.asarray(_look_up(table, to_table, ends) - _look_up(table, to_table, self._from_frame))
+    def flow_to_pinhole(self, flow: Field, max_pixels: float = np.inf) -> Field:
+        """Convert a flow of the frames, on a grid of at most `max_pixels`."""
+        return self._to_pinhole.convert(flow, max_pixels)
 
     @cached_property
-    def _inverse_table(self) -> tuple[Field, Matrix]:
-        """The pinhole's positions of a grid in and around the frame, and the map from the frame to it."""
+    def _to_pinhole(self) -> FlowConverter:
         size, to_table = _lay_out_table(self.beyond.shape)
         rays = _rays_of_pixels(self.camera.warped(to_table, size), size)
-        return cv2.transform(rays, self.intrinsics[:2]), to_table
+        return FlowConverter(self._from_frame, cv2.transform(rays, self.intrinsics[:2]), to_table)
 
     def motion_to_frame(self, motion: CameraMotion | None) -> CameraMotion | None:
         """Give a motion the matrix K of the frames, which holds near their center."""
@@ -163,9 +147,6 @@ class Rectifier:
         )
         return converted
 
-    def _project(self, positions: Field) -> Field:
-        return _look_up(self._table, self._to_table, positions)
-
 
 def _lay_out_table(size: tuple[int, ...]) -> tuple[tuple[int, int], Matrix]:
     """Return the size of a table that covers the ends of an image's flow, and the map from pixels to it."""
@@ -176,30 +157,15 @@ def _lay_out_table(size: tuple[int, ...]) -> tuple[tuple[int, int], Matrix]:
     return (round(scale * whole[0]), round(scale * whole[1])), to_table
 
 
-def _look_up(table: Field, to_table: Matrix, positions: Field) -> Field:
-    """Interpolate a table of positions. OpenCV would round to 1/32 of a cell, which spoils a slow flow."""
-    height, width = table.shape[:2]
-    to_grid = np.array([[2 / (width - 1), 0, -1], [0, 2 / (height - 1), -1]]) @ to_table
-    grid = torch.from_numpy(cv2.transform(positions, to_grid))
-    planes = torch.from_numpy(table).permute(2, 0, 1)
-    samples = F.grid_sample(planes[None], grid[None], padding_mode="border", align_corners=True)
-    return np.asarray(cv2.merge(list(samples[0].numpy())))
-
-
 @once_per_frame
 def _rectify(image: np.ndarray, rectifier: Rectifier) -> np.ndarray:
     method = cv2.INTER_CUBIC if rectifier.beyond.size <= MAX_CUBIC_PIXELS else cv2.INTER_LINEAR
-    return _sample(image, rectifier._from_frame, method)
-
-
-def _sample(values: np.ndarray, positions: Field, method: int = cv2.INTER_LINEAR) -> np.ndarray:
-    nothing: Any = None  # OpenCV's annotations require a second map.
-    return np.asarray(cv2.remap(values, positions, nothing, method, borderMode=cv2.BORDER_REPLICATE))
+    return sample_at(image, rectifier._from_frame, method)
 
 
 def _sample_nearest(values: np.ndarray, positions: Field) -> np.ndarray:
     plain = values.view(np.uint8) if values.dtype == bool else values
-    return _sample(plain, positions, cv2.INTER_NEAREST).view(values.dtype)
+    return sample_at(plain, positions, cv2.INTER_NEAREST).view(values.dtype)
 
 
 def _sample_reduced(values: np.ndarray, positions: Field, full_size: tuple[int, ...]) -> np.ndarray:

@@ -6,7 +6,8 @@ from typing import Any
 import cv2
 import numpy as np
 
-from semraft.drive.optics.rectification import Field, Rectifier
+from semraft.drive.optics.flow_conversion import Field
+from semraft.drive.optics.rectification import Rectifier
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
 from semraft.sample import Estimate, Image, Mask

@@ -74,6 +74,7 @@ def test_an_object_beyond_the_pinhole_keeps_its_number():
     ids[40:50, :4] = 2
     pinhole = Pinhole(fisheye((90, 160), 80 / np.radians(70)))
     assert np.bincount(pinhole.rectify_objects(semraft.Instances(ids)).ids.ravel())[2] == 1
+    assert pinhole.rectify_objects(semraft.Instances(0 * ids)).ids.shape == pinhole.size
     pair = FramePair("", *np.zeros((2, 90, 160, 3), np.uint8))
     assert Pinhole(semraft.Camera(size=(90, 160), intrinsics=np.eye(3))).rectify_pair(pair) is pair
 
