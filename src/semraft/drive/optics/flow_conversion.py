@@ -1,4 +1,4 @@
-"""The conversion of a flow from the images of one lens to those of another."""
+"""Warp optical flow between distorted and rectified images."""
 
 from typing import Any
 

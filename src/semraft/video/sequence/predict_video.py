@@ -133,7 +133,8 @@ def predict_video(
     options = calibrate_by_known_speed(paths, "", options)
     clip = Clip(paths, options)
     # The reader refers to its clip. Without that cycle, the video is closed as soon as the caller stops.
-    pairs, clip.frame_pairs.pairs = clip.frame_pairs.pairs, iter(())
+    pairs = clip.frame_pairs.pairs
+    clip.frame_pairs.pairs = iter(())
     if (first_pair := next(pairs, None)) is None:
         reasons = clip.frame_pairs.left_out or ["expected at least two frames of the same size"]
         raise ValueError(f"{paths[0]} has no pair of frames: {reasons[0]}")
