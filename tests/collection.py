@@ -37,7 +37,7 @@ CORE = (
     # Each other part has one file.
     "unit/describe/test_folder.py",
     "unit/export/test_submission_record.py",
-    "unit/inference/objects/test_conversion.py",
+    "unit/labels/test_conversion.py",
     "unit/plugins/test_activation.py",
     "unit/results/diagnosis/test_diagnose.py",
     "unit/video/sequence/test_outputs.py",

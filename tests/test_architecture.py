@@ -30,6 +30,7 @@ LAYERS = [
     ["data", "models", "losses"],
     ["runtime", "plugins"],
     ["drive"],
+    ["labels"],
     ["inference", "results"],
     ["describe"],
     ["evaluation", "export"],
@@ -42,7 +43,6 @@ LAYERS = [
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
 INNER_ORDER = [
     ["ops.kernels", "ops"],
-    ["inference.objects", "inference"],
     ["results.diagnosis", "results.analysis", "results.report"],
     ["studies", "studies.experiments"],
     ["video.sequence", "video.adaptation"],

@@ -30,8 +30,8 @@ from semraft import runtime
 from semraft.data.frames import Cut
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.evaluation.validate import PADDED_BELOW
-from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.revision import METHOD_REVISION
+from semraft.labels.sources import instances_of_sample
 from semraft.sample import Flow, FlowSample
 
 PUBLIC = "weights/raft-small.pth"

@@ -33,7 +33,7 @@ from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
 from semraft.drive.scene.traffic.stage import add_traffic
-from semraft.inference.objects import open_objects
+from semraft.labels import open_objects
 from semraft.sample import Flow, Image, Mask
 
 FRAMES_PER_S = 10.0

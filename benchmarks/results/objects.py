@@ -38,9 +38,9 @@ from semraft import runtime
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import Cut
 from semraft.data.lidar import transform
-from semraft.inference.objects import InputFrames, open_objects
-from semraft.inference.objects.instances import box_overlaps
-from semraft.inference.objects.sources import instances_of_sample
+from semraft.labels import InputFrames, open_objects
+from semraft.labels.instances import box_overlaps
+from semraft.labels.sources import instances_of_sample
 from semraft.sample import FlowSample
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.stream import StreamResult

@@ -31,7 +31,7 @@ from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.types import SceneOptions
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.labels.sources import objects_of_sample
 from semraft.sample import FlowSample
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from semraft.inference import refine_flow as refine_flow
     from semraft.inference import segment as segment
     from semraft.inference.label import label as label
-    from semraft.inference.objects import Instances as Instances
+    from semraft.labels import Instances as Instances
     from semraft.losses.auxiliary_term import Term as Term
     from semraft.metrics import evaluate_flow as evaluate_flow
     from semraft.models.iterative import IterativeNetwork as IterativeNetwork
@@ -66,7 +66,7 @@ _HOMES = {
     "Estimate": "semraft.sample",
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
-    "Instances": "semraft.inference.objects",
+    "Instances": "semraft.labels",
     "IterativeNetwork": "semraft.models.iterative",
     "ObjectMotion": "semraft.drive.objects.motions",
     "ObjectOptions": "semraft.config.label_models",

@@ -15,7 +15,7 @@ import pytest
 from semraft import Instances, SemraftWarning
 from semraft.cli import demo_command, demo_drive, demo_helper
 from semraft.config import changed
-from semraft.inference.objects.labeling.labeler import Labeler
+from semraft.labels.pretrained.labeler import Labeler
 from semraft.results.report.viewer import Server
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.study import load_study

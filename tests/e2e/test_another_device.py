@@ -24,7 +24,7 @@ from tests.e2e.commands import ONE_THREAD, lines, semraft, weights
 from tests.e2e.needs import needs_stand_in
 from tests.preloaded import start_python, wait_for_exit
 from tests.small_runs import small_adaptation
-from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
+from tests.unit.labels.pretrained.tiny_models import save_tiny_models
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = [pytest.mark.extended, needs_stand_in]
@@ -184,7 +184,7 @@ def test_detection_finds_the_boxes_of_a_cpu_and_serves_a_stream(told: Told, tmp_
     here, there = told(
         f"""
         import semraft
-        from semraft.inference.objects.labeling.labeler import Labeler
+        from semraft.labels.pretrained.labeler import Labeler
         from tests.unit.video.sequence.drives import drive_frames
 
         models = dict(model="{tmp_path}/detector", mask_model="{tmp_path}/sam")

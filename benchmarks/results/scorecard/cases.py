@@ -20,7 +20,7 @@ import semraft
 from semraft import runtime
 from semraft.data.frames import Cut
 from semraft.geometry.sizes import resize_flow, resize_mask
-from semraft.inference.objects.sources import instances_of_sample
+from semraft.labels.sources import instances_of_sample
 from semraft.sample import Flow, Image, Mask
 from semraft.video.sequence.stream import StreamResult
 

@@ -12,7 +12,7 @@ from benchmarks.tools.gpu_check.setting import Row, Setting
 
 import semraft
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.labels.sources import objects_of_sample
 from semraft.storage import shipped
 from semraft.video.adaptation import targets
 

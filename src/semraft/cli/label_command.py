@@ -46,8 +46,8 @@ def label(
         from semraft import runtime
         from semraft.data.frames import single_frames
         from semraft.inference.identity.requests import open_label_folder
-        from semraft.inference.objects.labeling.files import write_labels
-        from semraft.inference.objects.labeling.labeler import Labeler
+        from semraft.labels.pretrained.files import write_labels
+        from semraft.labels.pretrained.labeler import Labeler
 
     footage = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)

@@ -10,9 +10,9 @@ from semraft.data.file_names import words
 from semraft.data.files.locate import fold_name
 from semraft.data.frames.folders import LABEL_WORDS
 from semraft.describe.kinds import PICTURES_OF
-from semraft.describe.labelme import shows_other_image
 from semraft.describe.splits import split_of_file, split_of_folder
-from semraft.inference.objects.detections import DetectionFile
+from semraft.labels.detections import DetectionFile
+from semraft.labels.masks.labelme import shows_other_image
 from semraft.sample import spread
 
 MAX_NEIGHBORS = 50

@@ -20,7 +20,6 @@ from semraft.describe.findings import (
 )
 from semraft.describe.held_out import assign_splits
 from semraft.describe.label_set import LabelSet
-from semraft.describe.labelme import embedded_folder
 from semraft.describe.labels import choose_labels, orientation_notes
 from semraft.describe.masks import choose_masks
 from semraft.describe.pairing import (
@@ -46,6 +45,7 @@ from semraft.describe.series import Series, classify
 from semraft.describe.splits import is_split_list, stated_splits
 from semraft.describe.stated import Role, Stated
 from semraft.describe.stills import is_video, separate_stills
+from semraft.labels.masks.labelme import embedded_folder
 
 
 def describe(folder: Path, stated: Stated | None = None, out: Path | None = None) -> Description:

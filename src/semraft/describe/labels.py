@@ -12,8 +12,8 @@ from semraft.data.files.pictures import Grid, read_grid
 from semraft.describe.annotations import Annotations, annotated_labels
 from semraft.describe.label_set import LabelSet, note_on, with_progress
 from semraft.describe.masks import name_classes
-from semraft.describe.name_lists import find_lists
 from semraft.describe.stated import Stated
+from semraft.labels.name_lists import find_lists
 from semraft.sample import DamagedFile
 
 

@@ -22,10 +22,10 @@ from semraft.describe.class_rows import (
     unlisted_values,
 )
 from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
-from semraft.describe.name_lists import NameList, find_lists, read_name_list
 from semraft.describe.pairing import Family
 from semraft.describe.roles import LABELS_LOOKED_AT, eligible, is_flow_mask
 from semraft.describe.stated import Stated
+from semraft.labels.name_lists import NameList, find_lists, read_name_list
 from semraft.ops.class_lists import BLACK
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels, OwnTable, spread
 

@@ -11,8 +11,8 @@ from semraft.data.frames.folders import find_outputs
 from semraft.data.labels.predicted_labels import stated_classes
 from semraft.describe.annotations import Annotations
 from semraft.describe.kinds import Kind, is_named_as_mask, kind_of, name_hint
-from semraft.describe.name_lists import FILE_NAMES
 from semraft.describe.stated import Role, Stated
+from semraft.labels.name_lists import FILE_NAMES
 from semraft.sample import spread
 
 LOOKED_AT = 3

@@ -39,9 +39,9 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.decoder_objects import names_decoder
 from semraft.inference.loading import load
-from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, Settings, require_one_of, resolve_settings
+from semraft.labels.files.file_source import FileSource
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
 from semraft.runs.outputs.opened_files import recording_opened_files

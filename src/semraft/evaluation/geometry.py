@@ -12,11 +12,11 @@ import torch
 from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
-from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.pair import finish_pair
 from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.settings import Finish, Settings, resolve_finish, settings_without_network
+from semraft.labels import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
+from semraft.labels.sources import instances_of_sample
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.sample.datasets import is_still

@@ -34,8 +34,8 @@ from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
 from semraft.inference.identity.requests import network_entries, object_entries, other_request
 from semraft.inference.network import carried_forward
-from semraft.inference.objects import InputFrames, ObjectOptions
 from semraft.inference.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
+from semraft.labels import InputFrames, ObjectOptions
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork
 from semraft.runs.outputs.checks import require_output_folder, require_writable

@@ -1,8 +1,6 @@
 """The flow of one pair of images: loading a network, predicting, and post-processing.
 
-- `scene` refines the flow with the geometry of the static scene and of each object.
-- `objects` reads or detects the people and vehicles that guide this refinement.
-- `identity` decides whether stored predictions belong to a network and a request.
+`identity` decides whether stored predictions belong to a network and a request.
 """
 
 from semraft.inference.api import estimate, predict, segment

@@ -32,13 +32,6 @@ from semraft.inference.conversions import (
 )
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, naming_max_side
-from semraft.inference.objects import (
-    AnyObjects,
-    KnownTable,
-    ObjectOptions,
-    to_instances,
-    to_instances_per_pair,
-)
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import Keep, PairInputs, Request
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
@@ -49,6 +42,13 @@ from semraft.inference.settings import (
     TopPadding,
     require_one_of,
     resolve_settings,
+)
+from semraft.labels import (
+    AnyObjects,
+    KnownTable,
+    ObjectOptions,
+    to_instances,
+    to_instances_per_pair,
 )
 from semraft.models.custom import as_network
 from semraft.sample import Estimate

@@ -14,7 +14,7 @@ from semraft.inference.conversions import (
     to_flow_arrays,
     to_image_pairs,
 )
-from semraft.inference.objects import (
+from semraft.labels import (
     AnyObjects,
 )
 from semraft.models.inputs import MIN_SIZE_PX

@@ -6,10 +6,6 @@ import numpy as np
 
 from semraft.data.labels.synonyms import VEHICLES, common_class
 from semraft.geometry.sizes import resize_mask
-from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
-from semraft.inference.objects.instances import as_regions, split_into_parts
-from semraft.inference.objects.own_vehicle import without_own_vehicle
-from semraft.inference.objects.readers.matching import FrameKey
 from semraft.inference.segmentation import (
     ClassScores,
     class_probabilities,
@@ -18,6 +14,10 @@ from semraft.inference.segmentation import (
     to_labels,
 )
 from semraft.inference.settings import Settings
+from semraft.labels import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
+from semraft.labels.files.matching import FrameKey
+from semraft.labels.instances import as_regions, split_into_parts
+from semraft.labels.own_vehicle import without_own_vehicle
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.ops.class_lists import common_lookup, find_class, quote_names
 from semraft.ops.classes import CLASSES, THINGS

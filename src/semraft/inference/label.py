@@ -7,8 +7,8 @@ import torch
 from semraft import runtime
 from semraft.config.label_models import DETECTOR, MASK_MODEL, class_names
 from semraft.inference.conversions import AnyImage, to_image_pairs
-from semraft.inference.objects import Instances
-from semraft.inference.objects.labeling.labeler import shared_labeler
+from semraft.labels import Instances
+from semraft.labels.pretrained.labeler import shared_labeler
 
 
 def label(

@@ -8,10 +8,10 @@ from semraft.inference.network import (
     HEAD_OUTPUTS,
     HeadOutput,
 )
-from semraft.inference.objects.instances import Instances
 from semraft.inference.settings import (
     TopPadding,
 )
+from semraft.labels.instances import Instances
 from semraft.sample import Flow, Image, Labels, Mask
 
 Keep = Literal["all", "last"]

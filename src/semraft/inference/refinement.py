@@ -25,16 +25,16 @@ from semraft.inference.conversions import (
     to_image_pairs,
     to_tensor_like,
 )
-from semraft.inference.objects import (
-    AnyObjects,
-    KnownTable,
-    to_instances,
-    to_instances_per_pair,
-)
 from semraft.inference.pair import finish_pair
 from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.settings import (
     settings_without_network,
+)
+from semraft.labels import (
+    AnyObjects,
+    KnownTable,
+    to_instances,
+    to_instances_per_pair,
 )
 from semraft.sample import required
 from semraft.storage.paths import PathName

@@ -13,7 +13,7 @@ from semraft.config import ModelConfig
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.drive.optics.camera_file import format_camera
 from semraft.export.conversion import convert_weights
-from semraft.inference.objects.labeling import labeler
+from semraft.labels.pretrained import labeler
 from semraft.models.weights import build_model
 from tests.unit.data.frames.clips import frame
 from tests.unit.results.analysis.fake_runs import make_config, make_run

@@ -10,7 +10,7 @@ from semraft.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.drive.hints import RoadMotion
 from semraft.drive.objects.reading import Reading
 from semraft.geometry.types import CameraMotion, Scene
-from semraft.inference.objects import Instances
+from semraft.labels import Instances
 from tests.unit.drive.scene.street import CAMERA_HEIGHT_M, HEIGHT, LENS, WIDTH, street
 
 CAMERA = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))

@@ -18,7 +18,7 @@ from semraft.drive.objects.reading import estimate_from_track
 from semraft.drive.objects.track_filter import Lane, Measurement, State, Track
 from semraft.drive.objects.tracks import LOST_S, follow_objects
 from semraft.geometry.types import CameraMotion, Scene
-from semraft.inference.objects import Instances
+from semraft.labels import Instances
 from tests.unit.drive.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
 
 CAMERA = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))

@@ -25,7 +25,7 @@ from semraft.evaluation.geometry import open_sample_objects
 from semraft.evaluation.score_files import write_json
 from semraft.evaluation.score_table import table
 from semraft.evaluation.validate import network_predictor
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.labels.sources import objects_of_sample
 from semraft.sample import DamagedFile
 from semraft.training.state import initial_state
 

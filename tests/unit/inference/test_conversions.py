@@ -7,7 +7,7 @@ import torch
 import semraft
 from semraft.inference import api
 from semraft.inference.conversions import to_flow_arrays, to_images
-from semraft.inference.objects import sources
+from semraft.labels import sources
 from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.jobs import Shift
 

@@ -14,9 +14,9 @@ from semraft.data.frames import Frames
 from semraft.data.frames.image_files import name_frames
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.objects import ObjectOptions, ObjectSource
-from semraft.inference.objects.labeling.label_folder import LabelFolder, LabelRequest
-from semraft.inference.objects.readers.file_source import FileSource
+from semraft.labels import ObjectOptions, ObjectSource
+from semraft.labels.files.file_source import FileSource
+from semraft.labels.pretrained.label_folder import LabelFolder, LabelRequest
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
 from semraft.storage.own_code import differing_files

@@ -19,7 +19,7 @@ from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
 from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
-from semraft.inference.objects.readers.file_source import require_separate_labels
+from semraft.labels.files.file_source import require_separate_labels
 from semraft.models.network import FlowNetwork
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.runs.find import resolve_checkpoint, spell_weights

@@ -20,8 +20,8 @@ from semraft.data.frames.sequences import numbered_pairs
 from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.synonyms import common_class
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.inference.objects import Instances, ObjectOptions, ObjectSource, Tracker, open_objects
-from semraft.inference.objects.traffic import follow_source
+from semraft.labels import Instances, ObjectOptions, ObjectSource, Tracker, open_objects
+from semraft.labels.traffic import follow_source
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, spread
 from semraft.storage.atomic import write_text

@@ -19,8 +19,8 @@ from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.matrix import Matrix
 from semraft.geometry.sizes import resize_mask
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
-from semraft.inference.objects import ObjectOptions
 from semraft.inference.settings import Finish, NamedStart, Purpose, Settings, resolve_settings
+from semraft.labels import ObjectOptions
 from semraft.models.network import FlowNetwork
 from semraft.sample import Mask
 from semraft.storage.paths import user_path

@@ -22,8 +22,8 @@ from semraft.geometry.camera import Camera
 from semraft.inference.conversions import AnyImage, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import naming_max_side
-from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
 from semraft.inference.settings import Finish, NamedStart
+from semraft.labels import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
 from semraft.models.custom import as_network
 from semraft.sample import Image
 from semraft.storage.paths import PathName

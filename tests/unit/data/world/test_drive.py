@@ -11,7 +11,7 @@ from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 from semraft.cli import main
 from semraft.data.synthetic.world import dashcam
 from semraft.drive.optics.camera_file import read_camera
-from semraft.inference.objects.readers.json_files import read_json_file
+from semraft.labels.boxes.json_files import read_json_file
 
 SIZE = (96, 160)
 

@@ -11,7 +11,7 @@ import semraft
 from semraft import SceneOptions
 from semraft.data.synthetic.world.driving_scene import scene as render
 from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.labels.sources import objects_of_sample
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.scene.street import CROSSING, HEIGHT, MOTIONS, WIDTH, degraded, street
 

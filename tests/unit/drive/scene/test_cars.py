@@ -23,8 +23,8 @@ from semraft.drive.state import Memory
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.types import CameraMotion
 from semraft.inference.identity.digests import from_array
-from semraft.inference.objects import to_instances
-from semraft.inference.objects.sources import instances_of_sample
+from semraft.labels import to_instances
+from semraft.labels.sources import instances_of_sample
 from semraft.video.sequence.jobs.resume import _to_array
 from tests.helpers import REAL_DATA, needs_real_data
 

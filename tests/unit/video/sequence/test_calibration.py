@@ -21,7 +21,7 @@ from semraft.video.sequence.jobs.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
 from tests.unit.drive.known_speeds import film, follow
-from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
+from tests.unit.labels.pretrained.tiny_models import save_tiny_models
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 

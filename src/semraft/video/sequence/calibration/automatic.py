@@ -7,7 +7,7 @@ from semraft.drive.camera.follower import WARM_UP_PAIRS
 from semraft.drive.camera_parameters.height import with_measured_height
 from semraft.drive.optics.frames import FrameShape
 from semraft.geometry.camera import Camera
-from semraft.inference.objects import ObjectSource
+from semraft.labels import ObjectSource
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.system.notices import inform
 from semraft.video.sequence.calibration.distortion_search import (

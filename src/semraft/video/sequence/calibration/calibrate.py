@@ -16,7 +16,7 @@ from semraft.drive.camera_parameters.height import with_known_scale, with_measur
 from semraft.drive.optics.camera_file import write_camera
 from semraft.drive.optics.frames import FrameShape, scale_camera
 from semraft.geometry.camera import Camera
-from semraft.inference.objects import open_objects
+from semraft.labels import open_objects
 from semraft.runs.outputs.checks import require_writable
 from semraft.storage.hashes import digest_files
 from semraft.storage.paths import PathName, expand_home, is_same_path, user_path, user_paths

@@ -13,7 +13,7 @@ from semraft.drive.optics.pinhole import Pinhole
 from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import CameraMotion
-from semraft.inference.objects import ObjectSource
+from semraft.labels import ObjectSource
 from semraft.sample import Mask
 from semraft.video.sequence.calibration.footage import Footage
 

@@ -22,11 +22,11 @@ from semraft.geometry.types import SceneOptions
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.input_flows import predict_input_flows
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
-from semraft.inference.objects import ObjectSource
-from semraft.inference.objects.traffic import KeyFrames
 from semraft.inference.pair_inputs import Keep, Request
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
+from semraft.labels import ObjectSource
+from semraft.labels.traffic import KeyFrames
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Image, required
 from semraft.system.notices import inform, option

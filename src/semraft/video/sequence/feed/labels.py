@@ -7,10 +7,10 @@ from semraft.drive.inputs import FrameLabels
 from semraft.drive.objects.facts import Outlook
 from semraft.drive.observation import Observation
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.objects import Instances, ObjectSource, Tracker
-from semraft.inference.objects.readers.file_source import FileSource
-from semraft.inference.objects.sources import ModelSource
-from semraft.inference.objects.traffic import KeyFrames, follow_source, follow_traffic
+from semraft.labels import Instances, ObjectSource, Tracker
+from semraft.labels.files.file_source import FileSource
+from semraft.labels.sources import ModelSource
+from semraft.labels.traffic import KeyFrames, follow_source, follow_traffic
 from semraft.video.sequence.feed.classes import ClassTask
 
 

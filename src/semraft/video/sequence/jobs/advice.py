@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 
 from semraft.config.label_models import warn_of_unused
-from semraft.inference.objects import InputFrames
-from semraft.inference.objects.readers.file_source import require_separate_labels
 from semraft.inference.settings import Settings
+from semraft.labels import InputFrames
+from semraft.labels.files.file_source import require_separate_labels
 from semraft.system.notices import inform, option
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.lengths import read_length

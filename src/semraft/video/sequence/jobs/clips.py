@@ -29,7 +29,7 @@ from semraft.data.frames.times import describe_unusual_rate
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.geometry.sizes import reduced_size, shrink
 from semraft.inference.identity.digests import digest
-from semraft.inference.objects import InputFrames
+from semraft.labels import InputFrames
 from semraft.storage.hashes import hash_file, join_hashes
 from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.system.notices import inform, option, warn

@@ -12,10 +12,10 @@ from semraft.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.identity.requests import EDITS, USER_PARTS, Request, as_stored
-from semraft.inference.objects import ObjectSource
-from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
+from semraft.labels import ObjectSource
+from semraft.labels.files.file_source import FileSource
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.storage.own_code import differing_files
 from semraft.system.notices import inform

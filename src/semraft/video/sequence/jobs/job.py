@@ -14,9 +14,9 @@ from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
+from semraft.labels.files.file_source import FileSource
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks

@@ -12,7 +12,7 @@ from semraft.data.frames import FramePair
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.drive.optics.camera_file import write_camera
 from semraft.geometry.camera import Camera
-from semraft.inference.objects import Instances, ObjectSource
+from semraft.labels import Instances, ObjectSource
 from semraft.results.report.drive_log import ROW
 from semraft.runs.outputs.checks import describe_obstacle
 from semraft.sample import Estimate

@@ -8,7 +8,7 @@ import numpy as np
 
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size
-from semraft.inference.objects import moving_regions
+from semraft.labels import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
 from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, draw_captions

@@ -1,0 +1,1 @@
+"""The readers of boxes and outlines in tables, text files and JSON."""

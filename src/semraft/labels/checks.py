@@ -1,0 +1,189 @@
+"""The check that follows every reader of labels: it reports objects that are lost or implausible."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import cv2
+import numpy as np
+
+from semraft.config.data import IdTable
+from semraft.data.labels.label_sizes import resize_labels
+from semraft.data.labels.label_tables import (
+    IdCounts,
+    contradiction,
+    count_classes,
+    find_shift,
+    recognize_table,
+)
+from semraft.data.labels.taxonomy import LABEL_TABLES
+from semraft.labels.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
+from semraft.labels.instances import Instances, Size
+from semraft.labels.masks.levels import has_blended_corners, is_interpolated
+from semraft.labels.own_vehicle import MAX_COVERED_FRAC
+from semraft.ops.classes import THINGS
+from semraft.sample import IGNORE_LABEL
+from semraft.system.notices import option, warn
+
+MAX_METERS = 5
+"""The width and the height of a road user in meters stay below this number, which few boxes in pixels do."""
+MAX_ASPECT = 8
+"""No road user is more slender than this, unless the edge of the frame cuts it."""
+MAX_SPECK_PX = 2
+"""A box whose sides have at most this length cannot show an object."""
+MAX_OUTSIDE_FRAC = 0.25
+"""A tracker may extrapolate this fraction of its boxes beyond the frame."""
+MAX_USUAL_OBJECTS = 100
+MAX_FRINGED_NUMBERS = 6
+"""More objects leave slivers by hiding each other, and their interpolation shows along many edges."""
+FRINGE_REACH_PX = 8
+"""A sliver within this distance of a wider part with its number belongs to that part."""
+
+
+def check_loss(source: str, held: int, kept: int, reason: str) -> None:
+    """Warn if a step of the reading keeps less than half of the objects that the labels held."""
+    if 2 * kept < held:
+        warn(f"{source}: {held - kept} of {held} objects are left out, because {reason}")
+
+
+def check_edges(image: np.ndarray) -> None:
+    """Warn if interpolation has blended the numbers or colors of an image that are taken for exact."""
+    levels = image if image.ndim == 2 else image.sum(axis=2, dtype=np.float32)
+    has_regions = (levels[1:] == levels[:-1]).any()
+    if has_regions and (is_interpolated(levels) or has_blended_corners(levels) or _has_fringe(levels)):
+        warn(
+            "objects: the labels are blended along their edges, so objects may be lost, merged or added: "
+            "resize labels with nearest-neighbor interpolation"
+        )
+
+
+def _has_fringe(levels: np.ndarray) -> bool:
+    """Return whether a stray sliver between an object and the background has half of the object's number."""
+    labeled = levels[levels != 0]
+    is_class_map = 2 * labeled.size > levels.size  # There, a pole may lie between the road and the sky.
+    if is_class_map or not 1 < len(np.unique(labeled)) <= MAX_FRINGED_NUMBERS:
+        return False
+    image = levels.astype(np.float32, order="C")
+    lowest, highest = (change(image, np.ones((3, 3), np.uint8)) for change in (cv2.erode, cv2.dilate))
+    rounding = highest > 7  # Among smaller numbers, too many would be roughly half of another.
+    is_half = (lowest == 0) & (image > 0) & (np.abs(2 * image - highest) <= rounding)
+    for pixel in np.argwhere(is_half):
+        near = tuple(slice(max(at - FRINGE_REACH_PX, 0), at + FRINGE_REACH_PX + 1) for at in pixel)
+        if is_half[near][image[near] == image[*pixel]].all():
+            # An object that passes behind the other one also touches it elsewhere.
+            return bool(is_half[(image == image[*pixel]) & (highest == highest[*pixel])].all())
+    return False
+
+
+def check_table(counts: IdCounts, table: IdTable, source: str, is_first: bool) -> None:
+    """Check that the ids of class maps fit the table that the user has stated.
+
+    Raises:
+        ValueError: The first images of a source show other ids. A later frame may just be unusual.
+    """
+    pixels = counts.whole
+    void = count_classes(table)
+    if pixels[void + 1 : IGNORE_LABEL].any():  # These ids raise an error when they are read.
+        return
+    things = pixels[[entry.id for entry in LABEL_TABLES[table] if entry.common in THINGS]].sum()
+    has_background = all(2 * part[0] > part.sum() for part in (pixels, counts.upper))
+    shift = find_shift(counts, table, (-1, 0, 1), lead=1)
+    if shift or contradiction(counts, table):
+        issue = f"the ids look like {recognize_table(counts)}: state that table"
+        if shift:
+            issue = f"a void class in front seems to shift the ids: pass `ids {'-' if shift > 0 else '+'} 1`"
+        if is_first:
+            raise ValueError(f"{option('label_table', table)} does not fit, because {issue}")
+    elif has_background and 2 * things < pixels[1:].sum():
+        issue = "it makes scenery of most of the labeled pixels: omit it for masks and object numbers"
+    elif pixels[void] and shift is None:
+        issue = f"it lacks the id {void}, which is taken for void: if void is 0, pass `ids - 1`"
+    else:
+        return
+    warn(f"{source}: {option('label_table', table)} is applied, but {issue}")
+
+
+def resize_checked(instances: Instances, size: Size, source: str) -> Instances:
+    """Scale objects to their frame, and warn if most of them vanish."""
+    if instances.ids.shape == size[:2]:
+        return instances
+    resized = replace(instances, ids=resize_labels(instances.ids, size)).select()
+    reason = "they are smaller than a pixel of the frame: use larger frames"
+    check_loss(source, instances.count, resized.count, reason)
+    return resized
+
+
+def paint_checked(detections: list[Detection], size: Size, source: str) -> Instances:
+    """Draw detections, and warn if most of them vanish, or if some have almost no size or share an id."""
+    detections, shared_ids = remove_repeats(detections)
+    if shared_ids:
+        warn(f"{source}: several objects have the track id {shared_ids[0]}, so it is not used for them")
+    instances = paint(detections, size)
+    drawn = [detection for detection in detections if not (callable(detection.outline) or detection.is_tight)]
+    is_box = np.array([detection.outline is None for detection in drawn], bool)
+    boxes = boxes_in_frame(drawn, size)
+    shorter, longer = np.sort(boxes[:, 2:] - boxes[:, :2]).T
+    is_whole = ((boxes[:, :2] > 0) & (boxes[:, 2:] + 1 < size[1::-1])).all(axis=1)
+    is_line = is_box & is_whole & (longer > MAX_ASPECT * shorter)
+    tiny = np.count_nonzero(np.where(is_line, shorter, longer) < MAX_METERS)
+    if 2 * tiny > len(detections) or (longer[is_box] <= MAX_SPECK_PX).any():
+        warn(
+            f"{source}: {tiny} of {len(detections)} boxes are narrower than {MAX_METERS} px. If their sizes "
+            "are meters or fractions of the frame, give them in pixels"
+        )
+    elif (outside := np.sum(_fractions_inside(detections, size) < 0.1)) > len(detections) / 2:
+        warn(f"{source}: {outside} of {len(detections)} objects lie {_describe_outside(size)}")
+    else:
+        reason = "they coincide or cover no pixel: check their coordinates and frame numbers"
+        confident_count = sum(
+            detection.score is None or detection.score >= MIN_SCORE for detection in detections
+        )
+        check_loss(source, confident_count, instances.count, reason)
+    return instances
+
+
+def check_units(samples: Sequence[tuple[list[Detection], Size]]) -> None:
+    """Raise a ValueError if the detections of some frames are not in the pixels of these frames."""
+    if not samples:
+        return
+    size = samples[0][1]
+    if all(boxes_in_frame(*sample).max() <= MAX_SPECK_PX for sample in samples):
+        raise ValueError(f"the boxes are fractions of the frame: multiply them by {size[1]} and {size[0]}")
+    boxes = np.array([box.box for detections, _ in samples for box in detections if box.canvas is None])
+    if len(boxes) and (sides := boxes[:, 2:] - boxes[:, :2]).max() < MAX_METERS and (sides % 1).any():
+        raise ValueError(f"all boxes are smaller than {MAX_METERS} px: give them in pixels, not meters")
+    inside = np.concatenate([_fractions_inside(*sample) for sample in samples])
+    if (outside := np.mean(inside < 0.7)) > MAX_OUTSIDE_FRAC:
+        message = f"{outside:.0%} of the boxes reach far {_describe_outside(size)}"
+        if np.mean(inside < 0.1) > MAX_OUTSIDE_FRAC:
+            raise ValueError(message)
+        warn(message)
+
+
+def _fractions_inside(detections: Sequence[Detection], size: Size) -> np.ndarray:
+    boxes = boxes_in_frame(detections, size)
+    clipped = boxes.clip(0, (size[1], size[0]) * 2)
+    areas, inside = ((edges[:, 2:] - edges[:, :2]).prod(axis=1) for edges in (boxes, clipped))
+    return np.asarray(inside / np.maximum(areas, 1e-9))
+
+
+def _describe_outside(size: Size) -> str:
+    return (
+        f"outside the frames ({size[1]}x{size[0]}): check that they were made at this resolution, and that "
+        "corners and sizes are not confused"
+    )
+
+
+def check_traffic(frame_objects: Sequence[Instances], source: str, remedy: str, most: float = np.inf) -> str:
+    """Describe the objects of some frames, and warn if they fill a frame or number more than `most`."""
+    count = np.mean([objects.count for objects in frame_objects] or 0)
+    covered = np.mean([np.count_nonzero(objects.ids) / objects.ids.size for objects in frame_objects] or 0)
+    if covered > MAX_COVERED_FRAC or count > most:
+        finding = f"hold {count:.0f} objects"
+        if covered > MAX_COVERED_FRAC:
+            finding = f"cover most of the frame ({covered:.0%})"
+        warn(
+            f"{source}: the labels {finding}, which is unusual for traffic. Name the table of their classes "
+            f"with {option('label_table')}, or label only what may move, {remedy}"
+        )
+    where = "an average labeled frame" if len(frame_objects) > 1 else "the frame"
+    return f"{count:.3g} {'object covers' if count == 1 else 'objects cover'} {covered:.1%} of {where}"

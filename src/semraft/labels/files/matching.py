@@ -1,0 +1,420 @@
+"""Matching of the files and frame numbers of a source to the frames of an input.
+
+Labels that are off by one frame make the flow worse without any sign. Only the whole set of names shows where
+the numbers start, so all frames are matched at once.
+"""
+
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Container, Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.config.formats import FORMATS
+from semraft.data.frames.folders import LABEL_WORDS
+from semraft.data.frames.sequences import DECIMAL, order_by_decimals
+from semraft.labels.files.label_files import LabelFiles
+from semraft.labels.files.numbering import (
+    label_numbers,
+    require_clear_gaps,
+    require_no_step,
+    require_within_input,
+)
+from semraft.labels.instances import Size
+from semraft.storage.paths import absolute_path
+from semraft.system.notices import join_some, option, warn
+
+_DIGITS = re.compile(r"(\d+)")
+_STARTS_WITH_NUMBER = re.compile(r"(?<![^/])[-_. ]*\d[^/]*$")
+_EXPORT_MARKS = re.compile(
+    r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])(?!20\d\d[01]\d[0-3]\d)[0-9a-f]{8}-(?![0-9a-f]{8})"
+)
+"""Matches the tags that Roboflow, Label Studio and other tools add to a frame's name, but not a date."""
+NAMING_FOLDERS = 3
+"""The name of a drive is expected among this many folders above its frames."""
+FrameKey = int | Path
+"""The number of a frame in its video, or the path of its image."""
+
+
+@dataclass(frozen=True)
+class InputFrames:
+    """The frames of one input."""
+
+    all: Sequence[FrameKey]
+    """Every frame, in order."""
+    used: Sequence[FrameKey]
+    """The frames whose objects are needed."""
+    size: Size | None
+    """The height and width of one of the frames, if known."""
+    video: Path | None = None
+
+    @classmethod
+    def of_video(
+        cls, path: Path, count: int, size: Size | None, used: Sequence[int] | None = None
+    ) -> "InputFrames":
+        """Describe a video of `count` frames. By default all but the last are used."""
+        return cls(range(count), range(count - 1) if used is None else used, size, path)
+
+    @classmethod
+    def of_images(
+        cls, paths: Iterable[Path], size: Size | None, used: Iterable[Path] | None = None
+    ) -> "InputFrames":
+        """Describe image files. By default all are used."""
+        every = list(paths)
+        return cls(every, every if used is None else list(used), size)
+
+    def drive_of(self, frame: FrameKey) -> Path:
+        """Return the folder of a frame, or its video without the extension."""
+        return Path(str(frame)).parent if self.video is None else self.video.with_suffix("")
+
+
+class LabelNames(NamedTuple):
+    """The names of a source's labels: relative paths without an extension."""
+
+    names: Sequence[str]
+    are_rows: bool = False
+    """Whether they are the frames of tables, so that each name ends in a frame number."""
+    first_number: int | None = None
+    """The number of the first frame, if their format defines it."""
+    are_exact: bool = False
+    """Whether semraft wrote them, so that they have exactly the names of their frames."""
+    own_tables: dict[str, dict[str, str]] | None = None
+    """For each table that semraft wrote, the label of each frame by the frame's name."""
+
+
+class Match(NamedTuple):
+    """The labels of each labeled frame, and a description of how they were matched."""
+
+    labels: dict[FrameKey, list[str]]
+    how: str
+    skipped: frozenset[FrameKey] = frozenset()
+    """The frames between those that labels with a step were made for."""
+
+
+class _Sequence(NamedTuple):
+    folders: list[str]
+    """The folders of the frames, and for a video its name."""
+    prefix: str
+    """The text before the number in a frame's name."""
+    frames: dict[int, FrameKey]
+    digits: set[str]
+    """The frame numbers as they are written in the names of images."""
+
+
+def match_frames(
+    frames: InputFrames, labels: LabelNames, start: int | None = None, step: int | None = None
+) -> Match:
+    """Find the labels of each frame. A frame has several if each object has its own file.
+
+    Args:
+        start: The number that the labels give to the first frame, if the user has stated it.
+        step: The number of frames from one label to the next, if the user has stated it.
+
+    Raises:
+        ValueError: The labels fit the frames in several ways.
+    """
+    paths = {frame: _path_of(frames, frame) for frame in frames.used}
+    is_stated = start is not None or step is not None
+    if not is_stated and (named := _match_named_rows(frames, paths, labels)):
+        return Match(named, "by name")
+    groups = _group_by_frame(labels, list(paths.values()))
+    sequences = [] if labels.are_exact and not is_stated else _sequences(frames, labels)
+    match = None
+    if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
+        match = _match_numbers(sequences[0], list(groups), labels, start, step, paths)
+    if match is None:
+        frame_labels = _match_names(paths, groups, labels.are_exact)
+        # A sequence that has a folder of labels to itself may be numbered differently there.
+        homes = [
+            {os.path.dirname(frame_labels[key][0]) for key in sequence.frames.values() if key in frame_labels}
+            for sequence in sequences
+        ]
+        users, in_folder = Counter(folder for home in homes for folder in home), defaultdict(list)
+        for name in groups:
+            in_folder[os.path.dirname(name)].append(name)
+        skipped = frozenset[FrameKey]()
+        is_numbered = False
+        for sequence, home in zip(sequences, homes, strict=True):
+            has_label_folder = (
+                len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
+            )
+            if has_label_folder and (
+                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step, paths)
+            ):
+                is_numbered = True
+                skipped |= number_match.skipped
+                frame_labels |= {
+                    frame: number_match.labels.get(frame, []) for frame in sequence.frames.values()
+                }
+        match = Match(frame_labels, "by name", skipped)
+        for setting, value in (("objects_start", start), ("objects_step", step)):
+            if value is not None and not is_numbered:
+                warn(
+                    f"{option(setting)} has no effect, because the labels are matched by name: number the "
+                    "frames, and give each sequence a folder of labels"
+                )
+    chosen = {
+        frame: [name for group in match.labels.get(frame, ()) for name in groups[group]] for frame in paths
+    }
+    if start is None and (names := next(filter(None, match.labels.values()), None)):
+        _reject_other_drive(frames.video, sequences, names[0])
+    return match._replace(labels={frame: names for frame, names in chosen.items() if names})
+
+
+def drive_of_table(stem: str) -> str:
+    """Return the name of the drive after which semraft or the user has named a table."""
+    return stem.removesuffix(Path(FORMATS["objects"].ending).stem)
+
+
+def find_named_labels(frames: InputFrames, names: Iterable[str]) -> dict[Path, frozenset[str]]:
+    """Return the label files that are named after each drive in use. `names` have no extensions."""
+    by_part = defaultdict(set)
+    for name in names:
+        for part in (*name.split("/"), drive_of_table(os.path.basename(name))):
+            by_part[part].add(name)
+    by_drive = dict.fromkeys(map(frames.drive_of, frames.used), frozenset[str]())
+    for drive in by_drive:
+        for part in reversed(absolute_path(drive).parts[-NAMING_FOLDERS:]):
+            by_drive[drive] = (by_drive[drive] & by_part[part]) or by_drive[drive] or frozenset(by_part[part])
+    return by_drive
+
+
+def _match_named_rows(
+    frames: InputFrames, paths: dict[FrameKey, str], labels: LabelNames
+) -> dict[FrameKey, list[str]]:
+    """Match each drive's frames by name to the rows of its tables from semraft, unless tables compete."""
+    if not labels.own_tables:
+        return {}
+    tables_by_drive = find_named_labels(frames, labels.own_tables)
+    if not any(tables_by_drive.values()):
+        tables_by_drive = dict.fromkeys(tables_by_drive, frozenset(labels.own_tables))
+    elif lacking := [drive for drive, tables in tables_by_drive.items() if not tables]:
+        warn(f"no table from semraft is named after {join_some(lacking, 3)}, whose frames get no objects")
+    users = defaultdict[frozenset[str], dict[FrameKey, str]](dict)
+    for frame, path in paths.items():
+        users[tables_by_drive[frames.drive_of(frame)]][frame] = path
+    frame_labels = {}
+    for tables, frame_paths in users.items():
+        for rows in (labels.own_tables[table] for table in tables):
+            for frame, (name,) in _match_names(frame_paths, rows, exact=True).items():
+                if frame in frame_labels:
+                    return {}
+                frame_labels[frame] = [rows[name]]
+    if frame_labels and frames.video is None:  # Only a video's frames carry the name of their drive.
+        _reject_other_drive(None, _sequences(frames, labels), min(frame_labels.values())[0])
+    return frame_labels
+
+
+def _match_names(paths: dict[FrameKey, str], names: Iterable[str], exact: bool) -> dict[FrameKey, list[str]]:
+    files = LabelFiles([Path(f"{name}.png") for name in names], exact, paths.values())
+    return {frame: [file.as_posix()[:-4]] for frame, path in paths.items() if (file := files.of(path))}
+
+
+def _reject_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:
+    """Raise a ValueError if a label is named after another drive.
+
+    Another drive is a video or a folder of frames beside this one, or has its name with other numbers.
+    """
+
+    def find_name(pattern: str) -> re.Match[str] | None:
+        return re.search(rf"(?<![^/]){pattern}(?=[\W_])", label)
+
+    others = []
+    if video is not None:
+        beside = sorted(video.parent.glob(f"*{video.suffix}"))
+        others = [(video.name, other.name) for other in beside if find_name(re.escape(other.stem))]
+        if find_name(re.escape(video.stem)):
+            # `city_night_7` also begins with `city`, but `city_7` is a frame of it.
+            longer = re.compile(rf"{re.escape(video.stem)}[\W_]+[^\W\d_].*\.")
+            if not (others := [(drive, name) for drive, name in others if longer.match(name)]):
+                return
+    elif len(sequences) == 1:
+        others = _find_neighbors(sequences[0], label)
+    folders = sequences[0].folders if len(sequences) == 1 else []
+    for drive in folders[-NAMING_FOLDERS:]:
+        pattern = r"\d+".join(map(re.escape, _DIGITS.split(drive)[::2]))
+        if drive.isdigit():  # Frames and objects are numbered too, so only a folder of this width counts.
+            pattern = rf"\d{{{len(drive)}}}(?=/)"
+        if (name_match := find_name(pattern)) and name_match[0] not in folders:
+            others.append((drive, name_match[0]))
+    if others:
+        drive, name = others[0]
+        raise ValueError(
+            f"labels such as {label} are named after {name}, and not after {drive}: pass labels of its own. "
+            f"If both show the same frames, state the number of the first as {option('objects_start')}"
+        )
+
+
+def _find_neighbors(sequence: _Sequence, label: str) -> list[tuple[str, str]]:
+    """Return each folder of a sequence with the folder of a label, if that also has frames of these names."""
+    frame = absolute_path(Path(str(sequence.frames[min(sequence.frames)])))
+    names = list(map(drive_of_table, label.split("/")[:-1]))
+    return [
+        (folder.name, name)
+        for folder in frame.parents[:NAMING_FOLDERS]
+        for name in names
+        if folder.name not in names
+        and not LABEL_WORDS.search(name)
+        and os.path.exists(folder.parent / name / frame.relative_to(folder))
+    ]
+
+
+def _path_of(frames: InputFrames, frame: FrameKey) -> str:
+    """Return the absolute path of a frame without its extension. A video's frames are named as in outputs."""
+    if frames.video is None:
+        return os.path.splitext(os.path.abspath(str(frame)))[0]
+    return f"{os.path.splitext(os.path.abspath(frames.video))[0]}_{frame:06d}"
+
+
+def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[str]]:
+    """Group the labels by frame name, without export tags. A folder named after a frame is one group."""
+    folders = {part for path in paths for part in path.split(os.sep)[:-1]}
+    stems = set(map(os.path.basename, paths))
+    is_marked = any(map(_EXPORT_MARKS.search, stems))
+
+    def remove_tag(tag: re.Match[str]) -> str:
+        """Remove a tag, unless it only looks like one and begins the name of a folder of frames."""
+        return tag[0] if tag.string[tag.start() :].partition("/")[0] in folders else ""
+
+    groups = defaultdict(list)
+    for name in labels.names:
+        folder, stem = os.path.split(name)
+        last = os.path.basename(folder)
+        is_frame = last in stems or (last.isdigit() and len(last) > max(len(stem), 4))
+        if is_frame and last not in folders and not labels.are_rows:
+            groups[folder].append(name)
+        else:
+            groups[name if is_marked else _EXPORT_MARKS.sub(remove_tag, name)].append(name)
+    return groups
+
+
+def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
+    """Split the frames into sequences by the last number that varies in their names."""
+    if frames.video is not None:
+        folders = [*absolute_path(frames.video).parent.parts, frames.video.stem]
+        return [_Sequence(folders, frames.video.stem, dict(enumerate(frames.all)), set())]
+    paths = [Path(str(frame)) for frame in frames.all]
+    if len(paths) == 2 and paths[0].parent.is_dir():  # The neighbors of two images show their position.
+        paths += sorted(set(paths[0].parent.glob(f"*{paths[0].suffix}")) - set(paths))
+    series = defaultdict(list)
+    for path in paths:
+        pieces = _DIGITS.split(path.stem)
+        series[path.parent, *pieces[::2]].append((pieces, path))
+    sequences: dict[tuple[Path | str, str, str], _Sequence] = {}
+    for (folder, *texts), members in series.items():
+        columns = range(1, 2 * len(texts) - 1, 2)
+        varying = [at for at in columns if any(pieces[at] != members[0][0][at] for pieces, _ in members)]
+        for at in (varying or columns)[-1:]:
+            for pieces, path in members:
+                key = folder, "".join(pieces[:at]), "".join(pieces[at + 1 :])
+                if key not in sequences:
+                    sequences[key] = _Sequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
+                sequences[key].frames[int(pieces[at])] = path
+                sequences[key].digits.add(pieces[at])
+    orders = [
+        [sequence.frames[number] for number in sorted(sequence.frames)] for sequence in sequences.values()
+    ]
+    if (timed := order_by_decimals(paths)) and orders != [timed]:
+        # The digits after a point do not number the frames. Labels have their names, or count as in a video.
+        if not labels.are_rows and any(DECIMAL.search(name) for name in labels.names):
+            return []
+        return [_Sequence(os.path.abspath(timed[0].parent).split(os.sep), "", dict(enumerate(timed)), set())]
+    used = set(frames.used)
+    return [sequence for sequence in sequences.values() if not used.isdisjoint(sequence.frames.values())]
+
+
+def _match_numbers(
+    sequence: _Sequence,
+    names: list[str],
+    labels: LabelNames,
+    start: int | None,
+    step: int | None,
+    used: Container[FrameKey],
+) -> Match | None:
+    """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence."""
+    for folder in reversed(sequence.folders):
+        names = [name for name in names if f"/{folder}/" in f"/{name}"] or names
+    prefix = sequence.prefix.rstrip("_- .")
+    prefix_pattern = re.compile(
+        rf"(?<![^/]){re.escape(prefix)}(?![^\W_]{'' if prefix[-1:].isdigit() else '(?<![0-9])'})(?=[^/]*$)"
+    )
+    remainders = {
+        name: prefix_pattern.sub("", name) for name in names if prefix and prefix_pattern.search(name)
+    }
+    remainders = {name: rest for name, rest in remainders.items() if _DIGITS.search(os.path.basename(rest))}
+    pieces = {
+        name: _DIGITS.split(rest)
+        for name, rest in (remainders or dict(zip(names, names, strict=True))).items()
+    }
+    lengths = Counter(len(parts) for parts in pieces.values() if len(parts) > 1)
+    if not lengths or (
+        not remainders and _DIGITS.search(prefix) and sequence.digits and len(sequence.frames) <= 2
+    ):
+        return None
+    length = min(lengths) if remainders else lengths.most_common(1)[0][0]
+    pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
+    if remainders:  # Beside `city_7`, the label `city_night_7` belongs to another sequence.
+        pieces = {
+            name: pieces[name] for name in pieces if _STARTS_WITH_NUMBER.search(remainders[name])
+        } or pieces
+    column = length - 2
+    if not labels.are_rows:
+        columns = list(zip(*pieces.values(), strict=True))
+        column = max(range(column, 0, -2), key=lambda index: _rate_column(columns[index], sequence))
+    # Labels of other sequences have other words before the frame number, or for tables anything else.
+    series = {"".join(parts[: column : 1 if labels.are_rows else 2]): name for name, parts in pieces.items()}
+    if len(series) > 1:
+        name1, name2, *_ = series.values()
+        raise ValueError(
+            f"holds labels of several sequences, such as {name1} and {name2}: pass the folder or file of "
+            f"one, or name it like the input ({sequence.folders[-1]})"
+        )
+    by_number = defaultdict(list)
+    for name, parts in pieces.items():
+        by_number[int(parts[column])].append(name)
+    first = labels.first_number
+    has_own_names = False
+    if remainders and not sequence.digits and length == 3:
+        # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
+        widths = {len(parts[column]) for parts in pieces.values() if parts[column][0] == "0"}
+        has_own_names = widths == {6}
+        first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
+    frames = all_frames = sorted(sequence.frames)
+    # The rows of a table may count from 1 although the images count from 0.
+    has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
+    counts_present = labels.are_rows and max(by_number) <= len(all_frames) <= all_frames[-1] - all_frames[0]
+    if step and (step > 1 or counts_present):
+        # Ultralytics keeps the last frame of each group, and other tools the first.
+        is_last = first == 1 and not labels.are_rows and start is None
+        frames = all_frames[(step - 1) * is_last :: step] or all_frames[:1]
+        numbers = label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
+        how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
+    else:
+        numbers = label_numbers(frames, set(by_number), first, start, has_names)
+        if labels.are_rows:
+            require_clear_gaps(frames, numbers, set(by_number), start)
+        how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
+    frame_labels = {
+        sequence.frames[frame]: by_number.get(number, [])
+        for frame, number in zip(frames, numbers, strict=True)
+    }
+    if start is None and (not sequence.digits or frames != all_frames):
+        require_within_input(numbers, max(by_number))
+    reach = sum(number <= max(by_number) for number in numbers)
+    last_used = max((at for at, frame in enumerate(frames) if sequence.frames[frame] in used), default=0)
+    ends_with_range = reach - last_used in (1, 2)
+    has_stated_gaps = start is not None and frames[-1] - frames[0] >= len(frames)
+    is_settled = step is not None or ends_with_range or has_own_names or has_stated_gaps
+    if (labels.are_rows or not sequence.digits) and not is_settled:
+        require_no_step(len(frames), reach)
+    return Match(frame_labels, how, frozenset(sequence.frames.values()) - frame_labels.keys())
+
+
+def _rate_column(digits: Sequence[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:
+    """Rate how much one of the numbers in the names looks like a frame's, unlike a date or an object's."""
+    distinct, last = set(digits), max(sequence.frames) + 1
+    is_named = 2 * len(distinct & sequence.digits) > len(distinct)
+    is_in_range = 2 * sum(int(text) <= last for text in distinct) >= len(distinct)
+    return is_named, len(distinct) > 1, is_in_range, min(map(len, distinct)), len(distinct)

@@ -1,0 +1,1 @@
+"""The readers of label images and arrays: masks, ids, classes and scores."""

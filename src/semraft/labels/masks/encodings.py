@@ -1,0 +1,344 @@
+"""Recognition of the encoding of label images: a mask, object numbers, classes, or a dataset's format."""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.config.data import ID_TABLES
+from semraft.config.label_models import ObjectOptions
+from semraft.data.files.pictures import read_ids
+from semraft.data.labels.synonyms import name_objects
+from semraft.labels.detections import MAX_OBJECTS
+from semraft.labels.instances import (
+    Instances,
+    as_regions,
+    number_parts,
+    number_values,
+    split_into_parts,
+)
+from semraft.labels.masks.class_numbers import describe_class_numbers
+from semraft.labels.masks.images import (
+    COLOR,
+    VOC_VOID,
+    Blending,
+    fill_from_nearest,
+    find_meaning,
+    is_lossy,
+    read_pixels,
+    to_values,
+)
+from semraft.labels.masks.nesting import are_small_ids, has_void
+from semraft.labels.masks.public_labels import (
+    MIN_BACKGROUND_FRAC,
+    MOTS_CLASSES,
+    MOTS_IGNORE,
+    KnownTable,
+    Reader,
+    find_bitmask_reader,
+    find_public_reader,
+    labels_scenery,
+    spell_value,
+    way_to_state,
+)
+from semraft.labels.masks.score_maps import Meaning, cut_score_map
+from semraft.system.notices import option, warn
+
+MIN_BORDER_FRAC = 0.75
+"""A value other than 0 is the background only if it fills this fraction of the border."""
+MIN_PART_PIXELS = 100
+OUTLINE_FRAC = 0.01
+"""Half the width of the widest void outline, as a fraction of the image."""
+_WHITE = (255, 65535, -1)
+_MASK_FORMATS = "mask", "inverted-mask"
+_TABLE_NEEDS = "it needs class ids from 0 to 255 as in a PNG, without lossy compression or interpolation"
+_STATE_THE_ARRAY = (
+    "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
+)
+
+
+class Encoding(NamedTuple):
+    """A rule that converts the values of a label image to objects."""
+
+    description: str
+    background: int | None = 0
+    """With None, every value except 0 is background."""
+    void: tuple[int, ...] = ()
+    is_mask: bool = False
+    are_classes: bool = False
+    are_tracks: bool = False
+    outlines: tuple[int, ...] = ()
+    """The void values that outline the objects."""
+
+    def decode(self, values: np.ndarray) -> Instances:
+        """Return the objects of an image."""
+        # A void outline straddles the true edge, so its inner half belongs to the object.
+        values = fill_from_nearest(values, np.isin(values, self.outlines), _outline_px(values))
+        is_object = (
+            values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
+        )
+        if self.is_mask:
+            return as_regions(Instances(number_parts(is_object)))
+        ids, object_values = (split_into_parts if self.are_classes else number_values)(
+            np.where(is_object, values + (values >= 0), 0)  # The value 0 can be an object.
+        )
+        object_values = object_values - (object_values > 0)
+        names = (
+            tuple(map(str, object_values.tolist()))
+            if self.are_classes and (object_values < COLOR).all()
+            else None
+        )
+        objects = Instances(ids, names, None, object_values if self.are_tracks else None)
+        return as_regions(objects) if self.are_classes else objects
+
+
+def recognize_values(
+    images: Sequence[np.ndarray], is_soft: bool, name: str, stated: str = "auto"
+) -> Encoding:
+    """Infer from a sample of integer images how they encode objects.
+
+    Args:
+        images: The images, from `to_values`.
+        is_soft: Whether their edges were soft. Their values are then not exact enough to be ids.
+        name: The name of the images in warnings.
+        stated: The format that the user has stated.
+    """
+    if stated in _MASK_FORMATS:
+        return Encoding(f"a mask ({stated})", 0 if stated == "mask" else None, is_mask=True)
+    numbers, sizes = np.unique(np.concatenate(images, axis=None), return_counts=True)
+    counts = Counter(dict(zip(numbers.tolist(), sizes.tolist(), strict=True)))
+    background, notes = 0, ["soft edges made sharp"] * is_soft
+    ((commonest, pixels),) = counts.most_common(1)
+    is_plain = stated == "auto" and (commonest >= COLOR or len(counts) == 2)
+    if commonest and (is_plain or (commonest in _WHITE and stated != "classes")):
+        border = np.concatenate([edge for image in images for edge in (*image[[0, -1]], *image.T[[0, -1]])])
+        if pixels > MIN_BACKGROUND_FRAC * counts.total() and np.mean(border == commonest) > MIN_BORDER_FRAC:
+            background = commonest
+            notes.append(f"background {spell_value(background)}")
+            if stated != "instances" and len(counts) == 2 and 0 in counts and commonest > 0:
+                warn(
+                    f"{name}: {pixels / counts.total():.0%} of the mask is set, so it is read as inverted. "
+                    f"If the objects do fill the frame, pass {way_to_state('mask')}"
+                )
+    values = counts.keys() - {background}
+    void = outlines = tuple[int, ...]()
+    for value in _void_candidates(values, images):
+        shapes = {_void_shape(image, value, background) for image in images}
+        is_void = stated == "classes" or value == VOC_VOID or bool(shapes - {None})
+        void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
+        if "outline" in shapes and value in (255, VOC_VOID):  # Pascal VOC's masks always have it.
+            continue
+        warn(
+            f"{name}: {spell_value(value)} looks like pixels to ignore, so it is read as the background. "
+            "If it is an object, give it another number"
+            if is_void
+            else f"{name}: {value} is shaped like an object and is read as one. If it is void, set it to 0"
+        )
+    values -= set(void)
+    notes += [f"{spell_value(value)} is void" for value in void]
+    noun = "color" if max(values, default=0) >= COLOR else "number"
+    encoding = Encoding(f"one {noun} for each object", background, void, outlines=outlines)
+    if len(values) == 1 and stated == "auto" and max(values) in (0, 1, *_WHITE):
+        encoding = encoding._replace(description="a mask", is_mask=True)
+    elif stated == "classes" or (stated == "auto" and (is_soft or _look_like_classes(images, encoding))):
+        encoding = encoding._replace(
+            description=f"one {noun} for each class, split into its parts", are_classes=True
+        )
+    elif noun == "number" and not is_soft:
+        # Tools that restart the numbering in each frame leave no gaps.
+        ids_per_frame = [set(np.unique(image).tolist()) & values for image in images]
+        encoding = encoding._replace(
+            are_tracks=any(len(frame_ids) < max(frame_ids, default=0) for frame_ids in ids_per_frame)
+        )
+    return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
+
+
+def _void_candidates(values: set[int], images: Sequence[np.ndarray]) -> list[int]:
+    """Return the values that datasets use for pixels to ignore, unless they continue the objects' numbers."""
+    others = values - {*_WHITE, VOC_VOID, MOTS_IGNORE}
+    top = max(others, default=0)
+    void = {-1, 65535, VOC_VOID} if others else set()
+    if 255 in values and (are_small_ids(others) or any(map(has_void, images))):
+        void.add(255)
+    if top < MOTS_IGNORE / 2:
+        void.add(MOTS_IGNORE)
+    return sorted(void & values)
+
+
+def _outline_px(image: np.ndarray) -> float:
+    return OUTLINE_FRAC * int(max(image.shape)) + 2
+
+
+def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
+    """Return "outline" or "region" if the pixels of a value lie as void pixels do, or None for an object."""
+    region, objects = image == value, (image != value) & (image != background)
+    if not region.any():
+        return None
+    near, outside = (
+        cv2.distanceTransform((~mask).view(np.uint8), cv2.DIST_C, 3) for mask in (objects, region)
+    )
+    rim = objects & (cv2.erode(objects.view(np.uint8), np.ones((3, 3))) == 0)
+    if np.mean(near[region] <= 2 * _outline_px(image)) > 0.5 and np.mean(outside[rim] <= 1) > 0.5:
+        return "outline"
+    is_band = max(region.any(axis=0).mean(), region.any(axis=1).mean()) > 0.9  # A hood, the sky or padding.
+    is_mots = (
+        value == MOTS_IGNORE and np.isin(image[objects] // 1000, list(MOTS_CLASSES)).all() and objects.any()
+    )
+    return "region" if is_band or is_mots or _has_distant_parts(Instances(region.astype(np.int32))) else None
+
+
+def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:
+    """Return whether values often cover regions that are too far apart to be one partly hidden object."""
+    frame_objects = [objects for objects in map(encoding.decode, images) if 0 < objects.count <= MAX_OBJECTS]
+    return bool(frame_objects) and sum(map(_has_distant_parts, frame_objects)) >= len(frame_objects) / 4
+
+
+def _has_distant_parts(objects: Instances, least: int = 2) -> bool:
+    for number, (left, top, right, bottom) in enumerate(objects.boxes, 1):
+        window = objects.ids[top:bottom, left:right]
+        _, parts, stats, _ = cv2.connectedComponentsWithStats((window == number).view(np.uint8))
+        large = np.flatnonzero(stats[1:, cv2.CC_STAT_AREA] >= MIN_PART_PIXELS) + 1
+        if len(large) > 1:
+            gap_px = int(stats[large, 2:4].max()) // 4 + 2
+            groups = number_parts(cv2.dilate((window > 0).view(np.uint8), np.ones((gap_px, gap_px))) > 0)
+            if len(np.unique(groups[np.isin(parts, large)])) >= least:
+                return True
+    return False
+
+
+def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
+    """Return the objects of an image in memory.
+
+    Each number is one object, unless the image is a mask or holds the labels of a public dataset.
+    """
+    array, proven, _ = cut_score_map(array, table.meaning)
+    table.keep_meaning(proven)
+    values, is_soft = to_values(array, "none" if table.stated else "levels")
+    if not (is_soft or array.dtype == bool) and (decode := table.find_decoder([values])):
+        return decode(values)
+    if table.stated:
+        warn(f"objects: label_table is not applied, because {_TABLE_NEEDS}")
+    has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
+    stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
+    # One image does not show whether its numbers are the same in the next frame.
+    encoding = recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False)
+    instances = encoding.decode(values)
+    if stated == "instances" and instances.count <= MAX_OBJECTS and _has_distant_parts(instances):
+        # A tree can divide one object into two parts. Labels without a background are reported later.
+        if np.mean(instances.ids == 0) >= MIN_BACKGROUND_FRAC and _has_distant_parts(instances, least=3):
+            warn(f"objects: a number has distant parts, so it may be a class. {_STATE_THE_ARRAY}")
+        return as_regions(instances)
+    if stated == "instances" and (reason := describe_class_numbers([values])):
+        warn(f"objects: {reason}. {_STATE_THE_ARRAY}")
+    return instances
+
+
+def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
+    """Return whether an image of exact numbers is a mask, as opposed to the ids of one or more objects."""
+    top, shown = int(values.max()), values != 0
+    if top not in (1, *_WHITE) or (values[shown] != top).any():
+        return False
+    if dtype.kind in "bf" or top == np.iinfo(dtype).max or shown.mean() > MIN_BACKGROUND_FRAC:
+        return True
+    if number_parts(shown).max() == 1:
+        return False
+    if _has_distant_parts(Instances(shown.astype(np.int32))):
+        return True
+    warn(
+        f"{name}: the parts with the number {top} are close together, so they are one object. A mask of "
+        "bools, or of 0 and 255 in 8 bits, always has an object for each part"
+    )
+    return False
+
+
+def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Reader:
+    """Infer the encoding from a sample of label images, and return a reader and its description.
+
+    Raises:
+        ValueError: The images are photographs, or hold classes that no known table can read.
+    """
+    meaning = _settle_meaning(files, options, known)
+    stated = options.objects_format
+    read = partial(read_pixels, known=meaning, is_mask=stated in _MASK_FORMATS)
+    pixels = list(map(read, files))
+    is_binary = all(image.dtype == bool for image in pixels)
+    table = options.label_table
+    if stated == "auto" and (bitmasks := find_bitmask_reader(pixels)):
+        return bitmasks
+    are_lossy = any(map(is_lossy, files))
+    is_stated_exact = not are_lossy and (stated in ("instances", "classes") or bool(table))
+    blending: Blending = "none" if is_stated_exact else "any" if stated == "auto" else "levels"
+    images, soft = zip(*(to_values(image, blending) for image in pixels), strict=True)
+    are_exact = not are_lossy and not any(soft)
+    blending = "none" if are_exact else blending
+    top = max(image.max() for image in images)
+    if are_lossy and files[0].suffix.lower() != ".webp" and 1 < top < 50:
+        raise ValueError("is a JPEG file of small numbers, which compression has changed: save them as PNG")
+    may_be_public = are_exact and not is_binary and (stated == "auto" or table)
+    if may_be_public and (public := find_public_reader(files, images, known)):
+        return public
+
+    stated = "classes" if stated == "auto" and options.object_classes else stated
+    is_guessed = stated == "auto"
+    # `argmax` returns 64 bits, so a wide type does not show that small numbers are instances.
+    has_16_bits = top < COLOR and (top > 255 or all(image.dtype == np.uint16 for image in pixels))
+    if is_guessed and has_16_bits and are_exact:
+        fullest = max(images, key=lambda image: len(np.unique(image)))
+        stated = "auto" if _is_mask(fullest, pixels[0].dtype, str(files[0])) else "instances"
+    encoding = recognize_values(images, any(soft), str(files[0]), stated)
+    if is_guessed and not encoding.is_mask:
+        decoded = [encoding.decode(image).ids for image in images]
+        is_wide = all(image.dtype.itemsize > 1 for image in pixels)
+        may_be_crowd = is_wide and ((has_16_bits and not table) or not any(map(labels_scenery, decoded)))
+        if not may_be_crowd:
+            _require_background(decoded, are_exact, bool(table))
+        if not encoding.are_classes and (reason := describe_class_numbers(images)):
+            warn(
+                f"{files[0]}: {reason}. For classes, pass {option('objects_format', 'classes')} or the mask "
+                f"`classes > 0`. For objects, pass {way_to_state('instances')}"
+            )
+    if table:
+        warn(f"{files[0]}: {option('label_table')} is not applied, because {_TABLE_NEEDS}")
+    return partial(_read_encoded, encoding, read, blending), encoding.description
+
+
+def _settle_meaning(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Meaning:
+    """Decide once what floats mean, so that the order in which the frames are read does not matter."""
+    if options.objects_format in ("instances", "classes"):
+        return "stated ids"
+    known.keep_meaning(find_meaning(files, known.meaning))
+    return "classes" if known.meaning == "unknown" and options.object_classes else known.meaning
+
+
+def _read_encoded(
+    encoding: Encoding, read: Callable[[Path], np.ndarray], blending: Blending, file: Path
+) -> Instances:
+    values, _ = to_values(read(file), blending)
+    return encoding.decode(values)
+
+
+def _require_background(decoded: Sequence[np.ndarray], are_exact: bool, has_table: bool) -> None:
+    """Raise a ValueError if the objects cover so much of the images that they must include the scenery."""
+    background = np.mean([np.mean(ids == 0) for ids in decoded])
+    if background >= MIN_BACKGROUND_FRAC:
+        return
+    finding = f"only {background:.0%} is background, so these seem to be classes"
+    if has_table or not are_exact:
+        raise ValueError(f"{finding}, but {option('label_table')} cannot be applied, because {_TABLE_NEEDS}")
+    raise ValueError(
+        f"{finding}, but of no known table. Name it with {option('label_table')} ({', '.join(ID_TABLES)}), "
+        f"list the numbers of the classes that may move with {option('object_classes')}, or pass "
+        f"{option('objects_format')} instances"
+    )
+
+
+def read_own_instances(folder: Path, file: Path) -> Instances:
+    """Read an image in the folder of instances that `semraft label` wrote, with the classes beside it."""
+    ids = number_values(read_ids(file))[0]
+    beside = folder.with_name("classes") / file.relative_to(folder)
+    has_classes = beside.is_file() and (labels := read_ids(beside)).shape == ids.shape
+    return Instances(ids, name_objects(ids, labels) if has_classes else None)
