@@ -1,5 +1,6 @@
 """What the pairs of a drive leave for the next pair. No part of it is changed in place."""
 
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -67,3 +68,23 @@ class State:
     """The regions and the motions of the moving objects."""
     memory: Memory = Memory()
     discovered: Discovered = Discovered()
+
+
+@dataclass(frozen=True)
+class Link:
+    """The parts of the state that a pair passes to the next, which another thread may already be solving."""
+
+    traffic: Future[Traffic] = field(default_factory=Future)
+    memory: Future[Memory] = field(default_factory=Future)
+
+    def close(self, state: State = State()) -> "Link":
+        """Set the parts that are still missing."""
+        if not self.traffic.done():
+            self.traffic.set_result(state.traffic)
+        if not self.memory.done():
+            self.memory.set_result(state.memory)
+        return self
+
+    def to_state(self, observer: Observer, discovered: Discovered) -> State:
+        """Wait for both parts, and complete them with the other fields."""
+        return State(observer, self.traffic.result(), self.memory.result(), discovered)

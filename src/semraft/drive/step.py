@@ -7,7 +7,7 @@ geometry, turns it into candidate flows, and chooses for each pixel among them a
 Neighboring pairs are almost alike, so the option `fast` solves only some pairs, and carries their scene on.
 
 A single pair is a step from the empty `State()`. A stream calls `step` for each pair. A job, which predicts a
-whole file, calls the same stages for several pairs at once, and each stage waits only for its own state.
+whole file, runs `estimate_flow` for several pairs at once, and each stage waits only for its own state.
 
 A pair is "in a drive" unless it is alone, a cut or a repeated frame. It "follows" if no gap or cut lies
 before it. It is "rejected" if it shows no rigid scene, and then gets only the better of the dense flows.
@@ -58,7 +58,7 @@ from semraft.drive.scene.stages import (
     shape_near_cars,
 )
 from semraft.drive.scene.traffic.stage import add_traffic
-from semraft.drive.state import Memory, Observer, State, Traffic
+from semraft.drive.state import Link, Memory, Observer, State, Traffic
 from semraft.drive.views import Views, build_views
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene, SceneOptions
@@ -85,25 +85,39 @@ def step(
 ) -> tuple[StepResult, State]:
     """Estimate one pair, and return its result with the state for the next pair."""
     seen, observer = observe(state.observer, pair, find_labels)
-    views = build_views(seen)
-    if carried := carry(state.traffic, state.memory, views):
-        corrected, traffic, memory = carried
-        estimate = finish(views, NO_INPUT_FLOW, corrected)
-    else:
-        estimate, traffic, memory = solve(state, views, predict_flow)
+    outgoing = Link()
+    estimate = estimate_flow(Link().close(state), outgoing, seen, predict_flow)
     objects, discovered = describe_motions(state, seen, estimate, find_moving_regions(seen, estimate))
-    return StepResult(seen, estimate, objects), State(observer, traffic, memory, discovered)
+    return StepResult(seen, estimate, objects), outgoing.to_state(observer, discovered)
 
 
-def solve(state: State, views: Views, predict_flow: FlowSource) -> tuple[Estimate, Traffic, Memory]:
+def estimate_flow(incoming: Link, outgoing: Link, seen: Observation, predict_flow: FlowSource) -> Estimate:
+    """Carry or solve an observed pair, and pass each part of the state on as soon as it is known."""
+    try:
+        views = build_views(seen)
+        if not seen.must_solve and (
+            carried := carry(incoming.traffic.result(), incoming.memory.result(), views)
+        ):
+            corrected, traffic, memory = carried
+            outgoing.close(State(traffic=traffic, memory=memory))
+            return finish(views, NO_INPUT_FLOW, corrected)
+        return solve(incoming, outgoing, views, predict_flow)
+    finally:
+        # A pair that has failed or has no scene leaves nothing, and the next pair must not wait for it.
+        outgoing.close()
+
+
+def solve(incoming: Link, outgoing: Link, views: Views, predict_flow: FlowSource) -> Estimate:
     """Estimate a pair from its own images, with the help of the state."""
     input_flow, proposed = propose(views, predict_flow)
     if proposed is None:
-        return views.restore(input_flow), Traffic(), Memory()
-    proposed, traffic = follow_traffic(state.traffic, views.seen, proposed)
+        return views.restore(input_flow)
+    proposed, traffic = follow_traffic(incoming.traffic.result(), views.seen, proposed)
+    outgoing.traffic.set_result(traffic)
     draft = choose(proposed)
-    corrected, memory = correct(state.memory, views, draft)
-    return finish(views, input_flow, corrected), traffic, memory
+    corrected, memory = correct(incoming.memory.result(), views, draft)
+    outgoing.memory.set_result(memory)
+    return finish(views, input_flow, corrected)
 
 
 def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tuple[Observation, Observer]:
@@ -125,8 +139,6 @@ def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tu
 def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Traffic, Memory] | None:
     """Move the preceding pair's scene on, or return None if the pair must be solved."""
     seen = views.seen
-    if seen.must_solve:
-        return None
     fixed = find_fixed(views)
     # The static scene follows the camera's measured motion, and a short search measures the moving objects.
     # If the images contradict the result, the pair is solved.

@@ -12,7 +12,6 @@ from semraft.drive import step
 from semraft.drive.carrying import schedule
 from semraft.drive.carrying.schedule import Schedule
 from semraft.drive.carrying.sources_numba import find_sources
-from semraft.video.sequence.jobs import steps
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.video.sequence.jobs import contents, stop_at
 
@@ -36,9 +35,9 @@ def predict(monkeypatch):
     solve = step.solve
     solved = []
 
-    def note(state, views, predict_flow):
+    def note(incoming, outgoing, views, predict_flow):
         solved.append(int(views.seen.pair.frames.name))
-        return solve(state, views, predict_flow)
+        return solve(incoming, outgoing, views, predict_flow)
 
     def run(frames, times_s=None, rate=30, fast=True):
         solved.clear()
@@ -143,9 +142,9 @@ def test_an_object_that_turns_back_between_solved_pairs_is_measured(predict, sid
 @pytest.mark.extended
 def test_a_job_depends_neither_on_its_workers_nor_on_a_resume(tmp_path, monkeypatch):
     video = write_clip(tmp_path / "a.mp4", frames_of(street()), options={"crf": "10"}, rate=30)
-    carry = steps.carry
+    carry = step.carry
     carried = []
-    monkeypatch.setattr(steps, "carry", lambda *inputs: carried.append(carry(*inputs)) or carried[-1])
+    monkeypatch.setattr(step, "carry", lambda *inputs: carried.append(carry(*inputs)) or carried[-1])
 
     def run(out, workers):
         options = {"formats": ["npy", "pairs", "depth", "moving"], "fast": True, "workers": workers, **CAMERA}

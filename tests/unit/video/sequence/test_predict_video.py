@@ -15,8 +15,12 @@ from semraft.data.frames import decoding
 from semraft.data.frames.reading import single_frames
 from semraft.data.frames.video import open_video
 from semraft.storage.table_rows import read_table
+from semraft.system.thread_limits import one_blas_thread, one_opencv_thread
+from semraft.video.sequence.jobs.steps import Steps
+from tests.torch_state import with_threads
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
+from tests.unit.video.sequence.drives import drive_frames, write_folder
 from tests.unit.video.sequence.jobs import Shift
 
 OPTIONS = {"fast": True, "field_of_view": 70, "camera_height": 1.5}
@@ -45,6 +49,31 @@ def test_the_results_are_those_of_the_command_even_if_the_caller_changes_them(tm
         assert errors[0] < errors[1] / 2
         for array in (result.flow, result.image, result.scene.flow, result.scene.moving):
             array[:] = 0
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+@pytest.mark.parametrize("fast", [False, True])
+def test_several_pairs_at_once_give_the_results_of_a_stream(tmp_path, monkeypatch, fast):
+    monkeypatch.setattr(Steps, "warm_up", lambda *_: None)  # A stream cannot look ahead.
+    frames = drive_frames(frames=9)
+    frames = [*frames[:4], frames[3], *frames[4:7], *drive_frames(index=1)[:3]]
+    options = OPTIONS | {"fast": fast, "frames_per_s": 30}
+    stream = semraft.Stream(semraft.load(), **options)
+    with one_opencv_thread(), one_blas_thread(), with_threads(1):
+        expected = [stream.push(image, time_s=number / 30) for number, image in enumerate(frames)][1:]
+    results = semraft.predict_video(
+        semraft.load(), write_folder(tmp_path / "a", frames), workers=3, **options
+    )
+    for result, wanted in zip(results, expected, strict=True):
+        np.testing.assert_allclose(result.flow, wanted.flow, atol=1e-3)
+        np.testing.assert_array_equal(result.scene.moving, wanted.scene.moving)
+        assert [(motion.id, motion.box) for motion in result.objects] == [
+            (motion.id, motion.box) for motion in wanted.objects
+        ]
+    assert any(result.is_repeated for result in expected)
+    assert any(result.is_cut for result in expected)
+    assert any(result.objects for result in expected)
 
 
 def drawn_twice(result):

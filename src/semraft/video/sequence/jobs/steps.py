@@ -1,23 +1,20 @@
-"""The stages of `drive.step` for several pairs at once.
+"""The three parts of `drive.step.step` for several pairs at once.
 
 `prepare` and `conclude` are cheap, and see the pairs in order. `solve` does most of the work in any thread,
 and waits for the preceding pair only where a stage needs its part of the state.
 """
 
 from collections.abc import Iterable
-from concurrent.futures import Future
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from semraft.data.frames import FramePair
 from semraft.drive.description import describe_motions
-from semraft.drive.inputs import NO_INPUT_FLOW
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.observation import Observation, warm_up
-from semraft.drive.state import Memory, Observer, State, Traffic
-from semraft.drive.step import carry, choose, correct, finish, follow_traffic, observe, propose
-from semraft.drive.views import build_views
+from semraft.drive.state import Link, Observer, State
+from semraft.drive.step import estimate_flow, observe
 from semraft.sample import Estimate
 from semraft.video.sequence.feed.feed import FedPair, Feed, FeedState
 
@@ -28,22 +25,6 @@ class StepsState:
 
     estimator: State = State()
     feed: FeedState = FeedState()
-
-
-@dataclass(frozen=True)
-class Link:
-    """The parts of the state that `solve` passes to the next pair."""
-
-    traffic: Future[Traffic] = field(default_factory=Future)
-    memory: Future[Memory] = field(default_factory=Future)
-
-    def close(self, state: State = State()) -> "Link":
-        """Set the parts that are still missing."""
-        if not self.traffic.done():
-            self.traffic.set_result(state.traffic)
-        if not self.memory.done():
-            self.memory.set_result(state.memory)
-        return self
 
 
 class Task(NamedTuple):
@@ -100,24 +81,10 @@ class Steps:
 
     def solve(self, task: Task, keeps_all: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
-        fed, seen, _, _, incoming, outgoing = task
         try:
-            views = build_views(seen)
-            if not seen.must_solve and (
-                carried := carry(incoming.traffic.result(), incoming.memory.result(), views)
-            ):
-                corrected, traffic, memory = carried
-                outgoing.close(State(traffic=traffic, memory=memory))
-                return self.feed.add_classes(fed, seen, finish(views, NO_INPUT_FLOW, corrected))
-            input_flow, proposed = propose(views, self.feed.flow_source(fed, "all" if keeps_all else "last"))
-            if proposed is None:
-                return self.feed.add_classes(fed, seen, views.restore(input_flow))
-            proposed, traffic = follow_traffic(incoming.traffic.result(), seen, proposed)
-            outgoing.traffic.set_result(traffic)
-            draft = choose(proposed)
-            corrected, memory = correct(incoming.memory.result(), views, draft)
-            outgoing.memory.set_result(memory)
-            return self.feed.add_classes(fed, seen, finish(views, input_flow, corrected))
+            predict_flow = self.feed.flow_source(task.fed, "all" if keeps_all else "last")
+            estimate = estimate_flow(task.incoming, task.outgoing, task.seen, predict_flow)
+            return self.feed.add_classes(task.fed, task.seen, estimate)
         finally:
             task.release()
 
@@ -125,10 +92,9 @@ class Steps:
         """Advance `state`. Given the result of `find_moving_regions`, return the motions of all objects."""
         motions, discovered = describe_motions(self.state.estimator, task.seen, estimate, regions)
         self.feed.note_flow(estimate)
-        traffic, memory = task.outgoing.traffic.result(), task.outgoing.memory.result()
         classes = None if task.fed.classes is None else task.fed.classes.second.result()
         self.state = StepsState(
-            State(task.observer, traffic, memory, discovered),
+            task.outgoing.to_state(task.observer, discovered),
             replace(task.feed_state, classes=classes, start=self.feed.start),
         )
         return motions
