@@ -19,6 +19,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, read_image, write_ids
 from semraft.data.frames import Cut, pictures_of
+from semraft.drive import step
 from semraft.inference.identity.networks import identify_network
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import OutputFolder
@@ -473,13 +474,13 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
 
 @pytest.mark.extended
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
-    roads, propose = [], steps.propose
+    roads, propose = [], step.propose
 
     def record(views, predict_flow):
         roads.append(views.working.hints.road)
         return propose(views, predict_flow)
 
-    monkeypatch.setattr(steps, "propose", record)
+    monkeypatch.setattr(step, "propose", record)
     folder = write_folder(tmp_path / "frames", film("turning")[1])
     semraft.predict_files(semraft.load(), folder, tmp_path / "out", fast=True, workers=1)
     assert [road is not None for road in roads] == 6 * [True]
