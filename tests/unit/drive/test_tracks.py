@@ -153,7 +153,7 @@ def test_an_object_that_was_never_measured_is_undecided_and_not_standing():
     frames, facts = [frame(12, is_blank=True)] * 2, facts_of(10)
     objects, readings = frames[0][1], follow(frames, 10)[0]
     (one,) = describe_objects(objects, readings, scene_of(objects), facts)
-    assert (one.id, one.is_moving, one.is_motion_known, one.speed_m_s) == (7, False, False, None)
+    assert (one.id, one.is_moving, one.is_motion_known, one.speed_m_s) == (7, None, False, None)
     assert (one.time_to_collision_s, one.distance_m) == (None, pytest.approx(12, rel=0.08))
 
 

@@ -36,7 +36,7 @@ class ObjectMotion:
     relative_flow: tuple[float, float] | None
     """The median difference from the flow that the object would have if it were static."""
     is_moving: bool | None
-    """Whether the object is known to move in the scene. It is None if that is unknown in a rejected pair."""
+    """Whether the object moves in the scene, or None while that is not known."""
     time_to_collision_frames: float | None
     """The time until the object reaches the camera's plane at the present speed, if it approaches. Its unit
     is the duration of this pair, so frames that were skipped do not count."""
@@ -47,7 +47,7 @@ class ObjectMotion:
     speed_m_s: float | None = None
     """The object's speed over the ground, which is 0 if it is known to be stationary."""
     is_motion_known: bool = True
-    """False until the object is classified as moving or stationary. `is_moving` is then not True."""
+    """Whether the object is classified as moving or stationary, so that `is_moving` is not None."""
     is_on_collision_course: bool = False
     """Whether the object is known to arrive within 1 m to the side of the camera, at the present velocity."""
 
@@ -80,7 +80,7 @@ def describe_objects(
                 mask=mask,
                 flow=_median(flow[inside]),
                 relative_flow=relative_flow,
-                is_moving=None if scene.is_rejected and moves is None else bool(moves),
+                is_moving=None if moves is None else bool(moves),
                 time_to_collision_frames=None if time_s is None else time_s / frame_s,
                 time_to_collision_s=time_s if has_seconds else None,
                 distance_m=reading.distance_m,
