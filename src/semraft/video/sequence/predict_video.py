@@ -18,8 +18,8 @@ from semraft.inference.network import naming_max_side
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.sample import Estimate
-from semraft.storage.paths import PathName, expand_home, user_paths
-from semraft.system.notices import inform
+from semraft.storage.paths import PathName, absolute_path, expand_home, user_paths
+from semraft.system.notices import inform, join_some
 from semraft.video.sequence.calibration.stated import describe_unknown_scale
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -63,7 +63,7 @@ def predict_video(
 
     The flows are those of `semraft predict`. Unlike a `Stream`, this function looks ahead to learn the camera
     before the first pair, and it predicts several pairs at once. Meanwhile OpenCV and BLAS are limited to one
-    thread, until the generator ends or is closed. Frames that form no pair issue a `SemraftWarning`.
+    thread, until the generator ends or is closed.
 
     Args:
         model: A network, as for `predict`.
@@ -93,7 +93,8 @@ def predict_video(
         workers: The number of pairs that are predicted at once. Default: one per core.
 
     Raises:
-        ValueError: An option is invalid, or the input has no pair of frames.
+        ValueError: An option is invalid, or the input has no pair of frames. The generator raises it after
+            its last result if some frames could not be read.
 
     Examples:
         >>> import cv2
@@ -104,6 +105,11 @@ def predict_video(
         ...     print(result.frame, result.flow.shape, result.draw_overlay().shape)
         0 (96, 192, 2) (96, 192, 3)
     """
+    # The files are read while the caller runs, who may change the working directory.
+    paths = tuple(map(absolute_path, user_paths(video)))
+    objects = expand_home(objects or "")
+    if objects not in ("", "detect", "decoder"):
+        objects = str(absolute_path(objects))
     options = JobOptions(
         num_updates=num_updates,
         precision=precision,
@@ -120,7 +126,7 @@ def predict_video(
         camera_height=camera_height,
         frames_per_s=frames_per_s,
         object_options=object_options,
-        objects=expand_home(objects or ""),
+        objects=objects,
         cut=cut,
         track=track,
         chapters=chapters,
@@ -129,7 +135,6 @@ def predict_video(
     )
     network = as_network(model)
     settings = options.resolve_flow(network, is_video=True)
-    paths = tuple(user_paths(video))
     options = calibrate_by_known_speed(paths, "", options)
     clip = Clip(paths, options)
     # The reader refers to its clip. Without that cycle, the video is closed as soon as the caller stops.
@@ -166,4 +171,7 @@ def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[
             yield results.build(frame_number, StepResult(task.seen, estimate, motions))
     if pipeline.source is not None:
         pipeline.source.finish()
+    if clip.frame_pairs.damaged:
+        losses = join_some(clip.frame_pairs.left_out, 3)
+        raise ValueError(f"frames were lost, so the results are incomplete: {losses}")
     warn_of_input(clip.frame_pairs)

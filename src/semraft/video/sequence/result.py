@@ -12,7 +12,7 @@ from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.step import StepResult
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import FlowArray
-from semraft.sample import Image, required
+from semraft.sample import Image
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import warn
 from semraft.video.sequence.options import require_positive
@@ -78,11 +78,16 @@ class StreamResult:
 
         Returns:
             An RGB image (H, W, 3).
+
+        Raises:
+            ValueError: The result has no `image`.
         """
+        if self.image is None:
+            raise ValueError("this result was stored without its image: predict the pair again to draw it")
         require_positive("scale_px", scale_px)
         scale_px = scale_px or self.color_scale_px or choose_scale([self.flow])
         moving = None if self.scene is None or self.is_cut else self.scene.moving
-        picture = draw_flow(required(self.image), self.flow, scale_px, moving)
+        picture = draw_flow(self.image, self.flow, scale_px, moving)
         speed = [] if self.speed_m_s is None else [caption_speed(self.speed_m_s)]
         draw_captions(picture, (*speed, *caption_objects(self.objects)))
         return picture

@@ -139,6 +139,34 @@ def test_missing_frames_are_reported(tmp_path):
         assert len(list(semraft.predict_video(Shift(), video, finish="none"))) == 5
 
 
+@pytest.fixture
+def folder(tmp_path):
+    return write_folder(tmp_path / "frames", [frame(number) for number in range(16)])
+
+
+def test_the_caller_may_change_the_working_directory(folder, monkeypatch):
+    monkeypatch.chdir(folder.parent)
+    results = semraft.predict_video(Shift(), "frames", finish="none", workers=1)
+    next(results)
+    monkeypatch.chdir(folder)
+    assert [result.frame for result in results] == list(range(1, 15))
+
+
+def test_lost_frames_raise_an_error_after_the_readable_pairs(folder):
+    broken = sorted(folder.iterdir(), key=lambda file: (len(file.name), file.name))[7]
+    broken.write_bytes(broken.read_bytes()[:60])
+    results = semraft.predict_video(Shift(), folder, finish="none")
+    assert [result.frame for result in islice(results, 13)] == [*range(6), *range(8, 15)]
+    with pytest.raises(ValueError, match=broken.name):
+        next(results)
+
+
+def test_a_result_that_was_stored_without_its_image_explains_why_it_cannot_be_drawn():
+    flow = np.zeros((64, 96, 2), np.float32)
+    with pytest.raises(ValueError, match="without its image"):
+        semraft.StreamResult(frame=0, flow=flow, scene=None, objects=[], is_cut=False).draw_overlay()
+
+
 def test_the_result_of_a_stream_draws_itself_at_a_given_scale():
     stream = semraft.Stream(Shift(4.0), finish="none")
     gray = np.full((64, 96, 3), 100, np.uint8)
