@@ -70,6 +70,17 @@ class Camera:
         return float(np.hypot(self.focal_certainty.std, self.height_certainty.std))
 
     @property
+    def focal_std(self) -> float:
+        """The relative standard deviation of the focal length, and so of each turn.
+
+        A known speed and the height determine the focal length too.
+        """
+        if self.measured_scale_std is None:
+            return self.focal_certainty.std
+        from_speed = float(np.hypot(self.measured_scale_std, self.height_certainty.std))
+        return min(self.focal_certainty.std, from_speed)
+
+    @property
     def has_scale(self) -> bool:
         """Whether the lens and the height are known well enough for results in meters."""
         return self.scale_std <= MAX_SCALE_STD
@@ -146,6 +157,7 @@ class Camera:
     def describe(self) -> list[str]:
         """Return one line each for the focal length, the distortion, the height and the scale of speeds."""
         focal = f"{self.intrinsics[0, 0]:.0f} px, or {self.field_of_view_deg:.0f} degrees horizontally"
+        height = f"{self.height_m:.2f} m above the road"
         distortion = "none" if self.is_pinhole else f"{self.model} model"
         scale = (
             f"uncertain by {self.scale_std:.0%} because of the camera"
@@ -157,11 +169,20 @@ class Camera:
         if not self.has_scale:
             scale = f"left empty, because the scale is uncertain by {self.scale_std:.0%}"
         return [
-            f"focal length: {focal} ({_describe(self.focal_certainty)})",
+            f"focal length: {focal} ({self._describe(self.focal_certainty, self.height_certainty)})",
             f"distortion: {distortion} ({self.distortion_certainty.source})",
-            f"height: {self.height_m:.2f} m above the road ({_describe(self.height_certainty)})",
+            f"height: {height} ({self._describe(self.height_certainty, self.focal_certainty)})",
             f"speeds: {scale}",
         ]
+
+    def _describe(self, certainty: Certainty, other: Certainty) -> str:
+        """Describe the origin of the focal length or the height. A known speed ties it to the other."""
+        source = describe_certainty(certainty)
+        std = certainty.std
+        if self.measured_scale_std is not None and std:
+            source = "derived from the known speed" if source == "assumed" else f"{source}, then adjusted"
+            std = min(std, float(np.hypot(self.measured_scale_std, other.std)))
+        return f"{source}, +-{std:.0%}" if std else source
 
 
 def has_only_distortion(camera: Camera) -> bool:
@@ -191,11 +212,6 @@ def describe_certainty(certainty: Certainty) -> str:
     """Return "stated", "measured", "weakly measured" or "assumed" for a focal length or a height."""
     is_weak = certainty.source == "measured" and certainty.std > WEAK_STD
     return "weakly measured" if is_weak else certainty.source
-
-
-def _describe(certainty: Certainty) -> str:
-    source = describe_certainty(certainty)
-    return f"{source}, +-{certainty.std:.0%}" if certainty.std else source
 
 
 def to_homogeneous(points: Real[np.ndarray, "N 2"]) -> Float64[np.ndarray, "N 3"]:

@@ -17,6 +17,7 @@ import re
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
@@ -75,6 +76,26 @@ def group_chapters(
         recordings += _join_by_time(sorted(clips, key=lambda clip: clip.name.start_s))
     positions = {path: at for at, path in enumerate(videos)}
     return sorted(recordings, key=lambda paths: positions[paths[0]])
+
+
+def find_same_camera(videos: Sequence[Path], track: int | None = None) -> list[Path]:
+    """Return the first video, and the others whose names and frame size show that they have its camera.
+
+    Only a dashcam's names with a time can show this, because any two cameras may number their files alike.
+    """
+    if not videos or (first := parse_clip_name(videos[0])) is None:
+        return list(videos[:1])
+    first_length = read_length(videos[0], track)
+    names = {
+        path: name
+        for path in videos
+        if (name := parse_clip_name(path)) and name.camera == first.camera
+        if (length := read_length(path, track)) and first_length and length.size == first_length.size
+    }
+    # Clips that start together come from several cameras, so a number in their names tells those apart.
+    starts_s = sorted(name.start_s for name in names.values())
+    is_numbered = any(later - earlier < MIN_SEAM_S for earlier, later in pairwise(starts_s))
+    return [path for path, name in names.items() if not is_numbered or name.numbers == first.numbers]
 
 
 def _series_key(path: Path) -> object:

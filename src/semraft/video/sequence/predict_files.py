@@ -23,11 +23,11 @@ from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, join_some, option, warn
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
+from semraft.video.sequence.jobs.meters import calibrate_by_known_speed, describe_other_cameras
 from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.video.sequence.jobs.summary import JobResult, warn_of_input
 from semraft.video.sequence.options import Intrinsics, convert_camera
@@ -144,8 +144,9 @@ def predict_files(
             difference, and likewise the classes if both networks have a decoder. Both networks then default
             to the start "zero" and the finish "none".
         car_shape: Give each near car among the objects the flow of a car's shape.
-        known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives all
-            inputs their meters, which otherwise need a known lens and height.
+        known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives meters
+            to that input and to the clips that a dashcam has named as the same camera's. If the whole camera
+            is stated, it corrects that camera for all inputs.
 
     Raises:
         ValueError: The input or an option is invalid, or a file would be overwritten that is the user's,
@@ -227,6 +228,9 @@ def run_jobs(
     require_space_for_videos(recordings, options)
     advise(recordings, options, options.resolve_flow(network, is_video=True))
     options = calibrate_by_known_speed(recordings[0].paths, recordings[0].name, options)
+    scaled = [recording.name for recording in recordings if recording.is_first_camera]
+    if options.unscaled_camera is not None and len(scaled) < len(recordings):
+        inform(describe_other_cameras(join_some(scaled, 3)))
     method = Method(network, identify_network(network), options, settings)
     if against is not None:
         method = method._replace(against=prepare_against(network, against, options))

@@ -214,7 +214,7 @@ class Stream:
             report = inform if self._feed.options.camera_height is None else warn
             report(describe_unknown_scale(camera, other_remedy="pass the result of `calibrate` as camera"))
         elif not self._frames and camera.has_only_known_speed:
-            inform(describe_missing_distances())
+            inform(describe_missing_distances(camera))
         previous_frame = self._latest
         self._latest = _Frame(image, instances, time_s)
         frame_number = self._frames - 1

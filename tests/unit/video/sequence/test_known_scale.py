@@ -19,8 +19,11 @@ from semraft.drive.known_scale import measured_motions, measured_travel
 from semraft.drive.optics.camera_file import read_camera
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.table_rows import read_table
+from semraft.video.sequence.chapters import find_same_camera
 from semraft.video.sequence.writers.captions import caption_pair
+from semraft.video.sequence.writers.tables import TABLES
 from tests.helpers import REAL_DATA, needs_real_data
+from tests.unit.data.frames.clips import write_clip
 from tests.unit.drive.camera_parameters.camera_files import camera_for
 from tests.unit.inference.corridor import corridor
 from tests.unit.video.sequence.drives import drive_pairs, turning_pairs, write_folder
@@ -114,6 +117,67 @@ def test_no_file_of_a_job_has_guessed_meters_and_one_line_names_the_options(fram
     assert (summary.distance_m, summary.mean_km_h, summary.closest_m) == (None, None, None)
 
 
+@pytest.mark.parametrize(
+    ("stated", "has_known_speed", "has_turn"),
+    [
+        ({}, False, False),
+        ({"camera_height": 1.3}, False, False),
+        ({}, True, False),
+        ({"camera_height": 1.3}, True, True),
+        ({"field_of_view": 80}, False, True),
+    ],
+)
+def test_a_turn_in_degrees_needs_a_known_lens(stated, has_known_speed, has_turn):
+    camera = camera_for((40, 60), **stated)
+    camera = with_known_scale(camera, 1.1, 0.04) if has_known_speed else camera
+    (row,) = TABLES["pairs"].rows(facts_of(turn_deg=(1, 2, 3))._replace(lens=camera))
+    angles = dict(zip(TABLES["pairs"].columns.split(), row, strict=True))
+    assert angles["roll_deg"] == pytest.approx(3)
+    assert [angles["pitch_deg"], angles["yaw_deg"]] == (pytest.approx([1, 2]) if has_turn else [None, None])
+
+
+def speeds_km_h(table):
+    return [3.6 * float(row["speed_m_s"]) for row in read_table(table) if row["speed_m_s"]]
+
+
+@pytest.mark.extended
+def test_a_known_speed_corrects_a_stated_camera(frames, tmp_path):
+    stated = "--field-of-view 80 --camera-height 1.3 --frames 4 8 --formats pairs"
+    assert predict(frames, tmp_path / "stated", stated) == 0
+    reading_km_h = 1.17 * np.median(speeds_km_h(tmp_path / "stated/in_pairs.csv"))
+    assert predict(frames, tmp_path / "read", f"{stated} --known-speed 0.2 {reading_km_h}") == 0
+    assert speeds_km_h(tmp_path / "read/in_pairs.csv") == pytest.approx([reading_km_h] * 4, rel=0.05)
+    # The reading does not show whether the lens or the height was wrong.
+    assert not any(row["yaw_deg"] for row in read_table(tmp_path / "read/in_pairs.csv"))
+
+
+@pytest.mark.extended
+def test_a_known_speed_scales_only_the_videos_of_its_camera(tmp_path, capsys):
+    names = ["20260501_080000_F", "20260501_080000_R", "20260501_080100_F", "other"]
+    videos = [write_clip(tmp_path / f"{name}.mp4", corridor("clean", 17).frames[:9]) for name in names]
+    options = "--known-speed 0.2 45 --frames 5 7 --formats pairs --jobs 1"
+    assert predict(" ".join(map(str, videos)), tmp_path / "out", options) == 0
+    scaled = [name for name in names if speeds_km_h(tmp_path / f"out/{name}_pairs.csv")]
+    assert scaled == ["20260501_080000_F", "20260501_080100_F"]
+    assert "semraft calibrate" in capsys.readouterr().err
+
+
+@pytest.mark.extended
+def test_a_known_speed_scales_only_the_first_sequence_of_a_folder(tmp_path):
+    (tmp_path / "in").mkdir()
+    for camera in ("front", "rear"):
+        write_folder(tmp_path / "in" / camera, corridor("clean", 17).frames[:7])
+    assert predict(tmp_path / "in", tmp_path / "out", "--known-speed 0.2 45 --formats pairs") == 0
+    rows = read_table(tmp_path / "out/in_pairs.csv")
+    assert {row["name"][:4] for row in rows if row["speed_m_s"]} == {"fron"}
+
+
+def test_clips_that_start_together_are_of_one_camera_only_if_their_numbers_agree(tmp_path):
+    names = ["20260501_080000_1", "20260501_080000_2", "20260501_080100_1", "20260501_080100_2"]
+    videos = [write_clip(tmp_path / f"{name}.mp4", corridor("clean", 17).frames[:2]) for name in names]
+    assert find_same_camera(videos) == videos[::2]
+
+
 @pytest.mark.extended
 def test_a_job_that_would_write_only_empty_files_is_refused(frames, tmp_path, capsys):
     assert predict(frames, tmp_path / "out", "--formats depth trajectory") == 2
@@ -124,12 +188,12 @@ def test_a_job_that_would_write_only_empty_files_is_refused(frames, tmp_path, ca
 @pytest.mark.extended
 def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(frames, tmp_path, capsys):
     assert predict(frames, tmp_path, "--known-speed 0.2 45 --frames 4 8") == 0
-    speeds_km_h = [3.6 * float(row["speed_m_s"]) for row in read_table(tmp_path / "in_pairs.csv")]
-    assert speeds_km_h == pytest.approx([45] * 4, rel=0.1)
+    measured_km_h = speeds_km_h(tmp_path / "in_pairs.csv")
+    assert measured_km_h == pytest.approx([45] * 4, rel=0.1)
     out, err = capsys.readouterr()
     assert err.count("times of ") == 1
     printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", out, re.MULTILINE)[1])
-    assert printed_km_h == pytest.approx(np.mean(speeds_km_h), abs=0.51)
+    assert printed_km_h == pytest.approx(np.mean(measured_km_h), abs=0.51)
     assert read_camera(tmp_path / "in_camera.yaml").has_scale
 
 

@@ -26,6 +26,7 @@ from semraft.video.sequence.calibration.stated import (
     with_height,
 )
 from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import StreamOptions
 
 MIN_PAIRS = 10
@@ -48,7 +49,7 @@ def is_calibrated(camera: Camera, sequence: range, options: StreamOptions, is_dr
 
 
 def find_camera(
-    clip: Clip, first: FramePair, options: StreamOptions, is_drive: bool, source: ObjectSource | None = None
+    clip: Clip, first: FramePair, options: JobOptions, is_drive: bool, source: ObjectSource | None = None
 ) -> Camera:
     """Return the camera of the sequence that starts with a pair.
 
@@ -59,9 +60,11 @@ def find_camera(
     Raises:
         ValueError: The camera file is for frames of another aspect ratio.
     """
+    sequence = clip.sequence_of(first)
+    if sequence != clip.sequences[0]:
+        options = options.for_other_camera()
     shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
     camera = state_camera(options, shape, first.source if isinstance(first.source, Path) else None)
-    sequence = clip.sequence_of(first)
     if options.camera is not None and sequence == clip.sequences[0]:
         inform(f"camera of {clip.name}: {describe_stated(options.camera, camera)}")
     footage = Footage.of(clip, sequence, beyond_cut=is_drive)
@@ -103,5 +106,5 @@ def _with_height_of_cars(camera: Camera, heights: list[tuple[float, float]], nam
         inform(f"camera of {name}, from the size of cars: {measured.describe()[2]}")
         camera = with_height(camera, measured.height_m, measured.height_certainty)
     if camera.has_only_known_speed:
-        inform(describe_missing_distances())
+        inform(describe_missing_distances(camera))
     return camera

@@ -1,13 +1,14 @@
 """The option that gives a camera its scale from one reading of a speedometer."""
 
 import math
+from dataclasses import replace
 from pathlib import Path
 
-from semraft.geometry.camera import Camera
+from semraft.geometry.camera import Camera, Certainty
 from semraft.sample import Mask
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.scale import fit_known_speed, measure_speed
+from semraft.video.sequence.calibration.scale import MeasuredSpeed, fit_known_speed, measure_speed
 
 SPEED_RANGE_KM_H = (10.0, 300.0)
 """At a lower speed, neither the speedometer nor the estimate is accurate enough."""
@@ -47,23 +48,40 @@ def apply_known_speed(
     """
     time_s, speed_km_h = known_speed
     name = option("known_speed")
-    if not (camera.focal_certainty.std or camera.height_certainty.std):
-        measured = measure_speed(camera, footage, time_s, fixed)
-        if measured is not None and abs(3.6 * measured[0] / speed_km_h - 1) > MAX_DISAGREEMENT:
-            raise ValueError(
-                f"{name} is {speed_km_h:g} km/h, but the stated lens and height give {3.6 * measured[0]:.0f} "
-                f"km/h at that time: omit {name}, or the value that you know least"
-            )
-        inform(f"{name} is not needed, because the lens and the height are stated")
-        return camera
-    scaled = fit_known_speed(camera, footage, time_s, speed_km_h / 3.6, fixed)
-    if scaled is None:
+    measured = measure_speed(camera, footage, time_s, fixed)
+    if measured is None:
         raise ValueError(
             f"{name}: no speed can be measured at {time_s:g} s: choose a time at which the vehicle drives "
             "steadily on a straight, dry road with lane markings"
         )
+    if not (camera.focal_certainty.std or camera.height_certainty.std):
+        return _correct_stated(camera, measured, speed_km_h)
+    scaled = fit_known_speed(camera, footage, time_s, speed_km_h / 3.6, fixed, measured)
     factor = scale_of(scaled) / scale_of(camera)
     inform(f"the known speed multiplies all speeds by {factor:.2f}")
     if abs(math.log(factor)) > 3 * math.hypot(camera.scale_std, scaled.scale_std):
         warn(f"{name} changes the speeds by a factor of {factor:.2f}: check its time, and that it is in km/h")
     return scaled
+
+
+def _correct_stated(camera: Camera, measured: MeasuredSpeed, speed_km_h: float) -> Camera:
+    """Correct a stated camera by a known speed.
+
+    The height takes the correction, because the speeds are proportional to it and the flow hardly depends on
+    it. The speed does not show which value was wrong, so both become as uncertain as the correction is large.
+    """
+    name = option("known_speed")
+    measured_km_h = 3.6 * measured.speed_m_s
+    conflict = f"{name} is {speed_km_h:g} km/h, but the stated lens and height give {measured_km_h:.0f} km/h"
+    if abs(measured_km_h / speed_km_h - 1) > MAX_DISAGREEMENT:
+        raise ValueError(f"{conflict} at that time: omit {name}, or the value that you know least")
+    inform(f"{conflict}, so all speeds are scaled to the known speed")
+    factor = speed_km_h / measured_km_h
+    certainty = Certainty("stated", abs(math.log(factor)))
+    return replace(
+        camera,
+        height_m=camera.height_m * factor,
+        focal_certainty=certainty,
+        height_certainty=certainty,
+        measured_scale_std=measured.scale_std,
+    )

@@ -1,7 +1,7 @@
 """The height of a camera from the cars in its footage, and its scale from a known speed."""
 
-from collections.abc import Sequence
 from itertools import chain
+from typing import NamedTuple
 
 import numpy as np
 
@@ -24,6 +24,18 @@ LEAD_S = 3.0
 READING_S = 0.5
 """A known speed is compared with the pairs within this time of it."""
 MAX_ROUNDS = 3
+
+
+class MeasuredSpeed(NamedTuple):
+    """The camera's median speed around the time of a known speed."""
+
+    speed_m_s: float
+    std_m_s: float
+
+    @property
+    def scale_std(self) -> float:
+        """The relative standard deviation of the scale that a known speed gives together with it."""
+        return float(np.hypot(SPEEDOMETER_STD, self.std_m_s / self.speed_m_s))
 
 
 def _warm_up(pinhole: Pinhole, footage: Footage, start: int) -> CameraFollower:
@@ -62,23 +74,30 @@ def measure_cars(
 
 
 def fit_known_speed(
-    camera: Camera, footage: Footage, time_s: float, speed_m_s: float, fixed: Mask | None
-) -> Camera | None:
-    """Rescale a camera to match a known speed. Return None if no speed is measured at that time."""
-    for _ in range(MAX_ROUNDS):  # The speed is only nearly proportional to the focal length and the height.
-        if (measured := measure_speed(camera, footage, time_s, fixed)) is None:
-            return None
-        std = float(np.hypot(SPEEDOMETER_STD, measured[1] / measured[0]))
-        camera = with_known_scale(camera, speed_m_s / measured[0], std)
-        if abs(speed_m_s / measured[0] - 1) < 0.02:
+    camera: Camera,
+    footage: Footage,
+    time_s: float,
+    speed_m_s: float,
+    fixed: Mask | None,
+    measured: MeasuredSpeed,
+) -> Camera:
+    """Rescale a camera with which a speed was measured, so that it gives the known speed."""
+    for remaining in reversed(range(MAX_ROUNDS)):
+        factor = speed_m_s / measured.speed_m_s
+        camera = with_known_scale(camera, factor, measured.scale_std)
+        if abs(factor - 1) < 0.02 or not remaining:
             break
+        # The speed is only nearly proportional to the focal length and the height.
+        if (repeated := measure_speed(camera, footage, time_s, fixed)) is None:
+            break
+        measured = repeated
     return camera
 
 
 def measure_speed(
     camera: Camera, footage: Footage, time_s: float, fixed: Mask | None
-) -> Sequence[float] | None:
-    """Return the median speed around a time and its standard deviation, or None if the camera has none."""
+) -> MeasuredSpeed | None:
+    """Return the speed around a time, or None if the camera has none."""
     pinhole = Pinhole(camera, fixed)
     if (times_s := footage.list_times()) is None:
         return None
@@ -95,4 +114,4 @@ def measure_speed(
         travel = follower.observe(pair.image1, pair.image2, follows, pair.duration_s).travel
         if pair.time_s >= time_s - READING_S and travel.speed_m_s and travel.speed_std_m_s:
             speeds.append((travel.speed_m_s, travel.speed_std_m_s))
-    return np.median(speeds, axis=0).tolist() if speeds else None
+    return MeasuredSpeed(*np.median(speeds, axis=0).tolist()) if speeds else None

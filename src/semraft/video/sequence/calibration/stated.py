@@ -107,11 +107,14 @@ def describe_unknown_scale(
     )
 
 
-def describe_missing_distances() -> str:
+def describe_missing_distances(camera: Camera) -> str:
     """Return the line that says how a camera with only a known speed gets the distances of objects."""
+    effect = "the distances and speeds of objects are left empty"
+    if camera.height_certainty.source == "stated":
+        return f"{effect}, because the stated lens or height is wrong: omit the value that you know least"
     return (
-        "the distances and speeds of objects are left empty, because they need the camera's height in "
-        f"addition to a known speed: state {option('camera_height')}"
+        f"{effect}, because they need the camera's height in addition to a known speed: "
+        f"state {option('camera_height')}"
     )
 
 

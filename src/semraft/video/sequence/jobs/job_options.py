@@ -1,8 +1,8 @@
 """The options of a job, which add the input's range and the outputs to the options of a stream."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from semraft.config.formats import DEFAULT_FORMATS, Format, formats_that_need
 from semraft.data.frames import WHOLE, Cut
@@ -39,6 +39,8 @@ class JobOptions(StreamOptions):
     """The file that `mask` was read from, which the job must not replace."""
     known_speed: tuple[float, float] | None = None
     """A time of the first input in seconds, and the speed at that time in km/h."""
+    unscaled_camera: dict[str, Any] | None = None
+    """The options that `camera` has replaced by the result of the known speed, if other cameras need them."""
     is_for_training: bool = False
     """Whether a network will learn from the flow, which needs no meters."""
 
@@ -71,6 +73,12 @@ class JobOptions(StreamOptions):
             raise ValueError(
                 f"{option('formats')} {min(compared)} needs a second network: add {option('against')}"
             )
+
+    def for_other_camera(self) -> "JobOptions":
+        """Return the options for footage that may come from another camera than the known speed's."""
+        if self.unscaled_camera is None:
+            return self
+        return replace(self, known_speed=None, unscaled_camera=None, **self.unscaled_camera)
 
     def choose_formats(self, pairs: int, is_drive: bool = False) -> tuple[str, ...]:
         """Return the formats to write for an input with this many pairs."""

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from semraft.geometry.camera import Camera
 from semraft.system.notices import inform, option, warn
@@ -15,6 +16,7 @@ from semraft.video.sequence.jobs.job_options import JobOptions
 ONLY_METERS = frozenset({"depth", "trajectory"})
 """The formats that are empty without a scale."""
 WITH_METERS = ONLY_METERS | {"pairs", "objects", "report"}
+CAMERA_OPTIONS = ("camera", "intrinsics", "field_of_view", "fisheye", "camera_height")
 
 
 def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOptions) -> JobOptions:
@@ -28,8 +30,21 @@ def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOpt
     check_known_speed(options.known_speed, footage, paths[0])
     camera = find_camera(clip, first, options, is_drive=True)
     camera = apply_known_speed(camera, footage, options.known_speed, options.mask_for(first.image1.shape[:2]))
-    unstated = dict.fromkeys(("intrinsics", "field_of_view", "fisheye", "camera_height"))
-    return replace(options, camera=camera, **unstated)  # type: ignore[arg-type]
+    # A user who states the whole camera for all inputs has declared them to be of one camera.
+    is_one_camera = options.camera is not None or (options.lens.focal_options and options.camera_height)
+    stated = {name: getattr(options, name) for name in CAMERA_OPTIONS}
+    if not is_one_camera and len(clip.sequences) > 1:
+        inform(describe_other_cameras(f"the first sequence of {clip.name}"))
+    scaled: dict[str, Any] = dict.fromkeys(stated) | {"camera": camera}
+    return replace(options, unscaled_camera=None if is_one_camera else stated, **scaled)
+
+
+def describe_other_cameras(scaled: str) -> str:
+    """Return the line that says which footage a known speed scales, and how the rest gets meters."""
+    return (
+        f"{option('known_speed')} scales only {scaled}, because the rest may come from other cameras: for "
+        f"one camera, run `semraft calibrate` with the known speed, and pass its file as {option('camera')}"
+    )
 
 
 def report_unknown_scale(camera: Camera, options: JobOptions, is_drive: bool) -> None:

@@ -25,6 +25,7 @@ from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import error_line, is_out_of_memory
 from semraft.system.notices import inform, option
 from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.chapters import find_same_camera
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job import Job
@@ -63,6 +64,8 @@ class Recording(NamedTuple):
     """The number of pixels of a frame, or 0 if it is not known."""
     refusal: str = ""
     """Why it must not be predicted."""
+    is_first_camera: bool = True
+    """Whether it is known to come from the camera of the first input, which a known speed scales."""
 
 
 def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recording]:
@@ -70,6 +73,9 @@ def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recordi
     videos = find_recordings(inputs, options.chapters, options.track, options.frames_per_s)
     # The videos `day/a` and `day_a` must not share an overlay.
     endings = name_files([Path(f"{name.replace('/', '_')}.mp4") for name in videos.values()])
+    same_camera = (
+        find_same_camera([paths[0] for paths in videos], options.track) if options.known_speed else []
+    )
     recordings = []
     for number, (paths, name) in enumerate(videos.items(), 1):
         overlay = options.overlay
@@ -82,7 +88,8 @@ def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recordi
             except ValueError as error:
                 refusal = str(error)
         heading = f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}"
-        recordings.append(Recording(paths, name, overlay, heading, *_read_extent(paths, options), refusal))
+        extent = _read_extent(paths, options)
+        recordings.append(Recording(paths, name, overlay, heading, *extent, refusal, paths[0] in same_camera))
     return recordings or [Recording(tuple(inputs), overlay=options.overlay)]
 
 
@@ -158,7 +165,8 @@ def needs_traceback(error: Exception) -> bool:
 def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
     if recording.refusal:
         raise ValueError(recording.refusal)
-    options = replace(method.options, overlay=recording.overlay)
+    options = method.options if recording.is_first_camera else method.options.for_other_camera()
+    options = replace(options, overlay=recording.overlay)
     if not recording.name and (photographs := find_photographs(recording.paths, method.network, options)):
         return segment_photographs(photographs, method.network, options, method.settings)
     clip = Clip(recording.paths, options, recording.name)

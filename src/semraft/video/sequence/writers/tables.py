@@ -11,7 +11,7 @@ from semraft.drive.camera.state import Step
 from semraft.drive.camera.travel import Travel
 from semraft.drive.known_scale import measured_travel
 from semraft.drive.objects.motions import ObjectMotion
-from semraft.geometry.camera import Camera
+from semraft.geometry.camera import MAX_SCALE_STD, Camera
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
 
@@ -122,7 +122,7 @@ def _object_rows(facts: PairFacts) -> list[Row]:
                 *motion.flow,
             ),
             *(motion.relative_flow or (None, None)),
-            motion.is_moving if motion.is_motion_known else None,
+            motion.is_moving,
             *(motion.time_to_collision_frames, motion.time_to_collision_s),
             *(motion.distance_m, motion.speed_m_s),
         ]
@@ -140,7 +140,9 @@ def _pair_rows(facts: PairFacts) -> list[Row]:
         focus = camera.focus_of_expansion or focus
         # The camera turns the other way than the points do.
         pitch, yaw, roll = np.degrees(cv2.Rodrigues(camera.rotation.T)[0]).ravel().tolist()
-        angles = yaw, pitch, roll
+        # The focal length converts a shift of the image to an angle, but it does not affect a roll.
+        is_lens_known = facts.lens is None or facts.lens.focal_std <= MAX_SCALE_STD
+        angles = (yaw, pitch, roll) if is_lens_known else (None, None, roll)
     mean_px = cv2.mean(cv2.magnitude(*cv2.split(scene.flow)))[0]
     moving_frac = None if scene.is_rejected else np.count_nonzero(scene.moving) / scene.moving.size
     reason = REPEATED if facts.step.is_repeated else scene.reason

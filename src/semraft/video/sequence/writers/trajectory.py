@@ -47,7 +47,7 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int) -> tuple[Waypoint, 
     lines: list[str] = []
     guesses: list[str] = []
     if end.name is None:
-        lines += _header(bool(pair.duration_s))
+        lines += _header(bool(pair.duration_s), facts.lens.focal_std if facts.lens else 0)
         if not pair.duration_s:
             guesses.append("untimed")
     elif end.name != pair.name:
@@ -107,10 +107,12 @@ def _move(facts: PairFacts, velocity: np.ndarray) -> tuple[np.ndarray, np.ndarra
     return motion, velocity, guess
 
 
-def _header(is_timed: bool) -> list[str]:
+def _header(is_timed: bool, focal_std: float) -> list[str]:
+    turns = [f"# The lens makes the angle of each turn uncertain by {focal_std:.0%}."] if focal_std else []
     return [
         f"# {'time_s' if is_timed else 'frame'} x y z qx qy qz qw",
         "# The camera's pose in meters, in the first camera's axes: right, down and ahead.",
+        *turns,
     ]
 
 
