@@ -5,9 +5,9 @@ import sys
 
 import numpy as np
 import pytest
-from semraft.labels.readers import text_files
 
 from semraft import SemraftWarning
+from semraft.labels.boxes import text_files
 from semraft.labels.boxes.run_lengths import run_length_detection
 from semraft.labels.detections import Detection, paint
 from semraft.sample import DamagedFile
