@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from semraft.runs.outcome import KINDS, Curve, Evidence, find_outcome
+from semraft.runs.course import Curve
+from semraft.runs.outcome import KINDS, Evidence, find_outcome
 
 pytestmark = pytest.mark.extended
 

@@ -7,8 +7,9 @@ from typing import Any
 
 from semraft.config.run import read_settings
 from semraft.runs.checkpoints import BEST, checkpoints_of, kept_checkpoints
+from semraft.runs.course import Curve
 from semraft.runs.directory import CONFIG, FIXED_PAIRS, METRICS, VERDICT
-from semraft.runs.outcome import BROKEN, Curve, Evidence, Halt, explain, find_outcome
+from semraft.runs.outcome import BROKEN, Evidence, Halt, explain, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, MetricsLine, StepLine, VerdictFile
 from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.storage.records import read_json, read_lines

@@ -24,9 +24,9 @@ from semraft.results.analysis.study_selection import Selection, default_metric, 
 from semraft.results.analysis.summary import compare, conclude
 from semraft.results.analysis.variants import variants
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
+from semraft.runs.course import is_at_zero_flow
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import find_compared_runs
-from semraft.runs.outcome import is_at_zero_flow
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.runs.study_layout import STUDY
 from semraft.system.notices import join_some

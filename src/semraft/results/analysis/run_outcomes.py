@@ -81,7 +81,7 @@ def find_worse_validations(run: Run, variant: str, outcome: Outcome) -> Iterator
                 seed=run.seed,
                 split=split,
                 first_step=rise.first_step,
-                rise_pct=rise.size_pct,
+                rise_pct=100 * (rise.last / max(rise.best, 1e-6) - 1),
                 knows_training=outcome.knows_training,
             )
 

@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 
 from semraft.results.diagnosis.symptoms import Finding
+from semraft.runs.course import is_at_zero_flow
 from semraft.runs.evidence import DIVERGENCE
-from semraft.runs.outcome import Evidence, Outcome, is_at_zero_flow
+from semraft.runs.outcome import Evidence, Outcome
 
 
 def validation_symptoms(evidence: Evidence, outcome: Outcome) -> Iterator[Finding]:

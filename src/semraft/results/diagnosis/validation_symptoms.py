@@ -8,7 +8,7 @@ from jaxtyping import Bool, Float64
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
 from semraft.results.diagnosis.record import Record, Series
 from semraft.results.diagnosis.symptoms import Finding, learnt_at
-from semraft.runs.outcome import CLEAR_RISE, MIN_RISE_PX
+from semraft.runs.course import CLEAR_RISE, MIN_RISE_PX
 from semraft.runs.scores import EPE, PHOTOMETRIC, error_text
 
 UNDONE_FRAC = 0.15
