@@ -1,5 +1,6 @@
 """What a job records for the page of a drive: one row for each pair, and the closest encounters."""
 
+import math
 from dataclasses import dataclass
 
 import numpy as np
@@ -14,14 +15,17 @@ ROW = np.dtype(
         ("ahead_m", "<f4"),
         ("turn_rad", "<f4"),  # To the right.
         ("cause", "u1"),  # The index in `CAUSES`.
+        ("motion", "u1"),  # The index in `MOTIONS`.
         ("is_timed", "?"),
         ("is_bridged", "?"),  # The step continues the last known speed.
         ("is_broken", "?"),  # The motion from the preceding pair to this one is not known.
     ]
 )
+MOTIONS = ("unknown", "driving", "standing")
+"""What the camera does in a pair, which needs no scale."""
 CAUSES = {
     "measured": "",
-    "repeated": "the frames repeat",
+    "repeated": "the picture is frozen or blank",
     "untimed": "the frame rate is not known",
     "cut": "the video has a cut",
     "not rigid": "the scene is not rigid",
@@ -38,7 +42,7 @@ CAUSES = {
 
 @dataclass(frozen=True)
 class Encounter:
-    """An object at its smallest distance."""
+    """An object at the time at which it was closest."""
 
     row: int
     """The index of the pair's row."""
@@ -46,12 +50,18 @@ class Encounter:
     """The name of the pair."""
     object_id: int
     class_name: str
-    distance_m: float
+    distance_m: float | None
     time_to_collision_s: float | None
-    """None unless the object is on a collision course."""
-    is_moving: bool
+    is_on_collision_course: bool
+    is_moving: bool | None
+    height_px: int
     picture: bytes
     """A small JPEG file of the frame with the object's box."""
+
+    @property
+    def farness(self) -> tuple[float, float, int]:
+        """The key that sorts the closest first: by the distance, or else the time, or else the size."""
+        return self.distance_m or math.inf, self.time_to_collision_s or math.inf, -self.height_px
 
 
 def printable(name: str) -> str:

@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 
 from semraft.results.report.drive_index import find_drives, read_summary, render_index
-from semraft.results.report.drive_log import CAUSES, ROW, Encounter
+from semraft.results.report.drive_log import CAUSES, MOTIONS, ROW, Encounter
 from semraft.results.report.figures import format_clock
 from semraft.results.report.viewer import FILES, make_server
 from semraft.system import IS_LINUX
 from semraft.video.sequence.writers.drive_map import draw_map
-from semraft.video.sequence.writers.drive_page import write_drive_page
+from semraft.video.sequence.writers.drive_page import PageFacts, write_drive_page
 from tests.unit.results.analysis.page import Page
 
 HOSTILE = "<img src=x onerror=alert(1)>\"'&amp;#?%41"
@@ -25,6 +25,7 @@ def make_rows(count, speed_m_s=10.0, rate=10):
     rows["time"] = np.arange(count) / rate
     rows["duration"] = 1 / rate
     rows["is_timed"] = True
+    rows["motion"] = MOTIONS.index("driving")
     rows["speed_m_s"] = speed_m_s
     rows["speed_std_m_s"] = 0.5
     rows["ahead_m"] = speed_m_s / rate
@@ -37,12 +38,12 @@ def lose_speed(rows, where, cause):
     rows["is_bridged"][where] = cause != "repeated"
 
 
-def encounter(row, name="a_000001", picture=b"jpeg"):
-    return Encounter(row, name, 1, name, 4.25, 1.5, is_moving=True, picture=picture)
+def encounter(row, name="a_000001", picture=b"jpeg", distance_m=4.25):
+    return Encounter(row, name, 1, name, distance_m, 1.5, False, True, 10, picture)
 
 
-def write(path, rows, name="a", encounters=()):
-    write_drive_page(path, name, rows, encounters, [f"lens of {name}"], [name], name)
+def write(path, rows, name="a", encounters=(), **facts):
+    write_drive_page(path, name, rows, encounters, PageFacts([f"lens of {name}"], [name], name, **facts))
     return Page(path.read_text("utf-8"))
 
 
@@ -63,7 +64,7 @@ def test_the_page_shows_the_speed_and_what_is_not_known(tmp_path):
     assert "4.2 m at 1:01.5" in page.text
     assert "lens of a" in page.text
     summary = read_summary(tmp_path / "a_report.html")
-    assert (summary.duration_s, summary.distance_m, summary.top_km_h) == (73, 649, 72)
+    assert (summary.duration_s, summary.distance_m, summary.top_km_h) == (73, 750, 72)
     assert summary.no_speed_frac == pytest.approx(8 / 73, abs=1e-4)
 
 
@@ -82,7 +83,34 @@ def test_a_drive_without_a_speed_reports_no_zero(tmp_path):
     page = write(tmp_path / "a_report.html", rows)
     summary = read_summary(tmp_path / "a_report.html")
     assert (summary.distance_m, summary.mean_km_h, summary.no_speed_frac) == (None, None, 1)
-    assert not {"svg", "figure", "script"} & {tag for tag, _ in page.tags}
+    assert not {"path", "figure", "script"} & {tag for tag, _ in page.tags}
+
+
+def test_a_page_without_a_scale_shows_what_needs_no_meters(tmp_path):
+    rows = make_rows(40, speed_m_s=0)
+    lose_speed(rows, slice(None), "unscaled")
+    rows["motion"][10:20] = MOTIONS.index("standing")
+    rows["motion"][36:] = MOTIONS.index("unknown")
+    encounters = [encounter(5, distance_m=None)]
+    page = write(tmp_path / "a_report.html", rows, encounters=encounters, overlay=(30, b"jpeg"))
+    for text in ("standing from 0:01.0 to 0:02.0", "driving: 65 %", "unknown: 10 %", "overlay at 0:03.0"):
+        assert text in page.text
+    assert "distance unknown, time to collision 1.5" in page.text
+    assert "closest encounterunknown" in page.text
+
+
+@pytest.mark.parametrize(("repeats", "no_speed_frac"), [(slice(1, None, 2), 0), (slice(40, 100), 0.5)])
+def test_padding_keeps_the_speed_but_a_blank_picture_has_none(tmp_path, repeats, no_speed_frac):
+    rows = make_rows(120, rate=20)
+    lose_speed(rows, repeats, "repeated")
+    rows["ahead_m"][100] = 30  # The speed filter lets this pair make up for the lost time.
+    write(tmp_path / "a_report.html", rows)
+    summary = read_summary(tmp_path / "a_report.html")
+    assert (summary.no_speed_frac, summary.distance_m) == (no_speed_frac, 60 * (1 - no_speed_frac))
+
+
+def test_the_page_states_the_reading_that_its_meters_rest_on(tmp_path):
+    assert "96 km/h at 4 s" in write(tmp_path / "a_report.html", make_rows(9), known_speed=(4.0, 96.0)).text
 
 
 @pytest.mark.extended
@@ -105,7 +133,7 @@ def test_the_page_of_an_hour_is_small(tmp_path):
     rows["turn_rad"] = random.normal(0, 0.01, len(rows))
     lose_speed(rows, slice(0, 20_000, 2), "not rigid")
     encounters = [encounter(1000 * at, picture=random.bytes(100_000)) for at in range(12)]
-    write_drive_page(tmp_path / "a_report.html", "a", rows, encounters, [])
+    write_drive_page(tmp_path / "a_report.html", "a", rows, encounters, PageFacts())
     assert (tmp_path / "a_report.html").stat().st_size < 2_000_000
 
 

@@ -84,13 +84,14 @@ def test_a_sideways_step_is_positive_to_the_right():
     assert (row["right_m"], row["ahead_m"]) == pytest.approx((0.5, 2))
 
 
-@pytest.mark.parametrize(("collides", "expected_s"), [(True, 0.4), (False, None)])
-def test_only_an_object_on_a_collision_course_has_a_time_to_collision(collides, expected_s):
-    one = replace(car(1, 5.0), time_to_collision_s=0.4, is_on_collision_course=collides)
+def test_without_distances_the_shortest_time_to_collision_is_the_closest():
+    times_s = (3.0, 2.5, 2.0, 1.5, 1.0, None, 1.2)
     book = logbook.Logbook()
-    for number in range(logbook.MIN_SIGHTINGS):
-        book = logbook.log_pair(book, facts_of(number, objects=[one]))
-    assert book.encounters[0].time_to_collision_s == expected_s
+    for number, time_s in enumerate(times_s):
+        objects = [car(1, None), replace(car(2, None), time_to_collision_s=time_s)]
+        book = logbook.log_pair(book, facts_of(number, objects=objects))
+    assert [(one.object_id, one.time_to_collision_s) for one in book.encounters] == [(2, 1.0)]
+    assert book.overlay[0] == 3
 
 
 @pytest.mark.parametrize(
@@ -101,7 +102,7 @@ def test_only_an_object_on_a_collision_course_has_a_time_to_collision(collides, 
         (STATED, ASSUMED_HEIGHT, None, "height is not known"),
         (STATED, Certainty("measured", 0.12), None, "height is uncertain by 12%"),
         (Certainty("measured", 0.03), STATED, None, ""),
-        (ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, 0.04, ""),
+        (ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, 0.04, "state camera_height"),
     ],
 )
 def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, height, scale_std, named):
@@ -110,9 +111,10 @@ def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, heig
     book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of())
     (tmp_path / "log").write_bytes(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(), []))
     logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
-    header = (tmp_path / "page.html").read_text("utf-8").partition("</header>")[0]
+    header, _, body = (tmp_path / "page.html").read_text("utf-8").partition("</header>")
     assert named in header
-    assert ("--known-speed" in header) == bool(named)
+    assert ("known_speed" in header) == bool(named and not scale_std)
+    assert body.count("derived from the known speed") == (2 if scale_std else 0)
 
 
 @pytest.mark.filterwarnings("ignore:.*no rigid scene")

@@ -181,9 +181,9 @@ class Publisher:
             self._keep_other_ranges(self._folder)  # Another job may have written a page in the meantime.
             page = self._folder.claim_for(self._page, 0, self._sources, is_table=True)
             objects = source.description if source else ""
-            write_page(
-                page, self.clip.name, self.workspace.path / LOG, progress.logbook, frame_pairs, objects
-            )
+            log = self.workspace.path / LOG
+            known_speed = self.options.known_speed
+            write_page(page, self.clip.name, log, progress.logbook, frame_pairs, objects, known_speed)
             sizes[self._page] = page.stat().st_size
         if self._folder is not None:
             for file in sizes:

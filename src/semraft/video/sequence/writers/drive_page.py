@@ -1,4 +1,4 @@
-"""The page of a drive: its speed, its path from above, its closest encounters, and what was not measured."""
+"""The page of a drive: its flow, stops, speed, path and closest encounters, and what was not measured."""
 
 import base64
 import math
@@ -11,7 +11,7 @@ import numpy as np
 from jaxtyping import Float64
 
 from semraft.results.report.drive_index import DriveSummary
-from semraft.results.report.drive_log import CAUSES, Encounter, printable
+from semraft.results.report.drive_log import CAUSES, MOTIONS, Encounter, printable
 from semraft.results.report.figures import Chart, Curve, Mark, format_clock
 from semraft.results.report.page import write_html
 from semraft.video.sequence.writers.drive_map import draw_map
@@ -25,6 +25,9 @@ MAX_STRETCHES = 100
 """Only the longest stretches without a speed are listed."""
 MIN_GAP_PAIRS = 1.5
 """Frames are missing if two pairs start further apart than the duration of this many pairs."""
+MAX_PADDING_S = 0.11
+"""Repeats up to this duration only pad the frame rate. Longer ones are a frozen or blank picture."""
+TIMELINE_PARTS = 600
 _CAUSE = {name: index for index, name in enumerate(CAUSES)}
 
 
@@ -36,25 +39,29 @@ class Stretch(NamedTuple):
     cause: str
 
 
-def write_drive_page(
-    path: Path,
-    name: str,
-    rows: np.ndarray,
-    encounters: Sequence[Encounter],
-    camera: Sequence[str],
-    notes: Sequence[str] = (),
-    objects: str = "",
-    scale_warning: str = "",
-) -> None:
-    """Write the page of a drive atomically.
+class PageFacts(NamedTuple):
+    """What the page of a drive shows beside its rows and its encounters."""
 
-    Args:
-        rows: At least one row of the type `ROW`.
-        camera: The lines that describe the camera.
-        notes: Further warnings about the input.
-        objects: The description of the labels, if there are any.
-        scale_warning: Why the speeds and distances are unreliable, if they are.
-    """
+    camera: Sequence[str] = ()
+    """The lines that describe the camera."""
+    notes: Sequence[str] = ()
+    """Further warnings about the input."""
+    objects: str = ""
+    """The description of the labels, if there are any."""
+    scale_warning: str = ""
+    """Which meters are unknown, and how to get them."""
+    known_speed: tuple[float, float] | None = None
+    """The time in seconds and the speed in km/h on which the meters rest."""
+    turn_std: float = 0.0
+    overlay: tuple[int, bytes] | None = None
+    """A row, and a JPEG file of its overlay."""
+
+
+def write_drive_page(
+    path: Path, name: str, rows: np.ndarray, encounters: Sequence[Encounter], facts: PageFacts
+) -> None:
+    """Write the page of a drive atomically, from at least one row of the type `ROW`."""
+    rows = _fill_padding(rows)
     is_timed = bool(rows["is_timed"].all())
     times = _continuous_times(rows)
     stretches = _find_stretches(rows, times)
@@ -75,12 +82,57 @@ def write_drive_page(
         ],
         "stretches": sorted(longest),
         "unlisted": len(stretches) - len(longest),
-        "camera": [printable(line) for line in camera],
-        "notes": [printable(line) for line in notes],
-        "scale_warning": scale_warning,
-        "objects": printable(objects),
+        "timeline": _draw_timeline(rows, times),
+        "span": (float(times[0]), float(times[-1] + rows["duration"][-1])),
+        "motion_fracs": _sum_motions(rows),
+        "overlay": facts.overlay
+        and (float(times[facts.overlay[0]]), base64.b64encode(facts.overlay[1]).decode()),
+        "camera": [printable(line) for line in facts.camera],
+        "notes": [printable(line) for line in facts.notes],
+        "scale_warning": facts.scale_warning,
+        "known_speed": facts.known_speed,
+        "turn_std": facts.turn_std,
+        "objects": printable(facts.objects),
     }
     write_html(path, "drive.html.jinja", values, ["drive.css"])
+
+
+def _find_runs(is_true: np.ndarray) -> np.ndarray:
+    """Return the start and the stop of each run of true values, as the rows of an array."""
+    return np.flatnonzero(np.diff(is_true, prepend=False, append=False)).reshape(-1, 2)
+
+
+def _fill_padding(rows: np.ndarray) -> np.ndarray:
+    """Give each padding frame the results of its neighbor, whose motion it shows for a longer time."""
+    rows = rows.copy()
+    for first, stop in _find_runs(rows["cause"] == _CAUSE["repeated"]):
+        is_short = rows["is_timed"][first] and rows["duration"][first:stop].sum() <= MAX_PADDING_S
+        if (is_short or stop == first + 1) and stop - first < len(rows):
+            for field in ("speed_m_s", "speed_std_m_s", "cause", "motion"):
+                rows[field][first:stop] = rows[field][first - 1 if first else stop]
+        else:  # The next step may make up for the lost time, at a speed that was not measured.
+            rows["is_bridged"][stop : stop + 1] = True
+    return rows
+
+
+def _sum_motions(rows: np.ndarray) -> dict[str, float]:
+    """Return the fraction of the time that has each of `MOTIONS`."""
+    durations = np.bincount(rows["motion"], rows["duration"], len(MOTIONS))
+    return dict(zip(MOTIONS, (durations / durations.sum()).round(4).tolist(), strict=True))
+
+
+def _draw_timeline(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[tuple[str, float, float]]:
+    """Return the intervals in which the camera drives or stands, at the resolution of the page."""
+    ends = times + rows["duration"]
+    edges = np.linspace(times[0], ends[-1], TIMELINE_PARTS + 1)
+    middles = (edges[1:] + edges[:-1]) / 2
+    shown = np.searchsorted(times, middles, side="right") - 1
+    is_covered = middles < times[shown] + MIN_GAP_PAIRS * rows["duration"][shown]
+    return [
+        (motion, float(edges[first]), float(edges[stop]))
+        for motion in ("driving", "standing")
+        for first, stop in _find_runs(is_covered & (rows["motion"][shown] == MOTIONS.index(motion)))
+    ]
 
 
 def _continuous_times(rows: np.ndarray) -> Float64[np.ndarray, " pairs"]:
@@ -92,17 +144,12 @@ def _continuous_times(rows: np.ndarray) -> Float64[np.ndarray, " pairs"]:
 
 
 def _find_stretches(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[Stretch]:
-    """Return the intervals without a speed, each with its most frequent cause. Ignore repeated frames."""
+    """Return the intervals without a speed, each with its most frequent cause."""
     ends = times + rows["duration"]
-    kept = np.flatnonzero(rows["cause"] != _CAUSE["repeated"])
-    if not kept.size:
-        return [Stretch(float(times[0]), float(ends[-1]), CAUSES["repeated"])]
-    causes = rows["cause"][kept]
-    edges = np.flatnonzero(np.diff(causes != _CAUSE["measured"], prepend=False, append=False))
     stretches = []
-    for first, stop in edges.reshape(-1, 2):
-        cause = list(CAUSES.values())[np.bincount(causes[first:stop]).argmax()]
-        stretches.append(Stretch(float(times[kept[first]]), float(ends[kept[stop - 1]]), cause))
+    for first, stop in _find_runs(rows["cause"] != _CAUSE["measured"]):
+        cause = list(CAUSES.values())[np.bincount(rows["cause"][first:stop]).argmax()]
+        stretches.append(Stretch(float(times[first]), float(ends[stop - 1]), cause))
     has_speed = np.isfinite(rows["speed_m_s"])
     is_gap = times[1:] - times[:-1] > MIN_GAP_PAIRS * rows["duration"][:-1]
     # A gap between two pairs without a speed lies within their stretch.
@@ -139,16 +186,14 @@ def _speed_chart(
     if np.isfinite(rows["speed_m_s"]).sum() < 2:
         return None
     marks = [
-        Mark(round(float(times[encounter.row]), 2), f"encounter {number}: {encounter.distance_m:.1f} m", 1)
+        Mark(round(float(times[encounter.row]), 2), f"encounter {number}", 1)
         for number, encounter in enumerate(encounters, 1)
     ]
-    is_shown = rows["cause"] != _CAUSE["repeated"]
-    shown = rows[is_shown]
-    pairs = math.ceil(len(shown) / MAX_POINTS)
-    speeds = _window_means(shown, "speed_m_s", pairs)
+    pairs = math.ceil(len(rows) / MAX_POINTS)
+    speeds = _window_means(rows, "speed_m_s", pairs)
     # The errors of neighboring pairs are correlated, so their mean is no more certain than each of them.
-    spread = np.nan_to_num(_window_means(shown, "speed_std_m_s", pairs))
-    curve = Curve("km/h", 0, times[is_shown][::pairs], speeds.round(1), spread=spread.round(1))
+    spread = np.nan_to_num(_window_means(rows, "speed_std_m_s", pairs))
+    curve = Curve("km/h", 0, times[::pairs], speeds.round(1), spread=spread.round(1))
     shaded = [(round(stretch.start, 2), round(stretch.stop, 2)) for stretch in stretches]
     return Chart("km/h", "", "time", False, pairs, [curve], marks, shaded)
 
@@ -164,7 +209,9 @@ def _summarize(
     has_speed = np.isfinite(rows["speed_m_s"])
     spark = _window_means(rows, "speed_m_s", math.ceil(len(rows) / SPARK_POINTS))
     has_distance = has_speed | ((rows["cause"] == _CAUSE["untimed"]) & ~rows["is_bridged"])
-    steps_m = np.hypot(rows["right_m"], rows["ahead_m"])[has_distance]
+    lengths_m = np.hypot(rows["right_m"], rows["ahead_m"])
+    steps_m = np.where(has_speed, rows["speed_m_s"] * rows["duration"], lengths_m)[has_distance]
+    closest_m = encounters[0].distance_m if encounters else None
     mean_km_h = None
     top_km_h = None
     if has_speed.any():
@@ -181,6 +228,6 @@ def _summarize(
         no_speed_frac=round(
             min(sum(stretch.stop - stretch.start for stretch in stretches) / duration, 1.0), 4
         ),
-        closest_m=round(encounters[0].distance_m, 1) if encounters else None,
+        closest_m=None if closest_m is None else round(closest_m, 1),
         speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
     )

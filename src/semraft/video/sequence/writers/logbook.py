@@ -2,6 +2,7 @@
 
 import math
 from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from pathlib import Path
 
 import cv2
@@ -11,11 +12,12 @@ from semraft.data.frames import FramePairs
 from semraft.drive.camera.mounting import REMEDIES, Fault
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import Camera
-from semraft.geometry.sizes import resize
-from semraft.results.report.drive_log import CAUSES, ROW, Encounter, printable
+from semraft.geometry.sizes import interpolate, limit_side, resize, resize_mask
+from semraft.results.report.drive_log import CAUSES, MOTIONS, ROW, Encounter, printable
 from semraft.sample import Image
-from semraft.video.sequence.calibration.stated import explain_unknown_scale
-from semraft.video.sequence.writers.drive_page import write_drive_page
+from semraft.video.sequence.calibration.stated import describe_missing_distances, describe_unknown_scale
+from semraft.video.sequence.writers.drive_page import PageFacts, write_drive_page
+from semraft.video.sequence.writers.flow_picture import choose_scale, draw_flow
 from semraft.video.sequence.writers.tables import PairFacts
 from semraft.video.sequence.writers.trajectory import Waypoint
 
@@ -24,13 +26,15 @@ LOG = "log"
 MAX_ENCOUNTERS = 12
 MAX_CAMERAS = 20
 MIN_SIGHTINGS = 4
-"""An object must have a distance in this many pairs in a row, because a false one rarely lasts."""
+"""An object must be seen in this many pairs in a row, because a false one rarely lasts."""
 SAME_ENCOUNTER_S = 2.0
 """Of the objects within this time, only the nearest is kept, because a track may change its id."""
 UNTIMED_PAIR_S = 0.1
 """The duration that this rule assumes for a pair without times."""
 PICTURE_SIDE_PX = 400
+OVERLAY_SIDE_PX = 720
 PICTURE_QUALITY = 75
+_by_farness = attrgetter("farness")
 
 
 @dataclass(frozen=True)
@@ -39,13 +43,17 @@ class Logbook:
 
     rows: int = 0
     sightings: dict[int, int] = field(default_factory=dict)
-    """For each object of the last pair, the number of consecutive pairs in which it had a distance."""
+    """For each object of the last pair, the number of consecutive pairs in which it was seen."""
     encounters: tuple[Encounter, ...] = ()
     """The closest so far, from the nearest."""
     cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The first different descriptions of the camera, each after the name of its first pair."""
     scale_warning: str = ""
-    """The warning for the first camera whose scale is not known."""
+    """What the first camera without a full scale lacks, and the options that give it."""
+    turn_std: float = 0.0
+    """The largest relative standard deviation that a lens adds to the turns."""
+    overlay: tuple[int, bytes] | None = None
+    """The row of a pair with a scene, and a JPEG file of its overlay."""
     faults: tuple[Fault, ...] = ()
 
 
@@ -68,6 +76,7 @@ def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, 
     row["speed_std_m_s"] = travel.speed_std_m_s or 0
     row["right_m"], row["ahead_m"], row["turn_rad"] = _step_over_ground(facts, before, after)
     row["cause"] = list(CAUSES).index(cause)
+    row["motion"] = MOTIONS.index(facts.status) if facts.status in MOTIONS else 0
     row["is_bridged"] = "bridged" in guesses
     row["is_broken"] = "broken" in guesses
     return row.tobytes()
@@ -79,12 +88,23 @@ def log_camera(book: Logbook, name: str, camera: Camera) -> Logbook:
     cameras = book.cameras
     if len(cameras) < MAX_CAMERAS and all(lines != known for _, known in cameras):
         cameras = (*cameras, (printable(name), lines))
-    warning = "" if camera.has_scale else f"Meters are left out, because {explain_unknown_scale(camera)}."
-    return replace(book, cameras=cameras, scale_warning=book.scale_warning or warning)
+    warning = ""
+    if not camera.has_scale:
+        warning = describe_unknown_scale(camera, "speeds, distances and the path are unknown")
+    elif camera.has_only_known_speed:
+        warning = describe_missing_distances(camera)
+    turn_std = max(book.turn_std, camera.focal_std if camera.has_scale else 0)
+    return replace(book, cameras=cameras, scale_warning=book.scale_warning or warning, turn_std=turn_std)
 
 
 def write_page(
-    path: Path, name: str, log: Path, book: Logbook, frame_pairs: FramePairs, objects: str
+    path: Path,
+    name: str,
+    log: Path,
+    book: Logbook,
+    frame_pairs: FramePairs,
+    objects: str,
+    known_speed: tuple[float, float] | None = None,
 ) -> None:
     """Write the page of a finished drive from its logbook and the file of its rows."""
     camera = [
@@ -96,7 +116,8 @@ def write_page(
     if frame_pairs.left_out:
         notes.append(f"Parts of the input were left out, such as {frame_pairs.left_out[0]}")
     rows = np.fromfile(log, ROW, book.rows)
-    write_drive_page(path, name, rows, book.encounters, camera, notes, objects, book.scale_warning)
+    facts = PageFacts(camera, notes, objects, book.scale_warning, known_speed, book.turn_std, book.overlay)
+    write_drive_page(path, name, rows, book.encounters, facts)
 
 
 def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
@@ -105,12 +126,13 @@ def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
         book = replace(book, faults=(*book.faults, facts.step.fault))
     if facts.step.is_repeated:
         return replace(book, rows=book.rows + 1)
-    placed = [motion for motion in facts.objects if motion.distance_m is not None]
-    sightings = {int(motion.id): book.sightings.get(motion.id, 0) + 1 for motion in placed}
-    met = [motion for motion in placed if sightings[motion.id] >= MIN_SIGHTINGS and _is_met(motion, facts)]
-    encounters = book.encounters
-    if met:
-        encounters = _add_encounter(book, min(met, key=lambda motion: motion.distance_m or 0), facts)
+    # Drawing again whenever the drive has doubled costs little, and ends with a pair of its second half.
+    if facts.status in ("driving", "standing") and (book.overlay is None or book.rows > 2 * book.overlay[0]):
+        book = replace(book, overlay=(book.rows, _draw_overlay(facts)))
+    sightings = {int(motion.id): book.sightings.get(motion.id, 0) + 1 for motion in facts.objects}
+    lasting = [motion for motion in facts.objects if sightings[motion.id] >= MIN_SIGHTINGS]
+    met = [motion for motion in lasting if _is_met(motion, facts)]
+    encounters = _add_encounter(book, met, facts) if met else book.encounters
     return replace(book, rows=book.rows + 1, sightings=sightings, encounters=encounters)
 
 
@@ -152,35 +174,51 @@ def _is_met(motion: ObjectMotion, facts: PairFacts) -> bool:
     return bool(motion.is_moving or motion.box[0] <= ahead_px < motion.box[2])
 
 
-def _add_encounter(book: Logbook, motion: ObjectMotion, facts: PairFacts) -> tuple[Encounter, ...]:
-    """Return the closest encounters, with this object if it is among them."""
-    assert motion.distance_m is not None
+def _add_encounter(book: Logbook, motions: list[ObjectMotion], facts: PairFacts) -> tuple[Encounter, ...]:
+    """Return the closest encounters, with the closest of these objects if it is among them."""
+    boxes = {_describe(motion, book.rows, facts.pair.name): motion.box for motion in motions}
+    new = min(boxes, key=_by_farness)
     near_rows = SAME_ENCOUNTER_S / (facts.pair.duration_s or UNTIMED_PAIR_S)
-    same = [old for old in book.encounters if old.object_id == motion.id or book.rows - old.row < near_rows]
+    same = [old for old in book.encounters if old.object_id == new.object_id or new.row - old.row < near_rows]
     others = [old for old in book.encounters if old not in same]
     to_beat = [*same, *others[MAX_ENCOUNTERS - 1 :]]
-    if any(old.distance_m <= motion.distance_m for old in to_beat):
+    if any(old.farness <= new.farness for old in to_beat):
         return book.encounters
-    # An object in another lane also reaches the camera's plane, but it does not collide.
-    time_s = motion.time_to_collision_s if motion.is_on_collision_course else None
-    new = Encounter(
-        row=book.rows,
-        name=printable(facts.pair.name),
+    new = replace(new, picture=_draw_box(facts.pair.image1, boxes[new]))
+    return tuple(sorted([*others, new], key=_by_farness)[:MAX_ENCOUNTERS])
+
+
+def _describe(motion: ObjectMotion, row: int, name: str) -> Encounter:
+    time_s = motion.time_to_collision_s
+    return Encounter(
+        row=row,
+        name=printable(name),
         object_id=int(motion.id),
         class_name=printable(motion.class_name),
-        distance_m=float(motion.distance_m),
+        distance_m=None if motion.distance_m is None else float(motion.distance_m),
         time_to_collision_s=None if time_s is None else float(time_s),
-        is_moving=bool(motion.is_moving),
-        picture=_draw(facts.pair.image1, motion.box),
+        is_on_collision_course=bool(motion.is_on_collision_course),
+        is_moving=motion.is_moving,
+        height_px=int(motion.box[3] - motion.box[1]),
+        picture=b"",
     )
-    return tuple(sorted([*others, new], key=lambda encounter: encounter.distance_m)[:MAX_ENCOUNTERS])
 
 
-def _draw(frame: Image, box: tuple[int, int, int, int]) -> bytes:
-    scale = min(PICTURE_SIDE_PX / max(frame.shape[:2]), 1)
-    size = max(round(frame.shape[0] * scale), 1), max(round(frame.shape[1] * scale), 1)
-    picture = cv2.cvtColor(resize(frame, size), cv2.COLOR_RGB2BGR)
-    left, top, right, bottom = (round(edge * scale) for edge in box)
-    for color, width_px in (((0, 0, 0), 4), ((0, 215, 255), 2)):
+def _draw_box(frame: Image, box: tuple[int, int, int, int]) -> bytes:
+    picture = resize(frame, limit_side(frame.shape, PICTURE_SIDE_PX)).copy()
+    left, top, right, bottom = (round(edge * len(picture) / len(frame)) for edge in box)
+    for color, width_px in (((0, 0, 0), 4), ((255, 215, 0), 2)):
         cv2.rectangle(picture, (left, top), (right, bottom), color, width_px)
-    return cv2.imencode(".jpg", picture, [cv2.IMWRITE_JPEG_QUALITY, PICTURE_QUALITY])[1].tobytes()
+    return _to_jpeg(picture)
+
+
+def _draw_overlay(facts: PairFacts) -> bytes:
+    size = limit_side(facts.pair.image1.shape, OVERLAY_SIDE_PX)
+    flow = interpolate(facts.scene.flow, size)  # The legend states the pixels of the full frame.
+    moving = resize_mask(facts.scene.moving, size)
+    return _to_jpeg(draw_flow(resize(facts.pair.image1, size), flow, choose_scale([flow]), moving))
+
+
+def _to_jpeg(picture: Image) -> bytes:
+    bgr = cv2.cvtColor(picture, cv2.COLOR_RGB2BGR)
+    return cv2.imencode(".jpg", bgr, [cv2.IMWRITE_JPEG_QUALITY, PICTURE_QUALITY])[1].tobytes()

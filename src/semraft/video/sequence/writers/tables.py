@@ -73,12 +73,13 @@ class MeanSpeed(NamedTuple):
     def plus(self, facts: PairFacts) -> "MeanSpeed":
         """Add a pair. Without a scale only the stops are known, and their mean would mislead."""
         travel = facts.travel
-        if not (facts.has_scale and travel.duration_s and travel.distance_m is not None):
+        duration_s = facts.pair.duration_s
+        if not (facts.has_scale and duration_s and travel.speed_m_s is not None):
             return self
         return MeanSpeed(
-            self.duration_s + travel.duration_s,
-            self.distance_m + travel.distance_m,
-            self.std_m + (travel.speed_std_m_s or 0) * travel.duration_s,
+            self.duration_s + duration_s,
+            self.distance_m + travel.speed_m_s * duration_s,
+            self.std_m + (travel.speed_std_m_s or 0) * duration_s,
         )
 
     def describe(self) -> str:
