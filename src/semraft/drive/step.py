@@ -54,6 +54,7 @@ from semraft.drive.scene.stages import (
     mark_moving,
     match_picture,
     propose_flows,
+    restore_hidden_parts,
     select_flow,
     shape_near_cars,
 )
@@ -196,6 +197,8 @@ def choose(proposed: Proposed) -> Draft:
         draft = select_flow(proposed)
         # Blank road and reflections in the windshield get the road's flow.
         draft = restore_bare_road(draft)
+        # The part of an object that becomes hidden has no match, and moves with the rest of it.
+        draft = restore_hidden_parts(draft)
         # A pixel moves independently if no static point could have its flow.
         return mark_moving(draft)
 

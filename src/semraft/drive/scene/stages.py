@@ -7,12 +7,14 @@ from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.cars.stage import is_car_shape_enabled, shape_cars
 from semraft.drive.scene.choice.proposals import MatchedPair, Proposals, match_pair, propose
 from semraft.drive.scene.choice.selection import Selection, select
+from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
 from semraft.drive.scene.corrections.labels import apply_labels
 from semraft.drive.scene.corrections.moving import find_moving
 from semraft.drive.scene.correspondence.dense import refine_variationally
 from semraft.drive.scene.correspondence.matches import ObjectIds
+from semraft.drive.scene.correspondence.matching import from_half_grid
 from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
-from semraft.drive.scene.draft import Draft, Proposed, flow_to_targets
+from semraft.drive.scene.draft import Draft, Proposed, flow_to_targets, targets_to_flow
 from semraft.drive.scene.inputs import SceneInputs
 from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import SceneOptions
@@ -89,6 +91,23 @@ def _add_subpixel_detail(
     if full.flow is not None:
         refined_flow += (selection.flow - refined_flow) * cv2.merge([selection.input_share] * 2)
     return refined_flow
+
+
+def restore_hidden_parts(draft: Draft) -> Draft:
+    """Give the parts of moving objects that become hidden their objects' flow, and count them as objects."""
+    proposals = draft.proposals
+    if proposals.geometry.motion is None or (draft.objects is None and not proposals.on_object.any()):
+        return draft
+    hidden, corrected = find_hidden_parts(proposals, draft.targets)
+    if not hidden.any():
+        return draft
+    size = draft.flow.shape
+    hidden_pixels = from_half_grid(np.uint8(255) * hidden, proposals.pair, size) > 100
+    cv2.copyTo(targets_to_flow(corrected, proposals.pair, size), hidden_pixels.view(np.uint8), draft.flow)
+    return draft._replace(
+        proposals=proposals._replace(on_object=proposals.on_object | hidden),
+        targets=np.where(hidden, corrected, draft.targets),
+    )
 
 
 def mark_moving(draft: Draft) -> Draft:

@@ -6,8 +6,10 @@ import pytest
 from semraft.drive.scene.choice.evidence import COUNT
 from semraft.drive.scene.choice.proposals import Candidates
 from semraft.drive.scene.choice.ratings import to_cells
-from semraft.drive.scene.choice.selection import _add_priors
+from semraft.drive.scene.choice.selection import _add_priors, _weigh_points
+from semraft.drive.scene.correspondence.affinities import Affinities
 from semraft.drive.scene.correspondence.matching import HALF, dilate
+from semraft.drive.scene.kernels.scene_numba import LANES
 from tests.unit.drive.scene.street import HEIGHT, LENS, PIXELS, WIDTH, proposals_of, street
 
 
@@ -50,3 +52,18 @@ def test_infinite_depth_loses_only_where_both_flows_show_a_wall():
     assert np.median(prior[cells_in(is_high & (scene.depth_m == 80))]) == 0
     without_flow = proposals.candidates._replace(input=proposals.pair.pixels)
     assert (priors_of(proposals._replace(candidates=without_flow))["road"][house] == 0).all()
+
+
+def test_a_choice_crosses_the_edges_within_a_label_but_not_its_outline():
+    scene = street()
+    proposals = proposals_of(scene, scene.flow, scene.objects)
+    edges_everywhere = Affinities(*map(np.zeros_like, proposals.affinities))
+    is_left = PIXELS[0] < PIXELS[0][scene.objects == 1].mean()
+    cells = np.zeros((HEIGHT // 4, WIDTH // 4, LANES), np.float32)
+    cells[..., Candidates._fields.index("static")] = 0.01
+    cells[..., Candidates._fields.index("affine")] = cells_in(is_left & (scene.objects == 1))
+    fits = np.ones((HEIGHT // 2, WIDTH // 2, LANES), np.float32)
+    weights = _weigh_points(proposals._replace(affinities=edges_everywhere), cells, fits, [])
+    affine = weights[..., Candidates._fields.index("affine")]
+    assert affine[(proposals.objects == 1) & ~is_left[HALF]].min() > 0.1
+    assert not affine[~dilate(proposals.objects == 1, 5)].any()

@@ -18,7 +18,7 @@ from semraft.drive.scene.traffic.seeds import KnownObject, to_seed
 from semraft.drive.scene.traffic.stage import add_traffic
 from semraft.drive.step import choose
 from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import CROSSING, LENS, PIXELS, ROAD, propose_for, street
+from tests.unit.drive.scene.street import CROSSING, LENS, PIXELS, ROAD, propose_for, street, texture
 
 pytestmark = pytest.mark.extended
 
@@ -151,6 +151,20 @@ def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it(ha
     assert names[weights[32, 18].argmax()] == "road"
     assert (names[weights[32, 5].argmax()] == "dis") == has_two_flows
     np.testing.assert_allclose(weights[32, 32], 1 / 6, rtol=1e-5)
+
+
+@pytest.mark.parametrize("is_labeled", [False, True])
+def test_the_part_of_a_car_that_drives_behind_a_sign_keeps_its_motion(is_labeled):
+    scene = street("standing", CROSSING)
+    sign = (abs(PIXELS[0] - 208) < 20) & (abs(PIXELS[1] - 90) < 30)
+    images = [np.where(sign[..., None], np.uint8(texture(9)[:160, :384]), image) for image in scene[:2]]
+    car = (scene.objects == 1) & (PIXELS.sum(axis=0) > 200)  # A rectangular label would count as a box.
+    hidden = car & (scene.ends[0] > 190)
+    given = np.where((hidden | sign)[..., None], np.float32(0), scene.flow)
+    traffic = None if is_labeled else remember(car, scene.flow)
+    found = refine(images, given, traffic, np.int32(car) if is_labeled else None, Hints(is_stationary=True))
+    assert (scene.errors(found.flow)[hidden] > 3).mean() < 0.2
+    assert (abs(found.flow[sign]) > 3).mean() < 0.05
 
 
 def test_a_remembered_object_turns_with_the_camera():

@@ -309,7 +309,7 @@ def add_discoveries(proposals: Proposals, discoveries: tuple[Discovery, ...]) ->
     cost = np.full(labeled.shape, np.inf, np.float32)
     hulls = np.zeros_like(labeled)
     on_object = np.zeros_like(labeled)
-    for box, hull, targets, motion_cost, is_confirmed in discoveries:
+    for box, hull, targets, motion_cost, is_confirmed, _ in discoveries:
         is_better = (motion_cost < cost[box]) & ~labeled[box] & ~proposals.fixed[box]
         np.copyto(affine[:, *box], targets, where=is_better)
         np.copyto(cost[box], motion_cost, where=is_better)

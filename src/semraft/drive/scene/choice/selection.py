@@ -28,6 +28,7 @@ from semraft.drive.scene.choice.proposals import Candidates, Proposals, rate_can
 from semraft.drive.scene.choice.ratings import to_cells
 from semraft.drive.scene.choice.selector import CONFIDENCE, MOVING, load_selector
 from semraft.drive.scene.choice.walls import find_walls
+from semraft.drive.scene.correspondence.affinities import tie_objects
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.correspondence.matching import Map, length, local_mean
 from semraft.drive.scene.kernels import scene_numba
@@ -68,6 +69,8 @@ EVEN_RECORD = 0.25
 """The fraction of those points that the input flow must win to keep its logit."""
 COST_WEIGHT = 8.0
 """The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
+OBJECT_AFFINITY = 0.95
+"""The minimum affinity of neighbors in a labeled object, which propagates the choice to its edge."""
 
 
 class Selection(NamedTuple):
@@ -153,7 +156,8 @@ def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: li
         favor_agreement(weights, proposals, costs)
     elif proposals.geometry.road is not None and not proposals.is_road_known:  # A sequence learns its hood.
         favor_hood(weights, proposals)
-    scene_numba.spread_along_links(weights, *proposals.affinities, (0,) * scene_numba.LANES)
+    affinities = tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
+    scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
     if is_stationary:
         favor_better_matches(weights, proposals, costs)
     return weights

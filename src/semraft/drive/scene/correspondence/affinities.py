@@ -41,6 +41,16 @@ def cut_outlines(affinities: Affinities, objects: Integer[np.ndarray, "h w"]) ->
         affinity[objects[pixels] != objects[neighbors]] *= OUTLINE_AFFINITY
 
 
+def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], least: float) -> Affinities:
+    """Raise the affinities within each object to at least `least`."""
+    if not objects.any():
+        return affinities
+    inside = (
+        (objects[pixels] == objects[neighbors]) & (objects[pixels] > 0) for pixels, neighbors in _NEIGHBORS
+    )
+    return Affinities(*map(np.maximum, affinities, (np.float32(least) * tied for tied in inside)))
+
+
 def add_local_offset(
     model: Positions, pixels: Positions, matches: Positions, trusted: Region, affinities: Affinities
 ) -> Positions:

@@ -79,6 +79,8 @@ class Discovery(NamedTuple):
     cost: Map
     is_confirmed: bool = False
     """Whether it is a moving object of a sequence. `hull` is then its outline."""
+    remembered: Region | None = None
+    """The region in which the preceding pair has seen it arrive."""
 
 
 def find_unlabeled_objects(

@@ -102,7 +102,7 @@ def find_outline(
 ) -> Outline | None:
     """Grow a region from some points of an object. Return None unless its witnesses show traffic."""
     box = _surround(points, background.cost.shape)
-    seed = _mark_cells(points, box)
+    seed = mark_cells(points, box)
     targets = motion.targets(proposals.pair.pixels[:, *to_points(box)])
     flow = targets[:, ::2, ::2] - background.cells.pixels[:, *box]
     match = compare_images(proposals.pair, targets, to_points(box))
@@ -137,7 +137,7 @@ def _surround(points: Points, size: tuple[int, ...]) -> Box:
     return slice(top, bottom), slice(left, right)
 
 
-def _mark_cells(points: Points, box: Box) -> Region:
+def mark_cells(points: Points, box: Box) -> Region:
     """Mark the cells of a box that hold points. A point beyond the box marks the nearest cell."""
     marked = np.zeros([part.stop - part.start for part in box], bool)
     places = _to_cells(points) - [part.start for part in box]

@@ -16,7 +16,7 @@ from semraft.drive.scene.correspondence.matching import (
 from semraft.drive.scene.foreground.object_motion import Motion, align, fit_affine, thin_out, to_motion
 from semraft.drive.scene.foreground.objects import LEAVING_BONUS, mean_cost
 from semraft.drive.scene.foreground.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
-from semraft.drive.scene.traffic.outline import Background, Outline, find_outline, to_points
+from semraft.drive.scene.traffic.outline import Background, Outline, find_outline, mark_cells, to_points
 from semraft.drive.scene.traffic.seeds import (
     MIN_SEED_CELLS,
     KnownObject,
@@ -72,7 +72,10 @@ def add_traffic(
             hull = mask.repeat(2, 0).repeat(2, 1)
             cost = local_mean(match.point_cost, 15) - np.float32(OUTLINE_BONUS) * hull
             cost[~dilate(hull, 17)] = np.inf  # Farther away, the motion would only match a dark sky.
-            objects.append(Discovery(to_points(box), hull, targets, cost, is_confirmed=True))
+            before = mark_cells(seed.points, box).repeat(2, 0).repeat(2, 1) if seed.is_remembered else None
+            objects.append(
+                Discovery(to_points(box), hull, targets, cost, is_confirmed=True, remembered=before)
+            )
     largest = sorted(objects, key=lambda discovery: -np.count_nonzero(discovery.hull))[:MAX_PROPOSALS]
     expected = tuple(extrapolate(proposals, discovery) for discovery in largest)
     if not objects:
