@@ -19,6 +19,7 @@ from semraft.drive.scene.correspondence.matching import (
     sample,
     transform,
 )
+from semraft.drive.scene.ego_motion.camera import find_nearest_parallax
 from semraft.drive.scene.ego_motion.robust import cauchy_weight
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
@@ -101,7 +102,7 @@ def use_known_depth(
             proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
             rating = _rate_match(grays, proposed, is_fixed, 2 * MISMATCH, LEAVING)
             better = usable & (known.trust > MIN_TRUST) & (FADING * known.trust * rating > trust)
-            better &= ~resize_mask(on_object, size)
+            better &= ~resize_mask(on_object, size) & (np.abs(expected) < find_nearest_parallax(depth))
             pasted = SideTask(_paste, scene, fixed, better, proposed - pixels, expected)
             trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
             depth = np.where(better, expected, depth)

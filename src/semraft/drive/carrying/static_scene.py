@@ -11,7 +11,7 @@ from semraft.drive.carrying.sources_numba import find_sources
 from semraft.drive.hints import Hints, RoadMotion
 from semraft.drive.scene.correspondence.corners import Points
 from semraft.drive.scene.correspondence.matching import Map, Positions, length, sample, transform
-from semraft.drive.scene.ego_motion.camera import to_parallax_model
+from semraft.drive.scene.ego_motion.camera import find_nearest_parallax, to_parallax_model
 from semraft.geometry.types import CameraMotion, Region, Scene
 from semraft.sample import required
 
@@ -19,7 +19,6 @@ ROAD_FRAC = 0.15
 """A point lies on the road if its flow differs from the road's by less than this fraction."""
 MOVING_NEARNESS = np.float32(0.02)
 """A moving object has the inverse depth of its base, and hides the scene up to this much above it."""
-MIN_DEPTH_RATIO = np.float32(0.3)
 
 
 class ExpectedScene(NamedTuple):
@@ -42,8 +41,13 @@ def predict_scene(
     camera = required(previous.camera)
     depth = np.zeros_like(pixels[0]) if previous.inverse_depth is None else previous.inverse_depth
     model = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, pixels)
-    remainder = pixels + previous.flow.transpose(2, 0, 1) - model.targets(depth)
-    next_depth = depth / np.maximum(model.at_infinity[2] + depth * model.epipole[2], MIN_DEPTH_RATIO)
+    targets = pixels + previous.flow.transpose(2, 0, 1)
+    # A point comes nearer only as fast as its own flow shows. A car that keeps its distance does not.
+    approach = np.minimum(model.parallax(targets)[0].clip(0), depth)
+    remainder = targets - model.targets(approach)
+    depth_ratio = np.maximum(model.at_infinity[2] + approach * model.epipole[2], np.float32(1e-3))
+    nearest = find_nearest_parallax(depth)
+    next_approach, next_depth = (np.minimum(values / depth_ratio, nearest) for values in (approach, depth))
 
     # What seems to lie below the road, such as a car ahead, hides the road.
     road = hints.road
@@ -51,7 +55,7 @@ def predict_scene(
     nearness = np.maximum(depth, ground) + MOVING_NEARNESS * previous.moving
     sources = np.empty_like(pixels)
     find_sources(previous.flow, nearness, sources)
-    warped = sample(cv2.merge([next_depth, *remainder, previous.confidence]), sources)
+    warped = sample(cv2.merge([next_approach, *remainder, previous.confidence]), sources)
     moving = sample(previous.moving * np.uint8(255), sources) > 127
 
     is_static = ~moving[*np.rint(starts).astype(int).T[::-1]]
@@ -62,12 +66,13 @@ def predict_scene(
     if (fit := fit_camera(camera, starts, ends - at_corners[:, 1:3], at_corners[:, 0])) is None:
         return None
     camera, distance = fit
-    depth, remainder_x, remainder_y, confidence = (
+    approach, remainder_x, remainder_y, confidence = (
         np.asarray(plane, np.float32) for plane in cv2.split(warped)
     )
-    depth *= np.float32(distance)
-    static = _to_flow(camera, pixels, depth)
-    flow = static + np.stack([remainder_x, remainder_y])
+    depth = sample(next_depth, sources) * np.float32(distance)
+    model = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, pixels)
+    static = model.targets(depth) - pixels
+    flow = model.targets(approach * np.float32(distance)) - pixels + np.stack([remainder_x, remainder_y])
 
     on_road = np.zeros_like(moving)
     if road is not None:

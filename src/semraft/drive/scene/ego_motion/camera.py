@@ -14,6 +14,9 @@ from semraft.geometry.types import CameraMotion
 
 _MIN_DEPTH_RATIO = np.float32(0.3)
 """Minimum ratio of a point's depth in image 2 to its depth in image 1. It keeps all targets finite."""
+NEAR_PARALLAX = 0.4
+"""The camera reaches a point with this parallax within three pairs. Nearer points need a measurement."""
+NEAREST_QUANTILE = 0.99
 
 
 class ParallaxModel(NamedTuple):
@@ -54,6 +57,15 @@ class ParallaxModel(NamedTuple):
 def to_pixels(homogeneous: Float32[np.ndarray, "3 ..."]) -> np.ndarray:
     """Divide homogeneous coordinates by their third component."""
     return np.asarray(homogeneous[:2] / np.maximum(homogeneous[2], _MIN_DEPTH_RATIO))
+
+
+def find_nearest_parallax(measured: Map) -> float:
+    """Return the largest parallax that may be predicted for a scene with a measured parallax.
+
+    A prediction brings each point nearer, so a false match would grow without bounds, and would leave the
+    image, where nothing can contradict it. True points leave before they pass the scene's nearest surfaces.
+    """
+    return max(float(np.quantile(measured[::4, ::4], NEAREST_QUANTILE)), NEAR_PARALLAX)
 
 
 def to_parallax_model(

@@ -34,12 +34,16 @@ def spread_along_links(values, row_links, column_links, channels):
 
 @kernel
 def targets_of_parallax(far, epipole, parallax, least, out):
-    """Write `far + parallax * epipole` (`3 N`), divided by its third row, which is at least `least`."""
+    """Write `far + parallax * epipole` (`3 N`), divided by its third row, which is at least `least`.
+
+    The limit acts on the parallax, because a larger divisor alone would move a target off its epipolar line.
+    """
     x, y, z = epipole[0], epipole[1], epipole[2]
     for at in range(len(parallax)):
-        depth = max(far[2, at] + parallax[at] * z, least)
-        out[0, at] = (far[0, at] + parallax[at] * x) / depth
-        out[1, at] = (far[1, at] + parallax[at] * y) / depth
+        depth = far[2, at] + parallax[at] * z
+        limited = (least - far[2, at]) / z if depth < least < far[2, at] else parallax[at]
+        out[0, at] = (far[0, at] + limited * x) / max(depth, least)
+        out[1, at] = (far[1, at] + limited * y) / max(depth, least)
 
 
 @kernel

@@ -40,8 +40,9 @@ def test_the_targets_of_a_parallax_are_divided_by_a_limited_depth(rng):
     scene_numba.targets_of_parallax(
         far, epipole := np.float32([30, -20, -0.5]), parallax, np.float32(0.3), out
     )
-    points = far + parallax * epipole[:, None]
-    assert points[2].min() < 0.3 < points[2].max()
+    is_limited = (far[2] + parallax * epipole[2] < 0.3) & (far[2] > 0.3)
+    assert 0 < is_limited.mean() < 1
+    points = far + np.where(is_limited, (0.3 - far[2]) / epipole[2], parallax) * epipole[:, None]
     np.testing.assert_allclose(out, points[:2] / points[2].clip(0.3), rtol=1e-5)
 
 
