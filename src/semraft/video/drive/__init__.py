@@ -1,1 +1,1 @@
-"""The documented path of `ObjectMotion`, which pickles name. The code is in `semraft.drive`."""
+"""The path of `ObjectMotion` that stored pickles name. The code is in `semraft.drive`."""

@@ -1,4 +1,4 @@
-"""The documented path of `ObjectMotion`."""
+"""The module in which stored pickles look for `ObjectMotion`."""
 
 from semraft.drive.objects.motions import ObjectMotion
 
