@@ -18,7 +18,7 @@ OF_VIDEOS = {
     *("cars-drives", "conditions-dashcams", "conditions-night", "conditions-streams"),
     *("dashcams", "held-out-dashcams", "history", "moving-objects", "sequences"),
 }
-HELD_OUT = {"held-out", "held-out-cars", "held-out-compression", "held-out-dashcams"}
+HELD_OUT = {"held-out", "held-out-cars", "held-out-compression", "held-out-dashcams", "held-out-vehicles"}
 """No script can measure these tables, because the folder of real data omits their pairs."""
 
 
