@@ -146,7 +146,7 @@ def test_evaluate_refines_flow_files_and_uses_labels_only_on_request(tmp_path, m
 @pytest.mark.extended
 def test_the_demo_shows_a_gain_at_each_step(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(sys, "argv", ["scene_geometry.py", "--out", str(tmp_path)])
-    runpy.run_path(str(Path(__file__).parents[4] / "examples" / "scene_geometry.py"), run_name="__main__")
+    runpy.run_path(str(Path(__file__).parents[3] / "examples" / "scene_geometry.py"), run_name="__main__")
     network, geometry, labels = (float(row.split()[-2]) for row in capsys.readouterr().out.splitlines()[1:4])
     assert labels < geometry < network
     assert semraft.read_image(tmp_path / "scene-geometry.jpg").shape[1] > 1000

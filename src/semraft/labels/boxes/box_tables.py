@@ -31,6 +31,8 @@ from semraft.storage.table_rows import (
 TABLE = "a table of boxes"
 LIST = "a list of boxes"
 SAMPLED_ROWS = 1000
+_MOT_TITLE = "bbleft"
+"""A title of MOT, whose frames count from 1."""
 _NESTED = ("box", "segments")
 """The columns of Ultralytics that hold dictionaries."""
 
@@ -126,7 +128,7 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
     return DetectionFile(
         kind,
         frames,
-        first_number=0 if choice.is_own else None,
+        first_number=0 if choice.is_own else 1 if _MOT_TITLE in map(keyword, titles) else None,
         has_plain_xy=columns.keys() >= {"x", "width"} and not choice.has_proven_corner,
         unused=unused,
         warning="; ".join(choice.notices),

@@ -60,6 +60,8 @@ class MaskFiles:
         for file in (self.files[name] for names in labels.values() for name in names):
             if (content := read_bytes(file)).startswith(png.SIGNATURE):
                 png.split_png(file, content)
+        if not labels:
+            return [], "label images"
         # The largest file is the likeliest to show objects if most frames have none.
         largest = max(labels, key=lambda frame: self.files[labels[frame][0]].stat().st_size)
         sample = list(dict.fromkeys([*spread(list(labels), SAMPLED_FRAMES), largest]))
@@ -104,6 +106,8 @@ class FileSource:
     ) -> None:
         self._table = table or KnownTable(options.label_table or None)
         self._numbering = options.objects_start, options.objects_step
+        self._path = path
+        self._frames = frames
         with _naming(path), warn_once(self._table.notices):
             self._folder, self._listed = list_label_files(path, frames, options.objects_format)
             self.inputs = list(self._listed)
@@ -114,11 +118,14 @@ class FileSource:
             else:
                 self.files = DetectionFiles(self._folder, self._listed, options, frames)
                 self.inputs += filter(None, [self.files.class_list])
-            self.labels, how, self.skipped = self._match(path, frames)
-        sample, encoding = self.files.prepare(self.labels)
-        sampled = [(self.labels[frame], _size_of(frame, frames)) for frame in sample]
-        self._path = path
-        self._frames = frames
+            self.labels, how, self.skipped, fits_input = self._match(path, frames)
+            if not (fits_input or self._whole_input[1]):
+                raise ValueError(self._describe_misfit())
+            self._warn_of_unlabeled()
+        # In a range without labels, the second frame of a pair may still have some.
+        labels = self.labels or (self._whole_input[1] if isinstance(self.files, MaskFiles) else {})
+        sample, encoding = self.files.prepare(labels)
+        sampled = [(labels[frame], _size_of(frame, frames)) for frame in sample]
         if isinstance(self.files, DetectionFiles):
             with _naming(path):
                 check_units([(self.files.detections(names[0]), size) for names, size in sampled])
@@ -154,7 +161,8 @@ class FileSource:
         names = self.files.names
         if not names.names:
             return Match({}, "no rows")
-        is_single = len(names.names) == len(frames.used) == 1 and not (names.are_rows and frames.video)
+        is_numbered = names.are_rows and (frames.video or len(frames.all) > 2)
+        is_single = len(names.names) == len(frames.used) == 1 and not is_numbered
         if path.is_file() and is_single:
             for name in self.files.images:
                 if isinstance(frame := frames.used[0], Path) and frame.stem not in name:
@@ -166,30 +174,36 @@ class FileSource:
             raise ValueError("is one image, but there are several pairs: pass a folder")
         if frames.video is None and not all(isinstance(frame, Path) for frame in frames.used):
             raise ValueError("holds several frames: pass it to predict_files, or pass the objects of one")
-        labels, how, skipped = match = match_frames(frames, names, *self._numbering)
-        missing = [frame for frame in frames.used if frame not in labels and frame not in skipped]
-        if not labels and not missing:
-            raise ValueError(
-                f"no label fits a frame that is used ({how}): choose others with {option('cut')}"
-            )
-        if not labels and isinstance(self.files, DetectionFiles) and not any(self.files.formats):
-            raise ValueError("is empty: it holds no detections")
-        if not labels:
-            raise ValueError(
-                f"no label fits a frame: the labels begin with {names.names[0]}, and the frames with "
-                f"{next(iter(missing), 'none')}. Name them after the frames, give each row a `frame`, "
-                f"or pass {option('objects_start')}"
-            )
-        is_sparse = len(missing) > (len(labels) if names.are_rows else 0) and not names.own_tables
-        if is_sparse and isinstance(self.files, DetectionFiles) and self.files.yolo:
-            # YOLO writes no file for a frame without detections, so only an early end is notable.
-            is_sparse = labels.keys().isdisjoint(frames.used[len(frames.used) // 2 :])
-        if is_sparse:
-            warn(
-                f"{path} has no labels for {len(missing)} of {len(frames.used)} frames, such as frame "
-                f"{missing[0]}: they are assumed to have no objects"
-            )
-        return match
+        return match_frames(frames, names, *self._numbering)
+
+    def _describe_misfit(self) -> str:
+        if isinstance(self.files, DetectionFiles) and not any(self.files.formats):
+            return "is empty: it holds no detections"
+        return (
+            f"no label fits a frame: the labels begin with {self.files.names.names[0]}, and the frames with "
+            f"{next(iter(self._frames.used), 'none')}. Name them after the frames, give each row a `frame`, "
+            f"or pass {option('objects_start')}"
+        )
+
+    def _warn_of_unlabeled(self) -> None:
+        """Warn if more frames lack labels than their format explains."""
+        names = self.files.names
+        used = self._frames.used
+        missing = [frame for frame in used if frame not in self.labels and frame not in self.skipped]
+        if not missing or not names.names or names.own_tables:
+            return
+        # Tables and YOLO have no entry for a frame without detections, so only an early end is notable.
+        omits_empty = names.are_rows or (isinstance(self.files, DetectionFiles) and self.files.yolo)
+        ends_early = self.labels.keys().isdisjoint(used[(len(used) + 1) // 2 + 1 :] or used)
+        if omits_empty and not ends_early:
+            return
+        hint = ""
+        if ends_early and used[0] in self.labels and self._numbering[1] is None:
+            hint = f". If they were made with a stride, as with vid_stride, pass {option('objects_step')}"
+        warn(
+            f"{self._path} has no labels for {len(missing)} of {len(used)} frames, such as frame "
+            f"{missing[0]}: they are assumed to have no objects{hint}"
+        )
 
     def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
         """Return the objects of a frame."""

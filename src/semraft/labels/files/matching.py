@@ -7,7 +7,7 @@ the numbers start, so all frames are matched at once.
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
@@ -17,9 +17,10 @@ from semraft.data.frames.folders import LABEL_WORDS
 from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.labels.files.label_files import LabelFiles
 from semraft.labels.files.numbering import (
+    carried_numbers,
+    counts_steps,
     label_numbers,
     require_clear_gaps,
-    require_no_step,
     require_within_input,
 )
 from semraft.labels.instances import Size
@@ -91,6 +92,8 @@ class Match(NamedTuple):
     how: str
     skipped: frozenset[FrameKey] = frozenset()
     """The frames between those that labels with a step were made for."""
+    fits_input: bool = True
+    """Whether a label is known to fit some frame, which need not be a used one."""
 
 
 class _Sequence(NamedTuple):
@@ -123,7 +126,7 @@ def match_frames(
     sequences = [] if labels.are_exact and not is_stated else _sequences(frames, labels)
     match = None
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
-        match = _match_numbers(sequences[0], list(groups), labels, start, step, paths)
+        match = _match_numbers(sequences[0], list(groups), labels, start, step)
     if match is None:
         frame_labels = _match_names(paths, groups, labels.are_exact)
         # A sequence that has a folder of labels to itself may be numbered differently there.
@@ -141,7 +144,7 @@ def match_frames(
                 len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
             )
             if has_label_folder and (
-                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step, paths)
+                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step)
             ):
                 is_numbered = True
                 skipped |= number_match.skipped
@@ -160,7 +163,8 @@ def match_frames(
     }
     if start is None and (names := next(filter(None, match.labels.values()), None)):
         _reject_other_drive(frames.video, sequences, names[0])
-    return match._replace(labels={frame: names for frame, names in chosen.items() if names})
+    labeled = {frame: names for frame, names in chosen.items() if names}
+    return match._replace(labels=labeled, fits_input=any(match.labels.values()))
 
 
 def drive_of_table(stem: str) -> str:
@@ -331,7 +335,6 @@ def _match_numbers(
     labels: LabelNames,
     start: int | None,
     step: int | None,
-    used: Container[FrameKey],
 ) -> Match | None:
     """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence."""
     for folder in reversed(sequence.folders):
@@ -375,40 +378,52 @@ def _match_numbers(
     for name, parts in pieces.items():
         by_number[int(parts[column])].append(name)
     first = labels.first_number
-    has_own_names = False
     if remainders and not sequence.digits and length == 3:
         # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
         widths = {len(parts[column]) for parts in pieces.values() if parts[column][0] == "0"}
-        has_own_names = widths == {6}
         first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
-    frames = all_frames = sorted(sequence.frames)
-    # The rows of a table may count from 1 although the images count from 0.
-    has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
-    counts_present = labels.are_rows and max(by_number) <= len(all_frames) <= all_frames[-1] - all_frames[0]
-    if step and (step > 1 or counts_present):
+    return _place_numbers(sequence, by_number, labels.are_rows, first, start, step)
+
+
+def _place_numbers(
+    sequence: _Sequence,
+    by_number: dict[int, list[str]],
+    are_rows: bool,
+    first: int | None,
+    start: int | None,
+    step: int | None,
+) -> Match:
+    """Give each frame the labels with its number. `first` is the first number that their format defines."""
+    frames = sorted(sequence.frames)
+    labeled = set(by_number)
+    is_ultralytics = first == 1 and not are_rows
+    if step is None or step == 1:
+        has_gaps = frames[-1] - frames[0] >= len(frames)
+        is_stepped = step == 1 and are_rows and has_gaps and max(labeled) <= len(frames)
+    else:
+        is_stepped = counts_steps(labeled, step, len(frames), is_ultralytics)
+    if step and is_stepped:
         # Ultralytics keeps the last frame of each group, and other tools the first.
-        is_last = first == 1 and not labels.are_rows and start is None
-        frames = all_frames[(step - 1) * is_last :: step] or all_frames[:1]
-        numbers = label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
+        frames = frames[(step - 1) * (is_ultralytics and start is None) :: step] or frames[:1]
+        if start is None:
+            require_within_input(list(range(1, len(frames) + 1)), max(labeled), is_stepped)
+        numbers = label_numbers(list(range(len(frames))), labeled, first, start, has_names=False)
         how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
     else:
-        numbers = label_numbers(frames, set(by_number), first, start, has_names)
-        if labels.are_rows:
-            require_clear_gaps(frames, numbers, set(by_number), start)
+        # The rows of a table may count from 1 although the images count from 0.
+        has_names = bool(sequence.digits) and not (are_rows and frames[0] == 0)
+        numbers = label_numbers(frames, labeled, first, start, has_names)
+        if are_rows:
+            require_clear_gaps(frames, numbers, labeled, start)
+        if start is None and not sequence.digits:
+            require_within_input(numbers, max(labeled), is_stepped)
         how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
+    carried = set() if is_stepped else carried_numbers(numbers, labeled, step or 1)
     frame_labels = {
         sequence.frames[frame]: by_number.get(number, [])
         for frame, number in zip(frames, numbers, strict=True)
+        if number not in carried
     }
-    if start is None and (not sequence.digits or frames != all_frames):
-        require_within_input(numbers, max(by_number))
-    reach = sum(number <= max(by_number) for number in numbers)
-    last_used = max((at for at, frame in enumerate(frames) if sequence.frames[frame] in used), default=0)
-    ends_with_range = reach - last_used in (1, 2)
-    has_stated_gaps = start is not None and frames[-1] - frames[0] >= len(frames)
-    is_settled = step is not None or ends_with_range or has_own_names or has_stated_gaps
-    if (labels.are_rows or not sequence.digits) and not is_settled:
-        require_no_step(len(frames), reach)
     return Match(frame_labels, how, frozenset(sequence.frames.values()) - frame_labels.keys())
 
 

@@ -1,11 +1,6 @@
 """The numbers that labels give to the frames of a sequence, whose names may count differently."""
 
-from semraft.system.notices import option
-
-USUAL_STEPS = (*range(2, 11), 15, 20, 25, 30, 60)
-"""The numbers of frames from one label to the next that users choose to save time."""
-MIN_LABELED_FRAC = 0.9
-"""With a step, the labels reach at least this far into the input, whose end may have no objects."""
+from semraft.system.notices import option, warn
 
 
 def label_numbers(
@@ -23,7 +18,8 @@ def label_numbers(
     if has_names and start == frames[0] > 1 and max(labels) >= start + len(frames):
         return frames
     places = list(range(len(frames)))
-    if _counts_absent_frames(frames, max(labels) - (start or 0)):
+    repeats_names = first is None and len(labels) > 1 and labels <= set(frames)
+    if repeats_names or _counts_absent_frames(frames, max(labels) - (start or 0)):
         places = [frame - frames[0] for frame in frames]
     if start is None:
         fits = [at for at in (0, 1) if labels <= {place + at for place in places}]
@@ -31,6 +27,12 @@ def label_numbers(
             return frames
         usual = 0 if 0 in labels else 1 if first is None and not fits and 1 in labels else first
         start = fits[0] if len(fits) == 1 else usual
+        if start is None and min(labels) > 1 and not has_names:
+            warn(
+                f"the labels begin at number {min(labels)}, and each number is taken for its frame, counted "
+                f"from 0. If they count from 1, pass {option('objects_start', 1)}"
+            )
+            start = 0
         if start is None:
             raise ValueError(
                 f"the labels are numbered from {min(labels)} to {max(labels)}, which does not show "
@@ -52,7 +54,7 @@ def _counts_absent_frames(frames: list[int], last_label: int) -> bool:
     if span < 2 * len(frames):
         return True
     interval = frames[-1] - frames[-2]
-    return last_label > len(frames) and abs(last_label - span) <= interval
+    return len(frames) < last_label <= span + interval
 
 
 def require_clear_gaps(frames: list[int], numbers: list[int], rows: set[int], start: int | None) -> None:
@@ -72,22 +74,51 @@ def require_clear_gaps(frames: list[int], numbers: list[int], rows: set[int], st
         )
 
 
-def require_within_input(numbers: list[int], last_label: int) -> None:
+def counts_steps(labels: set[int], step: int, count: int, omits_empty: bool) -> bool:
+    """Return whether labels count every Nth of `count` frames one by one, instead of naming their frames.
+
+    Args:
+        omits_empty: Whether Ultralytics wrote them, which leaves a gap for a frame without detections.
+
+    Raises:
+        ValueError: The numbers have gaps, but lie too close together for frames that are a step apart.
+    """
+    if not any(number + 1 in labels for number in labels):
+        return omits_empty and labels == {1}
+    if len(labels) == max(labels) - min(labels) + 1:
+        return True
+    if max(labels) > -(-count // step):
+        return False
+    if not omits_empty:
+        raise ValueError(
+            f"{option('objects_step')} counts only labels that are numbered without gaps, but these have "
+            "gaps: give each label the number of its own frame"
+        )
+    return True
+
+
+def require_within_input(numbers: list[int], last_label: int, is_stepped: bool) -> None:
     """Raise a ValueError if labels go on after the last frame, by more than decoders differ in counting."""
-    if last_label - numbers[-1] > max(2, len(numbers) // 100):
+    if last_label - numbers[-1] <= max(1 if is_stepped else 2, len(numbers) // 100):
+        return
+    if is_stepped:
         raise ValueError(
-            f"the labels are numbered up to {last_label}, but the last frame is {numbers[-1]}: use labels "
-            f"that were made for this input at its frame rate, or pass {option('objects_start', numbers[0])} "
-            "if it was only cut short"
+            f"the labels are numbered up to {last_label}, but {option('objects_step')} leaves only "
+            f"{len(numbers)} frames: omit that option if each number is the label's own frame"
         )
+    raise ValueError(
+        f"the labels are numbered up to {last_label}, but the last frame is {numbers[-1]}: use labels that "
+        "were made for this input at its frame rate. If it is a part of the labeled video, state the number "
+        f"that the labels give to its first frame as {option('objects_start')}"
+    )
 
 
-def require_no_step(count: int, reach: int) -> None:
-    """Raise a ValueError if labels that end after `reach` of `count` frames may count every Nth frame."""
-    steps = [step for step in USUAL_STEPS if MIN_LABELED_FRAC * (count // step) <= reach <= -(-count // step)]
-    if steps and count > 5 and reach > 1:
-        step = min(steps, key=lambda step: abs(step * reach - count))
-        raise ValueError(
-            f"the labels end after {reach} of {count} frames: pass {option('objects_step', step)} if they "
-            f"skip frames, as with vid_stride, or {option('objects_step', 1)} if they do not"
-        )
+def carried_numbers(numbers: list[int], labels: set[int], step: int) -> set[int]:
+    """Return those of the frames' ordered numbers that have no label, and lie less than a step after one."""
+    carried = set()
+    since_label = step
+    for number in numbers:
+        since_label = 0 if number in labels else since_label + 1
+        if 0 < since_label < step:
+            carried.add(number)
+    return carried

@@ -64,7 +64,7 @@ def test_a_video_takes_only_its_own_labels(pattern):
 
 
 def test_labels_beyond_the_video_are_rejected_unless_their_start_is_stated():
-    with pytest.raises(ValueError, match=r"up to 8.*objects_start=0"):
+    with pytest.raises(ValueError, match=r"up to 8.*objects_start$"):
         of_video(named("{}", range(9)))
     assert of_video(named("{}", range(9)), start=0) == of_video(named("{}", range(6))) == list("0123")
 
