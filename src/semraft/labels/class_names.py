@@ -26,12 +26,9 @@ _NUMBERED_LINE = re.compile(
 """A line such as `2: car`. Without a mark, its number may also belong to the name, as in `50 km/h`."""
 _LOOSE_NUMBER = re.compile(r"\W*(\d+)[\W_]+(.+)|(.+?)[\W_]+(\d+)\W*")
 """A number that is attached to a name in any other way, as in `2-car` or `car = 2`."""
-_TITLE = re.compile(
-    r"(?<![a-z])(classes|labels|categories|names)(?![a-z])|^(class|category|label(?=.))[\W_]*(name)?$|:$",
-    re.IGNORECASE,
-)
-_TITLE_WORD = re.compile(r"(?<![a-z])(class|label|category|name|list|id)(?![a-z])", re.IGNORECASE)
-"""A word that suits a title, but also the name of a class."""
+_PLURALS = {"classes", "labels", "categories", "names"}
+_TITLE_WORDS = {*_PLURALS, "class", "label", "category", "name", "list", "id", "index"}
+"""The words that suit a title, but also the name of a class."""
 _PLACEHOLDERS = ("n/a", "none", "bg", "???")
 """Names that detectors give to an unused class 0."""
 _REMEDY = "write only a number, a colon and a name in each line, as in `0: person`"
@@ -175,11 +172,13 @@ def _read_numbered(
     has_room = 0 < above <= int(matches[above]["number"])
     if has_room and is_known(first):
         return [_Reading(read_from(0))]
-    is_title = _may_be_title(first, [match["name"] for match in matches.values()])
+    is_title = _is_header(first) or not has_room
     classes = read_from(above)
-    readings = [_Reading(classes, is_title or not has_room)]
-    if has_room and not _TITLE.search(first):
-        readings.append(_Reading(read_from(0), not is_title, f"line {lines[0].line} is a title"))
+    readings = [
+        _Reading(classes, is_title or _may_be_title(first, [match["name"] for match in matches.values()]))
+    ]
+    if has_room:
+        readings.insert(0, _Reading(read_from(0), not is_title, f"line {lines[0].line} is a title"))
     if [entry.number for entry in classes] == list(range(1, len(classes) + 1)):
         mark = (matches[above]["mark"] or "").strip()
         is_likely = mark in (".", ")") or (counts_from_0 and mark != ":")
@@ -196,16 +195,14 @@ def _read_plain(lines: Sequence[ListEntry], counts_from_0: bool) -> list[_Readin
     below = [entry for entry in lines if entry.line >= others[is_underlined].line] if others else []
     is_set_off = len(lines) - len(others) == 2 and not lines[1].text
     is_count = first.text == str(len(names)) and not any(map(str.isdigit, names))
-    has_word = bool(_TITLE_WORD.search(first.text)) and not all(map(_TITLE_WORD.search, names))
-    if names and (is_underlined or is_count or (_TITLE.search(first.text) and not _TITLE.search(names[0]))):
+    if is_underlined or is_count:
         choices = [(below, True)]
-    elif has_word:
-        is_unlike = all(name[0].isupper() != first.text[0].isupper() for name in names)
-        choices = [(below, True), (list(lines), not (is_unlike or any(map(is_known, names))))]
-    elif is_known(first.text) or first.text.lower() in _PLACEHOLDERS:
+    elif not names or is_known(first.text) or first.text.lower() in _PLACEHOLDERS:
         choices = [(list(lines), True)]
     else:
-        choices = [(list(lines), True)] + [(below, True)] * (is_set_off or _may_be_title(first.text, names))
+        may_be_title = _may_be_title(first.text, names)
+        is_title = _is_header(first.text) or (is_set_off and _has_title_word(first.text))
+        choices = [(list(lines), not is_title)] + [(below, True)] * (is_title or is_set_off or may_be_title)
 
     readings = []
     for chosen, is_likely in choices:
@@ -219,12 +216,25 @@ def _read_plain(lines: Sequence[ListEntry], counts_from_0: bool) -> list[_Readin
     return readings
 
 
+def _words(text: str) -> list[str]:
+    return re.findall(r"[^\W_]+", text.lower())
+
+
+def _has_title_word(text: str) -> bool:
+    return not _TITLE_WORDS.isdisjoint(_words(text))
+
+
+def _is_header(text: str) -> bool:
+    """Return whether a line cannot name a class, as `classes`, `id,name` and `Street:` cannot."""
+    words = _words(text)
+    is_generic = set(words) <= _TITLE_WORDS and (len(words) > 1 or not _PLURALS.isdisjoint(words))
+    return is_generic or text.endswith(":")
+
+
 def _may_be_title(text: str, names: Sequence[str]) -> bool:
     """Check whether a first line has the words of a title, or is written unlike the names below it."""
-    has_words = bool(_TITLE.search(text) or _TITLE_WORD.search(text)) and not all(
-        map(_TITLE_WORD.search, names)
-    )
-    return bool(names) and (has_words or bool(_styles(text) - set[str]().union(*map(_styles, names))))
+    has_word = _has_title_word(text) and not (all(map(_has_title_word, names)) or is_known(_words(text)[-1]))
+    return has_word or bool(_styles(text) - set[str]().union(*map(_styles, names)))
 
 
 def _styles(text: str) -> set[str]:

@@ -1,5 +1,6 @@
 """Support for spreadsheets: decoding of text files, and escaping of cells that look like formulas."""
 
+import codecs
 import csv
 import io
 import re
@@ -12,6 +13,9 @@ Cell = str | int | float | Decimal
 _FORMULA = re.compile(r"'*[=+\-@\t\r]")
 """Matches text that a spreadsheet would interpret as a formula, even if it is already escaped."""
 _ENCODINGS = ["utf_8", "utf_16", "cp1252"]
+_MARKS = codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE
+_BYTES_AFTER_UTF_16 = re.compile(rb"(\xff\xfe|\xfe\xff)(.*[^\0]\n|[\t\r -~]*\n[\t\n\r -~]*)", re.DOTALL)
+"""Matches the mark of UTF-16 before lines of single bytes, which would decode to arbitrary characters."""
 _WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 """Signatures of .xlsx and .ods files, and of .xls files."""
 
@@ -20,7 +24,7 @@ def decode_text(content: bytes) -> str:
     """Decode UTF-8, Windows-1252, or UTF-16 with its byte-order mark.
 
     Raises:
-        ValueError: If the content is not text in any of these encodings.
+        ValueError: If the content is not text in any of these encodings, or contradicts its mark.
     """
     if content.startswith(_WORKBOOKS):
         raise ValueError("is a workbook, not a text file: save it as CSV")
@@ -28,6 +32,9 @@ def decode_text(content: bytes) -> str:
     match = from_bytes(
         content, steps=1, chunk_size=0, cp_isolation=_ENCODINGS, preemptive_behaviour=False
     ).best()
+    has_mark = content.startswith(_MARKS) or codecs.BOM_UTF8 in content
+    if (has_mark and (match is None or match.encoding == "cp1252")) or _BYTES_AFTER_UTF_16.fullmatch(content):
+        raise ValueError("has a byte-order mark that contradicts its content: save all of it in UTF-8")
     if match is None or "\0" in str(match):
         cause = "contains NUL bytes, so it " if b"\0" in content else ""
         raise ValueError(

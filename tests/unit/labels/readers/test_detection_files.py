@@ -264,7 +264,7 @@ def read_two_classes(folder, name, content):
         ("classes.txt", b"person;red\ncar;blue\n"),
         ("classes.txt", b"1,person\n2,car\n"),
         ("classes.txt", b"1. person\n2. car\n3. truck\n"),
-        ("classes.txt", b"label\nperson\ncar\n"),
+        ("classes.txt", b"labels\nperson\ncar\n"),
     ],
 )
 def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
