@@ -6,20 +6,28 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+MATRIX_NAMES = "fx", "fy", "cx", "cy"
+COEFFICIENT_NAMES = "k1", "k2", "p1", "p2", "k3", "k4", "k5", "k6"
+"""The coefficients of an ordinary lens, in OpenCV's order."""
 SPELLINGS = {
     "camera_matrix": r"cam(era)?(matrix|mat|mtx)|k|intrinsics?(matrix)?|cameraintrinsics?|mtx",
-    "distortion_coefficients": r"d|dist(ortion)?(coeff?(icient)?s?|params|parameters)?",
+    "distortion_coefficients": r"d|coeffs|dist(ortion)?(coeff?(icient)?s?|params|parameters)?",
     "distortion_model": r"dist(ortion)?(model|type)",
     "camera_model": r"(camera|lens)?model(type)?|(camera|lens)type",
     "fisheye_model": r"(is|use)?fisheye(model)?",
-    "image_width": r"(image|img|frame)?width",
-    "image_height": r"(image|img|frame)?height",
+    "image_width": r"(image|img|frame)?width|w",
+    "image_height": r"(image|img|frame)?height|h",
     "image_size": r"(image|img|frame)size|(camera|image)?resolution|dim",
     "projection_matrix": r"p|projection(matrix)?|newcamera(matrix|mtx)",
     "roi": r"roi",
     "binning_x": r"binningx",
     "binning_y": r"binningy",
     "camera_height_m": r"cameraheightm",
+    "fx": r"fx|flx|focal(length)?x",
+    "fy": r"fy|fly|focal(length)?y",
+    "cx": r"cx|ppx|u0|principal(point)?x",
+    "cy": r"cy|ppy|v0|principal(point)?y",
+    **{name: name for name in COEFFICIENT_NAMES},
     "semraft": r"semraft",
 }
 """The keys of each entry, in lowercase and without punctuation."""
@@ -59,12 +67,16 @@ def find_entries(document: Mapping[str, Any]) -> Entries:
         name = _standard_name(key, value)
         if name is None or not _is_equal(values.setdefault(name, value), value):
             others[key] = value
+    for whole, parts in (("camera_matrix", MATRIX_NAMES), ("distortion_coefficients", COEFFICIENT_NAMES)):
+        if whole in values:
+            others |= {name: values.pop(name) for name in parts if name in values}
     if "image_size" in values and {"image_width", "image_height"} <= values.keys():
         size = values.pop("image_size")
         if not _is_equal(size, [values["image_width"], values["image_height"]]):
             others |= {key: value for key, value in items if value is size}
     has_distortion = "distortion_coefficients" in values
-    unread = dict(sorted(_list_unread(others, has_distortion), key=lambda item: item[0]))
+    is_complete = has_distortion or "k1" in values
+    unread = dict(sorted(_list_unread(others, is_complete), key=lambda item: item[0]))
     distortion = [key for key, value in unread.items() if not has_distortion and _is_distortion(key, value)]
     return Entries(values, list(unread), distortion)
 
@@ -86,6 +98,11 @@ def read_numbers(entries: Mapping[str, Any], name: str, *counts: int) -> np.ndar
 def normalize_name(name: object) -> str:
     """Convert a key or the name of a model to lowercase letters and digits."""
     return re.sub("[^a-z0-9]", "", str(name).lower())
+
+
+def find_entry_name(key: str) -> str | None:
+    """Return the entry of `SPELLINGS` that a key may stand for."""
+    return next((name for name, keys in SPELLINGS.items() if re.fullmatch(keys, normalize_name(key))), None)
 
 
 def _to_numbers(value: Any) -> np.ndarray | None:
@@ -113,7 +130,7 @@ def _is_section(value: Any) -> bool:
 
 def _standard_name(key: str, value: Any) -> str | None:
     """Return the name of an entry, unless its value shows that the key has another meaning in this file."""
-    name = next((name for name, keys in SPELLINGS.items() if re.fullmatch(keys, normalize_name(key))), None)
+    name = find_entry_name(key)
     match name:
         case "camera_matrix" | "distortion_coefficients":
             is_usable = key == name or (isinstance(value, list | dict) and not _is_section(value))
@@ -125,6 +142,8 @@ def _standard_name(key: str, value: Any) -> str | None:
             is_usable = isinstance(value, dict) and "x_offset" in value
         case "camera_model" | "fisheye_model":
             is_usable = not isinstance(value, dict)
+        case _ if name in MATRIX_NAMES + COEFFICIENT_NAMES or len(key) == 1:  # K1, P1 and H may be matrices.
+            is_usable = _count_numbers(value) == 1
         case _:
             is_usable = True
     return name if is_usable else None
@@ -132,7 +151,7 @@ def _standard_name(key: str, value: Any) -> str | None:
 
 def _find_cameras(section: Mapping[str, Any], parents: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
     """Yield the keys that lead to each section with a camera matrix."""
-    if any(_standard_name(key, value) == "camera_matrix" for key, value in section.items()):
+    if any(_standard_name(key, value) in ("camera_matrix", "fx") for key, value in section.items()):
         yield parents
     elif len(parents) < MAX_NESTING:
         for key, value in section.items():
@@ -150,7 +169,11 @@ def _unwrap_camera(document: Mapping[str, Any]) -> list[tuple[str, Any]]:
     for parent in cameras[0] if cameras else ():
         outer += [(key, value) for key, value in document.items() if key != parent]
         document = document[parent]
-    return [*document.items(), *outer]
+    items = []
+    for key, value in (*document.items(), *outer):
+        is_group = _is_section(value) and {"k1", "k2"} <= value.keys()
+        items += value.items() if is_group else [(key, value)]
+    return items
 
 
 def _is_distortion(key: str, value: Any) -> bool:

@@ -9,7 +9,13 @@ from typing import Any, get_args
 import numpy as np
 import yaml
 
-from semraft.drive.optics.camera_entries import find_entries, normalize_name, read_numbers
+from semraft.drive.optics.camera_entries import (
+    COEFFICIENT_NAMES,
+    MATRIX_NAMES,
+    find_entries,
+    normalize_name,
+    read_numbers,
+)
 from semraft.drive.optics.camera_syntax import (
     parse_document,
     read_text,
@@ -63,11 +69,11 @@ MIN_RADIUS_FRAC = 0.6
 """The distortion must be valid up to this fraction of the way from the center to the frame's side."""
 
 
-def read_camera(path: Path) -> Camera:
+def read_camera(path: Path, fisheye: bool = False) -> Camera:
     """Read a camera file. Its values count as stated, unless semraft wrote them and they are unchanged.
 
     The camera describes raw frames, after any cropping that the file states. A `SemraftWarning` reports each
-    part of the file that may matter but is not used.
+    part of the file that may matter but is not used. `fisheye` gives the model, if the file names none.
 
     Raises:
         ValueError: The file is missing, malformed, ambiguous or in an unsupported format.
@@ -75,18 +81,19 @@ def read_camera(path: Path) -> Camera:
     if not path.is_file():
         raise ValueError(f"{path}: no such camera file")
     try:
-        return _parse_camera(read_text(path), path)
+        return _parse_camera(read_text(path), path, fisheye)
     except ValueError as error:
         raise ValueError(
-            f"{path}: {error}. A camera file is ROS's YAML or INI, OpenCV's YAML, JSON or XML, or Kalibr's "
-            f"YAML. For a lens without distortion, {option('intrinsics')} needs no file"
+            f"{path}: {getattr(error, 'reason', error)}. A camera file is ROS's YAML or INI, OpenCV's YAML, "
+            "JSON, XML or .npz, or Kalibr's YAML. For a lens without distortion, "
+            f"{option('intrinsics')} needs no file"
         ) from None
 
 
-def _parse_camera(text: str, path: Path) -> Camera:
+def _parse_camera(text: str, path: Path, fisheye: bool) -> Camera:
     text, height = _extract_height(text)
     entries, unread, unread_distortion = find_entries(parse_document(text))
-    if "camera_matrix" not in entries:
+    if "camera_matrix" not in entries and "fx" not in entries:
         reject_unsupported_format(text)
         unread_note = f", and these keys are not read: {', '.join(unread)}" if unread else ""
         raise ValueError(f"camera_matrix is missing{unread_note}")
@@ -98,14 +105,14 @@ def _parse_camera(text: str, path: Path) -> Camera:
     if height is not None:
         entries["camera_height_m"] = height
         unread = [key for key in unread if not _HEIGHT_LINE.match(f"{key.rpartition('.')[2]}: 1")]
-    camera = _with_certainties(_to_camera(entries), entries.get("semraft"), path)
+    camera = _with_certainties(_to_camera(entries, fisheye), entries.get("semraft"), path)
     if unread:
         warn(
             f"{path}: these keys are not read: {', '.join(unread)}. If they describe these frames, state "
             "their values as camera_matrix, distortion_coefficients, image_width, image_height and "
             "camera_height_m"
         )
-        if "distortion_coefficients" not in entries:
+        if entries.keys().isdisjoint(("distortion_coefficients", "k1")):
             camera = replace(camera, distortion_certainty=ASSUMED_DISTORTION)
 
     # The check precedes the cropping, because a region of interest can lie anywhere on the sensor.
@@ -168,8 +175,14 @@ def _apply_binning(camera: Camera, binning: list[float]) -> Camera:
 
 
 def _read_matrix(entries: Mapping[str, Any]) -> np.ndarray:
-    values = read_numbers(entries, "camera_matrix", 9, 4)
-    if len(values) == 4:  # Kalibr
+    if "camera_matrix" in entries:
+        values = read_numbers(entries, "camera_matrix", 9, 4)
+    else:
+        if entries.keys().isdisjoint(("cx", "cy")) and (size := _read_size(entries)):
+            warn("the camera file has no cx and cy, so the principal point is taken to be the center")
+            entries = {**entries, "cx": (size[1] - 1) / 2, "cy": (size[0] - 1) / 2}
+        values = np.concatenate([read_numbers(entries, name, 1) for name in MATRIX_NAMES])
+    if len(values) == 4:
         fx, fy, cx, cy = values
         values = np.array([fx, 0, cx, 0, fy, cy, 0, 0, 1])
     matrix = values.reshape(3, 3)
@@ -178,8 +191,8 @@ def _read_matrix(entries: Mapping[str, Any]) -> np.ndarray:
     return matrix
 
 
-def _to_camera(entries: Mapping[str, Any]) -> Camera:
-    model, distortion = _read_distortion(entries)
+def _to_camera(entries: Mapping[str, Any], fisheye: bool) -> Camera:
+    model, distortion = _read_distortion(entries, fisheye)
     intrinsics = _read_matrix(entries)
     camera = Camera(size=_read_size(entries), intrinsics=intrinsics, model=model, distortion=distortion)
     if camera.radial_curve()[1][-1] < MIN_RADIUS_FRAC * intrinsics[0, 2] / intrinsics[0, 0]:
@@ -223,16 +236,32 @@ def _read_model(entries: Mapping[str, Any]) -> LensModel | None:
     return model
 
 
-def _read_distortion(entries: Mapping[str, Any]) -> tuple[LensModel, tuple[float, ...]]:
+def _join_coefficients(entries: Mapping[str, Any], is_fisheye: bool) -> np.ndarray:
+    """Return the coefficients that have keys of their own, in OpenCV's order."""
+    named = {name: read_numbers(entries, name, 1)[0] for name in COEFFICIENT_NAMES if name in entries}
+    order = ("k1", "k2", "k3", "k4", "k5", "k6", "p1", "p2") if is_fisheye else COEFFICIENT_NAMES
+    values = np.array([named.get(name, 0.0) for name in order])
+    return values if values[5:].any() else values[:5]
+
+
+def _read_distortion(entries: Mapping[str, Any], fisheye: bool) -> tuple[LensModel, tuple[float, ...]]:
     name = "distortion_coefficients"
-    values = read_numbers(entries, name) if name in entries else np.zeros(0)
     model = _read_model(entries)
+    if name in entries:
+        values = read_numbers(entries, name)
+        if model is None and fisheye and len(values) in (0, 4):
+            model = "equidistant"
+    else:
+        has_tangential = "p1" in entries or "p2" in entries
+        if model is None and not has_tangential and (fisheye or "k4" in entries):
+            model = "equidistant"
+        values = _join_coefficients(entries, model == "equidistant")
     if model is None:
         model = "plumb_bob" if len(values) <= 5 else "rational_polynomial"
         if len(values) == 4 and values.any():
             raise ValueError(
-                "four coefficients fit two models: add `distortion_model: equidistant` if they come from "
-                "cv2.fisheye, or `distortion_model: plumb_bob` if they are k1, k2, p1 and p2"
+                f"four coefficients fit two values of distortion_model: pass {option('fisheye')} if they "
+                "come from cv2.fisheye, or append a fifth coefficient of 0 if they are k1, k2, p1 and p2"
             )
     counts = COEFFICIENTS[model]
     if not values[max(counts) :].any():  # Some tools pad the coefficients with zeros.

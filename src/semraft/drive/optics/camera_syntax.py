@@ -1,4 +1,4 @@
-"""Parse a camera file in YAML, JSON, OpenCV's XML or ROS's INI into nested dicts, lists and strings."""
+"""Parse a camera file in YAML, JSON, OpenCV's XML, ROS's INI or NumPy's .npz into dicts and lists."""
 
 import json
 import re
@@ -11,13 +11,17 @@ from xml.etree import ElementTree
 
 import yaml
 
+from semraft.drive.optics.camera_entries import find_entry_name
+from semraft.storage.npz import ANY_SHAPE, npz_keys, read_npz
+from semraft.storage.records import DamagedFile
 from semraft.storage.spreadsheet import decode_text
 
 MAX_BYTES = 10_000_000
 MAX_VALUES_PER_CHARACTER = 10
 """YAML's aliases may repeat values up to this number for each character of the text."""
+MAX_ARRAY_SIZE = 100
+"""A larger array holds points or maps, and is no entry of a camera."""
 BINARY_FORMATS = {
-    rb"PK\x03\x04": "a ZIP archive or NumPy's .npz",
     rb"\x93NUMPY": "NumPy's .npy",
     rb"\x80[\x02-\x05]": "a Python pickle",
     rb"MATLAB \d": "MATLAB's .mat",
@@ -37,17 +41,34 @@ TEXT_FORMATS = {
 
 
 def read_text(path: Path) -> str:
-    """Read a camera file in any common encoding, or raise a ValueError that names its binary format."""
+    """Read a camera file as text, or raise a ValueError that names its binary format."""
     if path.stat().st_size > MAX_BYTES:
         raise ValueError("the file is too large")
     content = path.read_bytes()
+    if content.startswith(b"PK\x03\x04"):
+        return json.dumps(_read_arrays(path), default=str)
     for pattern, name in BINARY_FORMATS.items():
         if re.match(pattern, content):
             raise _unsupported(name)
     try:
         return decode_text(content)
-    except ValueError:
-        raise ValueError("the file is not text") from None
+    except ValueError as error:
+        raise ValueError(f"the file {error}") from None
+
+
+def _read_arrays(path: Path) -> dict[str, Any]:
+    """Return the small arrays of a .npz file as lists. A pickled array is never loaded."""
+    arrays: dict[str, Any] = {}
+    for name in npz_keys(path):
+        try:
+            array = read_npz(path, {name: ("", ANY_SHAPE)})[name]
+        except DamagedFile:
+            if find_entry_name(name):
+                raise ValueError(f"{name} is pickled or corrupt: save it as an array of numbers") from None
+        else:
+            if array.size <= MAX_ARRAY_SIZE:
+                arrays[name] = array.tolist()
+    return arrays
 
 
 def reject_unsupported_format(text: str) -> None:

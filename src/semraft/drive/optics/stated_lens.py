@@ -41,7 +41,7 @@ class StatedLens:
         cls, camera: object, intrinsics: object, field_of_view: float | None, fisheye: bool
     ) -> "StatedLens":
         """Read and check the arguments of a public function."""
-        lens = cls(to_camera(camera), to_matrix(intrinsics), field_of_view, fisheye)
+        lens = cls(to_camera(camera, fisheye), to_matrix(intrinsics), field_of_view, fisheye)
         lens.check()
         return lens
 
@@ -63,9 +63,14 @@ class StatedLens:
     def check(self) -> None:
         """Raise a ValueError if the angle has another unit, or if two options contradict each other."""
         require_range("field_of_view", self.field_of_view, FIELD_OF_VIEW_RANGE_DEG, "degrees")
-        rivals = self.focal_options if self.camera is None else self.options
+        rivals = self.focal_options
         if len(rivals) > 1:
             raise ValueError(f"{option(rivals[0])} and {option(rivals[1])} both describe the lens: omit one")
+        if self.fisheye and self.camera is not None and self.camera.model != "equidistant":
+            raise ValueError(
+                f"{option('camera')} has the distortion of an ordinary lens ({self.camera.model}): omit "
+                f"{option('fisheye')}, or pass the four coefficients of cv2.fisheye"
+            )
 
     def for_frames(self, shape: FrameShape, may_be_cropped: bool = False) -> Camera:
         """Return the camera for frames of a shape. What is not stated is assumed.
@@ -117,7 +122,7 @@ def _from_file(stated: Camera, shape: FrameShape) -> Camera:
     return camera
 
 
-def to_camera(camera: object) -> Camera | None:
+def to_camera(camera: object, fisheye: bool = False) -> Camera | None:
     """Check a camera, or read it from its file."""
     if camera is None:
         return None
@@ -127,7 +132,7 @@ def to_camera(camera: object) -> Camera | None:
         raise ValueError(
             "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
         )
-    return read_camera(user_path(camera))
+    return read_camera(user_path(camera), fisheye)
 
 
 def _checked_camera(camera: Camera) -> Camera:

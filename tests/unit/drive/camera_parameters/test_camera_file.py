@@ -54,7 +54,7 @@ def test_the_files_of_ros_and_opencv_give_the_same_camera(tmp_path, text, encodi
         ("image_width: 640", "image_width: 0", "size"),
         ("camera_name: front", "camera_height_m: 135", "camera_height_m"),
         ("  rows: 3", "\trows: 3", "line 5"),
-        (ROS, "\x03\x04\0\0\0", "not text. A camera"),
+        (ROS, "\x03\x04\0\0\0", "not text in UTF-8"),
         (ROS, "- 1", "camera_matrix is missing"),
     ],
 )

@@ -11,6 +11,7 @@ import yaml
 
 from semraft import SemraftWarning
 from semraft.drive.optics.camera_file import read_camera
+from semraft.drive.optics.stated_lens import StatedLens
 from tests.unit.drive.camera_parameters.camera_files import DISTORTION, ROS, K, camera_for, read
 
 pytestmark = pytest.mark.filterwarnings("error::semraft.SemraftWarning")
@@ -125,7 +126,7 @@ def test_what_is_ignored_or_contradictory_gets_one_warning(tmp_path, text, named
     assert len(caught) == 1
 
 
-@pytest.mark.parametrize("line", ["k1: -0.3", "distorsion: [-0.3, 0.1]", "lens: [-0.3, 0.1, 0, 0, 0]"])
+@pytest.mark.parametrize("line", ["kc: -0.3", "distorsion: [-0.3, 0.1]", "lens: [-0.3, 0.1, 0, 0, 0]"])
 def test_an_unread_distortion_is_refused(tmp_path, line):
     with pytest.raises(ValueError, match=f"{line.partition(':')[0]} .* distortion_coefficients"):
         read(tmp_path, opencv(K=K) + line)
@@ -141,14 +142,17 @@ def test_frames_that_were_cropped_on_one_side_need_their_size(tmp_path):
 ALIASES = "a0: &a0 [1, 1, 1, 1]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
 
 
-def saved_by_numpy():
+def saved_by_numpy(**arrays):
     buffer = io.BytesIO()
-    np.savez(buffer, mtx=K)
+    np.savez(buffer, **arrays)
     return buffer.getvalue()
 
 
 REJECTED = {
-    "npz": saved_by_numpy(),
+    "D is pickled": saved_by_numpy(K=K, D=D.astype(object)),
+    "camera_matrix is missing": saved_by_numpy(calibration={"mtx": K}),
+    "arrays can't be read": saved_by_numpy(mtx=K)[:-30],
+    "cx is missing": b'{"fx": 500, "fy": 510}',
     "pickle": pickle.dumps({"mtx": K}),
     "COLMAP": b"1 PINHOLE 640 360 500 510 322 178",
     "KITTI": b"P0: 7.2e+02 0 6.0e+02 0",
@@ -157,7 +161,7 @@ REJECTED = {
     "XML is malformed": FILES["xml"][:-30].encode(),
     "omni": KALIBR.replace("pinhole", "omni").encode(),
     "cam0, cam1": (KALIBR + KALIBR.replace("cam0", "cam1")).encode(),
-    "distortion_model: equidistant": opencv(K=K, D=D[:, :4]).encode(),
+    "pass fisheye .* fifth coefficient": opencv(K=K, D=D[:, :4]).encode(),
     "contradicts": KALIBR.replace("pinhole", "fisheye").encode(),
     "roi .* 640x360": message(roi=roi(100, 0, 640, 360)).encode(),
     "principal point": message(320, 180).encode(),
@@ -173,3 +177,62 @@ def test_an_unsupported_file_is_rejected_by_name(tmp_path, named):
     (tmp_path / "camera").write_bytes(REJECTED[named])
     with pytest.raises(ValueError, match=f"camera: .*{named}"):
         read_camera(tmp_path / "camera")
+
+
+class Trap:
+    def __reduce__(self):
+        return pytest.fail, ("a pickle was loaded",)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("names", ["mtx dist", "camera_matrix dist_coeffs", "cameraMatrix distCoeffs", "K D"])
+def test_the_arrays_of_numpy_are_read_and_no_pickle_is_loaded(tmp_path, names):
+    arrays = dict(zip(names.split(), (K, D), strict=True))
+    others = {"ret": 0.3, "rvecs": np.array([Trap()]), "tvecs": np.ones((14, 3, 1)), "image_size": (640, 360)}
+    np.savez_compressed(tmp_path / "lens.npz", **arrays, **others)
+    camera = read_camera(tmp_path / "lens.npz")
+    np.testing.assert_array_equal(camera.intrinsics, K)
+    assert (camera.size, camera.model, camera.distortion) == ((360, 640), "plumb_bob", DISTORTION)
+
+
+PINHOLE = {"fx": 500, "fy": 510, "cx": 322, "cy": 178}
+NAMED = {"k1": -0.3, "k2": 0.1, "p1": 1e-05, "p2": -0.002}
+BENT = (-0.02, 0.003, 0.001, 0.0005)
+NAMED_FISHEYE = dict(zip(("k1", "k2", "k3", "k4"), BENT, strict=True))
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(
+    ("entries", "model", "distortion"),
+    [
+        (PINHOLE, "plumb_bob", (0,) * 5),
+        (PINHOLE | NAMED | {"width": 640, "height": 360}, "plumb_bob", DISTORTION),
+        (PINHOLE | {"k1": -0.3, "k2": 0.1, "k3": 0.01}, "plumb_bob", (-0.3, 0.1, 0, 0, 0.01)),
+        ({"intrinsics": PINHOLE, "distortion": NAMED}, "plumb_bob", DISTORTION),
+        ({"intrinsic": {"fx": 500, "fy": 510, "u0": 322, "v0": 178}}, "plumb_bob", (0,) * 5),
+        ({"fx": 500, "fy": 510, "ppx": 322, "ppy": 178, "coeffs": DISTORTION}, "plumb_bob", DISTORTION),
+        (PINHOLE | NAMED_FISHEYE, "equidistant", BENT),
+        (PINHOLE | NAMED_FISHEYE | {"p1": 0, "p2": 0, "camera_model": "OPENCV_FISHEYE"}, "equidistant", BENT),
+    ],
+)
+def test_values_with_keys_of_their_own(tmp_path, entries, model, distortion):
+    camera = read(tmp_path, json.dumps(entries))
+    np.testing.assert_array_equal(camera.intrinsics, K)
+    assert (camera.model, camera.distortion) == (model, distortion)
+
+
+def test_a_missing_principal_point_is_the_center(tmp_path):
+    with pytest.warns(SemraftWarning, match="center"):
+        camera = read(tmp_path, json.dumps({"fl_x": 500, "fl_y": 510, "w": 640, "h": 360}))
+    assert camera.intrinsics[:2, 2].tolist() == [319.5, 179.5]
+
+
+@pytest.mark.parametrize("extra", [{}, {"distortion_model": "equidistant"}])
+def test_fisheye_settles_four_coefficients(tmp_path, extra):
+    path = tmp_path / "lens.json"
+    path.write_text(json.dumps({"DIM": [640, 360], "K": K.tolist(), "D": BENT} | extra), "utf-8")
+    camera = StatedLens.of(path, None, None, fisheye=True).camera
+    assert (camera.model, camera.distortion) == ("equidistant", BENT)
+    path.write_text(json.dumps({"K": K.tolist(), "D": DISTORTION}), "utf-8")
+    with pytest.raises(ValueError, match="omit fisheye"):
+        StatedLens.of(path, None, None, fisheye=True)
