@@ -64,6 +64,7 @@ def evaluate(
     per_sample: PathName = "",
     classes: ScoredClasses = "auto",
     car_shape: bool = True,
+    overwrite: bool = False,
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -108,6 +109,7 @@ def evaluate(
         classes: The classes on which a decoder is scored. "auto" matches its classes with the dataset's
             classes, and "common" converts both to the twelve common classes.
         car_shape: Give each near car among the objects the flow of a car's shape.
+        overwrite: Replace the two files, even if you have changed them or they hold other scores.
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
@@ -140,8 +142,8 @@ def evaluate(
         named = _name_methods(model)
         inputs = [method if isinstance(method, str) else f"module {name}" for name, method in named.items()]
         scored = f"{dataset} {split}" if isinstance(dataset, str) else f"{dataset.name} {dataset.split}"
-        inputs += [str(optional_path(flow) or ""), scored]
-        files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs)
+        inputs += [str(optional_path(flow) or ""), scored, expand_home(root or "")]
+        files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs, overwrite)
         methods, runs = expand_folders(named)
         results = evaluate_command.score(
             methods,

@@ -18,7 +18,7 @@ from semraft.cli.camera_options import (
     Track,
 )
 from semraft.cli.frame_options import FrameRange, ObjectFlags, object_options, video_cut
-from semraft.cli.options import Device, LabelTable
+from semraft.cli.options import Device, LabelTable, Overwrite
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
@@ -42,6 +42,7 @@ def calibrate(
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
     device: Device = "auto",
+    overwrite: Overwrite = False,
 ) -> None:
     """Measure a camera on its own drives, and write a file for --camera.
 
@@ -73,5 +74,6 @@ def calibrate(
         track=track,
         object_options=object_options(objects, reading, label_table, model, mask_model),
         device=device,
+        overwrite=overwrite,
     )
     print(*calibrated_camera.describe(), f"camera: {out}", sep="\n")

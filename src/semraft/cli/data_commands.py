@@ -11,12 +11,14 @@ from typing import Annotated, Literal
 import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
-from semraft.cli.options import DatasetName, Json, LabelTable
+from semraft.cli.options import DatasetName, Json, LabelTable, Overwrite
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split
 from semraft.config.ranges import require
-from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.storage.atomic import trial_folder, write_text
+from semraft.storage.output_file import OutputFile
+from semraft.storage.output_inputs import Sources
+from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import STANDARD_OUTPUT
 from semraft.system.notices import warn
 
@@ -97,6 +99,7 @@ def check(
     label_table: LabelTable = None,
     json: Json = False,
     list_bad: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
+    overwrite: Overwrite = False,
 ) -> int:
     """Check a dataset for missing and corrupt files, and test whether flow and labels fit the images.
 
@@ -113,7 +116,7 @@ def check(
     from semraft.data.checks.check import as_text, check_dataset
     from semraft.data.checks.own_splits import check_splits
     from semraft.data.input_files import input_files
-    from semraft.runs.outputs.opened_files import recording_opened_files
+    from semraft.storage.opened_files import recording_opened_files
     from semraft.system.progress_bar import ProgressBar
 
     where = Path(root) if root else None
@@ -122,10 +125,14 @@ def check(
             dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True
         )
     prints_ids = list_bad == STANDARD_OUTPUT
+    output = None
     if list_bad and not prints_ids:
-        all_ids = [pair.id for pair in flow_dataset.pairs] + [bad.pair_id for bad in flow_dataset.problems]
-        inputs = *input_files(flow_dataset), *opened
-        require_writable(Path(list_bad), "list", *inputs, argument="list_bad", known_lines=all_ids)
+        sources = Sources.of([f"{dataset} {split}", root], Path(list_bad))
+        output = OutputFile(Path(list_bad), "list", overwrite, sources, argument="list_bad")
+        all_ids = {pair.id for pair in flow_dataset.pairs} | {bad.pair_id for bad in flow_dataset.problems}
+        # Release 0.20.0 did not record its lists. Only the result shows whether this is one of them.
+        may_be_same = all_ids.issuperset(_read_list(output.path).splitlines())
+        output._replace(overwrite=overwrite or may_be_same).check(*input_files(flow_dataset), *opened)
     report = check_dataset(
         flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(ProgressBar, unit="pair")
     )
@@ -136,9 +143,14 @@ def check(
     ids = "".join(f"{name}\n" for name in report.bad_ids)
     if prints_ids:
         print(ids, end="")
-    elif list_bad:
-        write_text(list_bad, ids)
+    elif output is not None:
+        with output._replace(overwrite=overwrite or _read_list(output.path) == ids).writing():
+            write_text(list_bad, ids)
     return 0 if report.sound else 1
+
+
+def _read_list(path: Path) -> str:
+    return path.read_text("utf-8", errors="replace") if path.is_file() else ""
 
 
 def describe(

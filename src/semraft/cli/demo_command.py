@@ -10,8 +10,8 @@ from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_
 from semraft.cli.demo_helper import working_ahead
 from semraft.cli.options import Device, run_config
 from semraft.config import RunConfig, changed
-from semraft.runs.outputs.checks import require_output_folder, require_unused
 from semraft.runs.study_layout import INITIAL, JOBS, RUNS, START, STUDY
+from semraft.storage.output_places import require_output_folder, require_unused
 from semraft.storage.records import read_json
 from semraft.studies.folder import started_variants
 from semraft.system.engine.bytecode import keeping_bytecode

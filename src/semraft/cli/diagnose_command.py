@@ -10,9 +10,9 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.options import Json
-from semraft.runs.outputs.checks import require_writable, require_writable_folder
-from semraft.runs.outputs.sources import claim_output
+from semraft.cli.options import Json, Overwrite
+from semraft.storage.output_file import OutputFile, open_output
+from semraft.storage.output_places import require_writable_folder
 from semraft.storage.paths import expand_home
 from semraft.system.notices import warn
 
@@ -29,6 +29,7 @@ def diagnose(
     json: Json = False,
     checks: bool = False,
     images: Annotated[tuple[Path, Path] | None, tyro.conf.arg(metavar="FIRST SECOND")] = None,
+    overwrite: Overwrite = False,
 ) -> int:
     """Report whether a run is healthy. If it is not, show the likely cause and a command that tests it.
 
@@ -47,7 +48,7 @@ def diagnose(
     if not paths:
         raise ValueError("pass the folder of a run, or one or more checkpoints")
     if out is not None:
-        require_writable(out, "report")
+        OutputFile(out, "report", overwrite).check()
     targets = find_targets(paths)
     only = Path(expand_home(paths[0])) if len(paths) == 1 else None
     if images is not None and only is None:  # Frames ask for the last checkpoint of each run that is named.
@@ -59,14 +60,14 @@ def diagnose(
     if not targets.runs and (against or out or checks):
         raise ValueError("--against, --out and --checks need the folder of a run: remove them")
     if only is not None and targets.runs == [only]:
-        _print_run(only, against, out, json, checks)
+        _print_run(only, against, out, json, checks, overwrite)
         return 0
     if out is not None:
         named = f"{only} is a folder of runs" if only else "there are several paths"
         raise ValueError(f"--out writes a single page, but {named}: pass a single run")
     output = _Output(unreadable=dict(targets.missing))
     if targets.runs:
-        _add_runs(output, only, targets.runs, against, checks)
+        _add_runs(output, only, targets.runs, against, checks, overwrite)
     if targets.checkpoints:
         _add_checkpoints(output, targets, images)
     output.show(json)
@@ -91,10 +92,12 @@ class _Output:
             print("\n\n".join(self.blocks))
 
 
-def _print_run(run: Path, against: Path | None, out: Path | None, json: bool, checks: bool) -> None:
+def _print_run(
+    run: Path, against: Path | None, out: Path | None, json: bool, checks: bool, overwrite: bool
+) -> None:
     from semraft.results.report.diagnosis_section import as_text
 
-    diagnosis, page = _diagnose_one(run, against, out)
+    diagnosis, page = _diagnose_one(run, against, overwrite, out)
     if json:
         print(dumps(_as_json(diagnosis, page), indent=2))
     else:
@@ -104,7 +107,7 @@ def _print_run(run: Path, against: Path | None, out: Path | None, json: bool, ch
 
 
 def _diagnose_one(
-    run: Path, against: Path | None, out: Path | None = None
+    run: Path, against: Path | None, overwrite: bool, out: Path | None = None
 ) -> tuple["Diagnosis", Path | None]:
     """Diagnose a run, write its page, and return both. A read-only run gets a page only with `out`."""
     from semraft.results.diagnosis import diagnose
@@ -116,13 +119,18 @@ def _diagnose_one(
             require_writable_folder(run)
         except ValueError:
             return diagnosis, None
-    require_writable(page, "report")
-    write_page(diagnosis, page, claim_output(out, [run]) if out else ())
+    with open_output(page, "report", [run], overwrite).writing():
+        write_page(diagnosis, page)
     return diagnosis, page
 
 
 def _add_runs(
-    output: _Output, folder: Path | None, runs: list[Path], against: Path | None, checks: bool
+    output: _Output,
+    folder: Path | None,
+    runs: list[Path],
+    against: Path | None,
+    checks: bool,
+    overwrite: bool,
 ) -> None:
     """Diagnose several runs. A corrupt run is skipped."""
     from semraft.results.diagnosis.record import read_record
@@ -134,7 +142,7 @@ def _add_runs(
     results = []
     for run in runs:
         try:
-            results.append(_diagnose_one(run, against))
+            results.append(_diagnose_one(run, against, overwrite))
         except DamagedFile as error:
             output.unreadable[str(run)] = str(error)
     diagnoses = [diagnosis for diagnosis, _ in results]

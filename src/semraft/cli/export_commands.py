@@ -6,11 +6,20 @@ from typing import Annotated, Literal
 from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli.frame_options import CarShape, ObjectFlags, Objects, object_options
-from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, Weights
+from semraft.cli.options import (
+    Arch,
+    Device,
+    Finish,
+    Kernels,
+    LabelTable,
+    MaxSide,
+    NumUpdates,
+    Overwrite,
+    Weights,
+)
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.config.ranges import require
-from semraft.runs.outputs.checks import require_writable
-from semraft.runs.outputs.sources import claim_output
+from semraft.storage.output_file import OutputFile, open_output
 from semraft.system.notices import inform, warn
 
 MIX_FRAC = 0.7
@@ -25,6 +34,7 @@ def convert(
     mix_with: Annotated[str, arg(metavar="WEIGHTS")] = "",
     mix_frac: float = MIX_FRAC,
     drop_heads: FlagCreatePairsOff[bool] = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Convert weights to another layout or file format, and verify that the flow does not change.
 
@@ -46,14 +56,14 @@ def convert(
     if Path(source).suffix.lower() in FLOW_SUFFIXES:
         if mix_with or drop_heads or layout != "semraft":
             raise ValueError(f"{source} is a flow file: omit --layout, --mix-with and --drop-heads")
-        require_writable(out, "image", source)
+        output = open_output(out, "image", [source], overwrite, argument="")
         from semraft.export.flow_image import draw_flow_file
 
-        draw_flow_file(Path(source), out, claim_output(out, [source]))
+        with output.writing():
+            draw_flow_file(Path(source), out)
         print(f"image: {out}")
         return
-    require_writable(out, "weights", source, mix_with)
-    sources = claim_output(out, [source, mix_with])
+    output = open_output(out, "weights", [source, mix_with], overwrite, argument="")
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")
     from semraft.export.conversion import convert_weights, mix_weights, remove_heads
@@ -63,7 +73,8 @@ def convert(
     if drop_heads:
         remove_heads(*models)
     model = mix_weights(models[0], models[1], mix_frac) if mix_with else models[0]
-    difference_px, lost = convert_weights(model, out, layout, sources)
+    with output.writing():
+        difference_px, lost = convert_weights(model, out, layout)
     if lost:
         warn(lost)
     print(f"weights: {out} (flow on a synthetic pair differs by {difference_px:.1g} px)")
@@ -78,6 +89,7 @@ def export(
     heads: FlagCreatePairsOff[bool] = False,
     opset: Annotated[int | None, arg(metavar="N")] = None,
     size: Annotated[tuple[int, int] | None, arg(metavar="HEIGHT WIDTH")] = None,
+    overwrite: Overwrite = False,
 ) -> None:
     """Export a network as a graph that runs without semraft, and verify its outputs.
 
@@ -93,17 +105,15 @@ def export(
         opset: The version of ONNX's operator set. Default: 18.
         size: Fix the frame size in the graph. Default: any size.
     """
-    require_writable(out, "graph", checkpoint)
-    sources = claim_output(out, [checkpoint])
+    output = open_output(out, "graph", [checkpoint], overwrite, argument="")
     from semraft import inference
     from semraft.export.network_export import OPSET, choose_format, export_network
 
     kind = choose_format(out, format)
     model = inference.load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
-    difference_px = export_network(
-        model, out, kind, updates, heads=heads, opset=opset, size=size, sources=sources
-    )
+    with output.writing():
+        difference_px = export_network(model, out, kind, updates, heads=heads, opset=opset, size=size)
     compared = "not compared: onnxruntime is not installed"
     if difference_px is not None:
         compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"
@@ -135,6 +145,7 @@ def submit(
     reading: ObjectFlags = ObjectReading(),
     kernels: Kernels = "auto",
     car_shape: CarShape = True,
+    overwrite: Overwrite = False,
 ) -> None:
     """Predict the flow of a benchmark's test frames and write it in the format of its server.
 
@@ -157,7 +168,7 @@ def submit(
 
     options = object_options(objects, reading, label_table, model, mask_model)
     if out.suffix == ".zip":
-        require_writable(out, "submission")
+        OutputFile(out, "submission", overwrite).check()
     network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
     call = benchmark, network, root, out, num_updates, start, partial
@@ -169,6 +180,7 @@ def submit(
             object_options=options,
             max_side=max_side,
             car_shape=car_shape,
+            overwrite=overwrite,
         )
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):

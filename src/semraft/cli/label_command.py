@@ -6,7 +6,7 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Every, FrameRange, print_left_out, video_cut
-from semraft.cli.options import Device
+from semraft.cli.options import Device, Overwrite
 from semraft.config.label_models import (
     DETECTOR,
     MASK_MODEL,
@@ -16,7 +16,7 @@ from semraft.config.label_models import (
     ObjectClasses,
     ObjectOptions,
 )
-from semraft.runs.outputs.checks import require_output_folder
+from semraft.storage.output_places import require_output_folder
 
 
 def label(
@@ -31,6 +31,7 @@ def label(
     *,
     min_score: MinScore = None,
     object_classes: ObjectClasses = (),
+    overwrite: Overwrite = False,
 ) -> int:
     """Label the people and vehicles in images or a video with a pretrained model.
 
@@ -55,7 +56,7 @@ def label(
     options = ObjectOptions(
         model=model, mask_model=mask_model, min_score=min_score, object_classes=object_classes
     )
-    written = write_labels(labeler, footage, open_label_folder(out, inputs, footage, options))
+    written = write_labels(labeler, footage, open_label_folder(out, inputs, footage, options, overwrite))
     print_left_out(footage.left_out, [*footage.notices, labeler.notice])
     print(f"labels: {out} ({written} of {footage.count} frames, model-labelled by {labeler.description})")
     return 1 if footage.damaged or not written else 0

@@ -25,7 +25,7 @@ from semraft.cli.label_command import label
 from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
-from semraft.cli.options import Json, print_table
+from semraft.cli.options import Json, Overwrite, print_table
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
@@ -35,8 +35,7 @@ from semraft.cli.streams import accept_any_text
 from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.config import TermConfig
-from semraft.runs.outputs.checks import require_writable
-from semraft.runs.outputs.sources import claim_output
+from semraft.storage.output_file import open_output
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.lost_output import NO_READER, tolerating_lost_output
 from semraft.system.signals import TERMINATING_SIGNALS, free_signals, listen_for_stop
@@ -52,13 +51,13 @@ def report(
     without_pictures: Annotated[tuple[str, ...], tyro.conf.arg(metavar="SPLIT ...")] = (),
     metric: Annotated[str, tyro.conf.arg(metavar="NAME")] = "",
     step: int | None = None,
+    overwrite: Overwrite = False,
 ) -> None:
     """Compare runs and write a self-contained HTML report, or a table of their scores.
 
     Args:
         runs: Run directories, folders of runs, or one study. The first run's variant is the base.
-        out: The file to write: a page (.html), or a table (.csv, .md or .tex). Default: report.html,
-            which the next report replaces.
+        out: The file to write: a page (.html), or a table (.csv, .md or .tex). Default: report.html.
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
             still shown.
         metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.
@@ -69,11 +68,8 @@ def report(
     from semraft.results.report.report import write_report
 
     file = out or Path("report.html")
-    require_writable(file, "report")
-    sources = claim_output(file, runs)
-    # A page that the user has not named is not reserved for these runs.
-    kept = sources if out else ()
-    print(write_report(list(runs), file, without_pictures, metric or None, step, sources=kept))
+    with open_output(file, "report", runs, overwrite).writing():
+        print(write_report(list(runs), file, without_pictures, metric or None, step))
     print(f"report: {file.resolve()}")
 
 

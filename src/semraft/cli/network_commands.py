@@ -19,6 +19,7 @@ from semraft.cli.options import (
     LabelTable,
     MaxSide,
     NumUpdates,
+    Overwrite,
     PrecisionName,
     print_table,
 )
@@ -60,6 +61,7 @@ def evaluate(
     kernels: Kernels = "auto",
     classes: ScoredClasses = "auto",
     car_shape: CarShape = True,
+    overwrite: Overwrite = False,
 ) -> None:
     """Score checkpoints, studies, classical methods or existing flow files on a dataset.
 
@@ -106,7 +108,7 @@ def evaluate(
     options = object_options(objects, reading, label_table, model, mask_model)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     names = [spell_weights(name, BASELINES) for name in checkpoints]
-    files = ScoreFiles(json, per_sample, [*names, str(flow or ""), f"{dataset} {split}"])
+    files = ScoreFiles(json, per_sample, [*names, str(flow or ""), f"{dataset} {split}", root], overwrite)
     methods, runs = expand_folders({name: name for name in names})
     runtime.keep_freed_memory()
     with use_kernels(kernels):

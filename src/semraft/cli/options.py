@@ -5,7 +5,7 @@ from json import dumps
 from typing import Annotated, Any, Literal
 
 import tyro
-from tyro.conf import arg
+from tyro.conf import FlagCreatePairsOff, arg
 
 from semraft.cli.metavars import plain_metavars
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
@@ -22,6 +22,10 @@ NAME_LISTS = (
 """The options of a run that take several names."""
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
+Overwrite = Annotated[
+    FlagCreatePairsOff[bool],
+    arg(help="Replace an existing output, even if you have changed it or it comes from another input."),
+]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.", metavar="NAME")]
 LabelTable = Annotated[
     IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")

@@ -42,6 +42,7 @@ from semraft.cli.options import (
     LabelTable,
     MaxSide,
     NumUpdates,
+    Overwrite,
     PrecisionName,
     Weights,
 )
@@ -105,6 +106,7 @@ def predict(
     chapters: FlagCreatePairsOff[bool] = False,
     workers: Annotated[int | None, arg(metavar="N")] = None,
     restart: FlagCreatePairsOff[bool] = False,
+    overwrite: Overwrite = False,
     objects: Objects = "",
     reading: ObjectFlags = ObjectReading(),
     label_table: LabelTable = None,
@@ -192,11 +194,12 @@ def predict(
             chapters=chapters,
             workers=workers,
             restart=restart,
+            overwrite=overwrite,
             jobs="auto" if jobs is None and not ray else jobs,
             ray=ray,
             device=device,
             compares=bool(against),
-            mask_file=mask,
+            read_files=tuple(filter(None, (mask, camera))),
             known_speed=known_speed,
         )
         network = choose_network(weights, arch, device)

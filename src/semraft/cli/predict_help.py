@@ -16,6 +16,7 @@ COMMON = {
         "overlay": "Write a video of the flow, and of the classes if the network has a decoder.",
         "formats": f"The files to write: {', '.join(FORMATS)}. Default: flo, kitti and color, with sheet for "
         "a single pair or pairs for a video.",
+        "overwrite": "Replace files that you have changed, or that come from another input.",
     },
     "network": {
         "weights": "A name from `semraft weights`, a file or a run folder. Default: the included weights.",
@@ -31,7 +32,6 @@ COMMON = {
         "frames": "The range of frames, counted from 0.",
         "every": "Use only every Nth frame.",
         "frames-per-s": "The frame rate, if the input does not state it.",
-        "restart": "Start again, and replace the results of another input.",
     },
     "objects": {
         "objects": "People and vehicles: files of masks or boxes, a pretrained detector, "
@@ -49,7 +49,7 @@ ADVANCED = {
     "output": ("overlay-scale",),
     "network": ("num-updates", "start", "precision", "arch"),
     "speed": ("workers", "jobs", "ray", "kernels"),
-    "video": ("track", "chapters", "independent", "average-classes"),
+    "video": ("restart", "track", "chapters", "independent", "average-classes"),
     "objects": (
         *("object-classes", "min-score", "model", "mask-model", "detect-every"),
         *("objects-format", "objects-start", "objects-step", "label-table", "car-shape"),

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Annotated
 
 import tyro
-from tyro.conf import Positional
+from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
@@ -56,6 +56,8 @@ class RunOptions:
     """Print the setup, all scores and the statistics of each comparison instead of the short summary."""
     skip_loss_warmup: bool = False
     """Set `measure-after` and `ramp` of every loss term to 0, so that the terms act in a short trial."""
+    overwrite: FlagCreatePairsOff[bool] = False
+    """Replace a report that you have changed."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -114,6 +116,7 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
         first_seed=options.first_seed,
         extend=options.extend,
         details=options.details,
+        overwrite=options.overwrite,
     )
     return run_study(study, folder, execution)
 

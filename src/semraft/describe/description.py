@@ -19,9 +19,9 @@ from semraft.data.labels.converted import CONVERTED, record_masks, record_source
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
-from semraft.runs.outputs.checks import require_unused
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
+from semraft.storage.output_places import require_unused
 from semraft.storage.paths import relative_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.spreadsheet import format_csv

@@ -44,8 +44,8 @@ from semraft.inference.settings import Finish, NamedStart, Settings, require_one
 from semraft.labels.files.file_source import FileSource
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
-from semraft.runs.outputs.opened_files import recording_opened_files
 from semraft.sample import FlowDataset
+from semraft.storage.opened_files import recording_opened_files
 from semraft.storage.paths import expand_home
 from semraft.system.notices import option, warn
 

@@ -3,7 +3,6 @@
 import io
 import json
 import struct
-from collections.abc import Sequence
 from pathlib import Path
 
 import cv2
@@ -25,7 +24,6 @@ from semraft.models.training_history import HISTORY, history_of
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES
 from semraft.storage.atomic import trial_path, write_bytes
-from semraft.storage.seals import blank_seal, seal_archive, seal_bytes
 from semraft.system.notices import inform, option
 
 ENDINGS = (".pt", ".pth", ".safetensors")
@@ -85,13 +83,10 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     return model
 
 
-def convert_weights(
-    model: FlowNetwork, out: Path, layout: Layout, sources: Sequence[str] = ()
-) -> tuple[float, str]:
+def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[float, str]:
     """Write the weights of a network in a layout, then load the file again and compare the flow.
 
-    The extension of `out` selects the format: .pt or .pth for `torch.save`, or .safetensors. The file's
-    seal lists `sources`.
+    The extension of `out` selects the format: .pt or .pth for `torch.save`, or .safetensors.
 
     Returns:
         The largest difference in pixels between the two flows on a synthetic pair, and a message about the
@@ -130,12 +125,11 @@ def convert_weights(
         notes[HISTORY] = history
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else {}
-        metadata["comment"] = blank_seal("weights", *sources)
-        content = seal_bytes(_with_sorted_header(safetensors.torch.save(tensors, metadata=metadata)))
+        content = _with_sorted_header(safetensors.torch.save(tensors, metadata=metadata or None))
     else:
         packed = io.BytesIO()  # torch.save would hide a full disk behind an unrelated error.
         torch.save({**notes, "model": tensors} if layout == "semraft" else tensors, packed)
-        content = seal_archive(packed.getvalue(), "weights", *sources)
+        content = packed.getvalue()
     with trial_path(out) as trial:
         write_bytes(trial, content)
         reloaded = load(trial)

@@ -23,7 +23,6 @@ from semraft.models.network import FlowNetwork, copy_network
 from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
 from semraft.storage.atomic import trial_path, write_bytes
-from semraft.storage.seals import blank_seal, seal_archive, seal_bytes
 from semraft.system.extras import install_command
 from semraft.system.notices import inform, option, warn
 
@@ -96,7 +95,6 @@ def export_network(
     heads: bool = False,
     opset: int | None = None,
     size: tuple[int, int] | None = None,
-    sources: Sequence[str] = (),
 ) -> float | None:
     """Write a network as a graph with a fixed number of iterations, and compare the file with the network.
 
@@ -109,7 +107,6 @@ def export_network(
             (1, H, W, K), and `occlusion` of shape (1, H, W). SEA-RAFT adds its `uncertainty` (1, H, W).
         opset: The version of ONNX's operator set. Default: `OPSET`.
         size: The only height and width that the graph accepts. By default the size is dynamic.
-        sources: The digests of the inputs, for the file's seal.
 
     Returns:
         The largest difference in pixels from semraft's flow on a synthetic pair. A dynamic graph is compared
@@ -140,7 +137,7 @@ def export_network(
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))
         try:
-            write_graph(_trace(wrapped, size), trial, kind, wrapped.outputs, opset or OPSET, classes, sources)
+            write_graph(_trace(wrapped, size), trial, kind, wrapped.outputs, opset or OPSET, classes)
         except RuntimeError as error:
             remedy = "try the other format" if size else f"try a fixed frame size with {option('size')}"
             cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
@@ -232,7 +229,6 @@ def write_graph(
     outputs: Sequence[str] = ("flow",),
     opset: int = OPSET,
     classes: ClassList = (),
-    sources: Sequence[str] = (),
 ) -> None:
     """Write an exported program to a single file, without the stack traces that hold local paths.
 
@@ -246,7 +242,7 @@ def write_graph(
                     node.meta.pop("stack_trace", None)
         packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
         torch.export.save(program, packed, extra_files=notes)
-        write_bytes(out, seal_archive(packed.getvalue(), "graph", *sources))
+        write_bytes(out, packed.getvalue())
         return
     _require_onnx(opset)
     exported = torch.onnx.export(
@@ -262,8 +258,7 @@ def write_graph(
     for operation in exported.model.graph.all_nodes():
         operation.metadata_props.clear()
     exported.model.metadata_props.update(notes)
-    exported.model.doc_string = blank_seal("graph", *sources)
-    write_bytes(out, seal_bytes(exported.model_proto.SerializeToString()))
+    write_bytes(out, exported.model_proto.SerializeToString())
 
 
 def _floor_divide(size: Any, divisor: Any) -> Any:

@@ -32,17 +32,18 @@ from semraft.inference.api import predict
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
-from semraft.inference.identity.requests import network_entries, object_entries, other_request
+from semraft.inference.identity.requests import network_entries, object_entries
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
 from semraft.labels import InputFrames, ObjectOptions
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork
-from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.sample import Flow
 from semraft.storage.atomic import write_bytes
+from semraft.storage.output_file import OutputFile
+from semraft.storage.output_inputs import Sources
+from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import user_path
-from semraft.storage.seals import read_seal, seal_archive
 from semraft.system.files import remove_file, remove_folder
 from semraft.system.notices import inform, option, warn
 from semraft.system.progress_bar import ProgressBar
@@ -76,6 +77,7 @@ def write_submission(
     object_options: ObjectOptions = ObjectOptions(),
     max_side: int | None = None,
     car_shape: bool = True,
+    overwrite: bool = False,
 ) -> int:
     """Predict the flow of a benchmark's test frames, write the files, and return their number.
 
@@ -93,6 +95,7 @@ def write_submission(
         objects: "detect", "decoder", or the files of the objects. It implies the finish "rigid".
         max_side: The working resolution, as for `predict`.
         car_shape: Give each near car among the objects the flow of a car's shape.
+        overwrite: Replace another submission.
 
     Raises:
         ValueError: If the test set is incomplete, `out` is of the wrong kind or holds another submission,
@@ -104,7 +107,7 @@ def write_submission(
     out = user_path(out)
     benchmark = identify_benchmark(benchmark, root)
     is_kitti = benchmark in KITTI_PAIRS
-    folder = _check_output(benchmark, out)
+    folder = _check_output(benchmark, out, overwrite)
     wanted = _find_test_pairs(benchmark, root, partial)
     if num_updates is None and benchmark == "sintel" and not model.has_validation_updates:
         num_updates = SINTEL_UPDATES
@@ -130,8 +133,9 @@ def write_submission(
     }
     pairs = digest_pairs(wanted, followed)
     method = digest(request["benchmark"], request["weights"], request["version of the refinement"])
-    if out.is_file() and (seal := read_seal(out)) is not None and seal.sources != [method]:
-        raise other_request(out, "another benchmark, other weights or another version of the refinement")
+    archive = OutputFile(out, "submission", overwrite, Sources([method]))
+    if is_kitti:
+        archive.check(creates_folder=True)
     require_resumable(folder, request, pairs)
     is_recorded = False
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
@@ -170,7 +174,8 @@ def write_submission(
         source.finish()
     if is_kitti:
         files = [file for file, _, _ in wanted]
-        write_archive(out, folder, files, method)
+        with archive.writing():
+            write_archive(out, folder, files)
         _remove_archived(folder, files)
     return len(wanted)
 
@@ -200,7 +205,7 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
     return [entry for entry in wanted if entry.image1.is_file() and entry.image2.is_file()]
 
 
-def _check_output(benchmark: Benchmark, out: Path) -> Path:
+def _check_output(benchmark: Benchmark, out: Path, overwrite: bool) -> Path:
     """Check that a submission can be written, and return the folder of its flow files."""
     is_kitti = benchmark in KITTI_PAIRS
     if (out.suffix == ".zip") != is_kitti:
@@ -208,7 +213,7 @@ def _check_output(benchmark: Benchmark, out: Path) -> Path:
             f"{out}: a submission to {benchmark} must be {'a .zip file' if is_kitti else 'a folder'}"
         )
     if is_kitti:
-        require_writable(out, "submission", creates_folder=True)
+        OutputFile(out, "submission", overwrite).check(creates_folder=True)
     folder = out.with_suffix(".files") if is_kitti else out
     require_output_folder(folder)
     return folder
@@ -230,16 +235,13 @@ def _find_warm_starts(benchmark: Benchmark, model: FlowNetwork, wanted: Sequence
     return followed
 
 
-def write_archive(out: Path, folder: Path, files: Sequence[str], method: str) -> None:
-    """Write files of a folder to a .zip file without compression, because PNGs are already compressed.
-
-    `method` is the digest of what has made the files.
-    """
+def write_archive(out: Path, folder: Path, files: Sequence[str]) -> None:
+    """Write files of a folder to a .zip file without compression, because PNGs are already compressed."""
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w") as archive:
         for name in files:
             archive.write(folder / name, name)
-    write_bytes(out, seal_archive(packed.getvalue(), "submission", method))
+    write_bytes(out, packed.getvalue())
 
 
 def packing_command(benchmark: Benchmark, out: Path) -> str:

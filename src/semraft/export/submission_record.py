@@ -17,8 +17,8 @@ from semraft.inference.identity.requests import (
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.runs.outputs.checks import require_empty_folder
 from semraft.storage.atomic import write_text
+from semraft.storage.output_places import require_empty_folder
 from semraft.storage.records import DamagedFile, parse_json
 
 RECORD = ".semraft.json"

@@ -128,10 +128,15 @@ def open_shared(path: Path) -> Iterator[BinaryIO]:
 
 def append_to(file: BinaryIO, record: Mapping[str, Any]) -> None:
     """Do what `append_line` does with a file that is open without a buffer."""
-    line, end = f"{json.dumps(json_ready(record))}\n".encode(), file.seek(0, os.SEEK_END)
+    append_bytes(file, f"{json.dumps(json_ready(record))}\n".encode())
+
+
+def append_bytes(file: BinaryIO, content: bytes) -> None:
+    """Append all of some bytes to a file that is open without a buffer, or none if the write fails."""
+    end = file.seek(0, os.SEEK_END)
     try:
-        if (written := file.write(line) or 0) < len(line):
-            file.write(line[written:])  # After a short write on a full disk, this raises the error.
+        if (written := file.write(content) or 0) < len(content):
+            file.write(content[written:])  # After a short write on a full disk, this raises the error.
     except OSError:
         file.truncate(end)
         raise

@@ -1,7 +1,8 @@
-"""Fast checksums of the ground truth's files, which reveal an edit that keeps a file's size."""
+"""Fast checksums of the ground truth and of outputs, which reveal an edit that keeps a file's size."""
 
 import os
 import zlib
+from collections.abc import Iterator
 from pathlib import Path
 
 FRAME_ROLES = ("image1", "image2")
@@ -9,6 +10,7 @@ FRAME_ROLES = ("image1", "image2")
 BLOCK_BYTES = 2**18
 MAX_BLOCKS = 256
 """The number of blocks that are read of one file. They hold an uncompressed flow of 3840 x 2160 pixels."""
+TEXT_SUFFIXES = (".csv", ".tsv", ".txt", ".json", ".yaml", ".yml", ".md", ".tex", ".html", ".htm", ".svg")
 
 
 def file_checksum(path: Path) -> str:
@@ -24,3 +26,28 @@ def file_checksum(path: Path) -> str:
             file.seek(number * blocks // count * BLOCK_BYTES)
             checksum = zlib.crc32(file.read(BLOCK_BYTES), checksum)
     return f"{checksum:08x}"
+
+
+def content_checksum(path: Path) -> str:
+    """Compute the CRC-32 of all that `read_blocks` yields."""
+    checksum = 0
+    for block in read_blocks(path):
+        checksum = zlib.crc32(block, checksum)
+    return f"{checksum:08x}"
+
+
+def is_text(path: Path) -> bool:
+    """Return whether a file is named like text, which an editor, a spreadsheet or git may save again."""
+    return path.suffix.lower() in TEXT_SUFFIXES
+
+
+def read_blocks(path: Path) -> Iterator[bytes]:
+    """Yield the content of a file. Text loses its byte order mark, and its lines end as on Linux."""
+    if is_text(path):
+        with open(path, encoding="utf-8-sig", errors="surrogateescape") as text:
+            while characters := text.read(BLOCK_BYTES):
+                yield characters.encode(errors="surrogateescape")
+    else:
+        with open(path, "rb") as file:
+            while block := file.read(BLOCK_BYTES):
+                yield block

@@ -9,9 +9,11 @@ from typing import Any
 from semraft.config import load_config
 from semraft.results.analysis.study_file import read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results
-from semraft.runs.outputs.checks import describe_obstacle, require_unused
 from semraft.runs.study_layout import JOBS, RUNS, START, STUDY
 from semraft.storage.atomic import write_text
+from semraft.storage.output_file import OutputFile
+from semraft.storage.output_inputs import Sources
+from semraft.storage.output_places import require_unused
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
 from semraft.studies.study import OptionalReferences, Study, settings_of, with_seeds
@@ -93,6 +95,12 @@ def stored_extensions(folder: Path) -> list[int]:
     return list(read_study(folder).get("extensions", [])) if is_started else []
 
 
+def open_report(folder: Path, overwrite: bool) -> OutputFile:
+    """Return the page of a study as an output."""
+    page = folder / "report.html"
+    return OutputFile(page, "report", overwrite, Sources.of([folder], page))
+
+
 def require_same_study(folder: Path, study: Study) -> None:
     """Raise a ValueError if a study changes or lacks a variant or a seed that has a run in the folder."""
     started = started_runs(folder)
@@ -103,8 +111,6 @@ def require_same_study(folder: Path, study: Study) -> None:
             )
         return
     old = read_study(folder)  # This also refuses another program's file.
-    if obstacle := describe_obstacle(folder / "report.html", "report"):
-        raise ValueError(f"{folder / 'report.html'} {obstacle}: rename it or delete it")
     if not started:
         return
     require_same_protocol(folder, _compare_with_stored(folder, study), sum(stored_extensions(folder)))

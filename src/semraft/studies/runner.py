@@ -17,9 +17,9 @@ from semraft.config.loss_warmup import describe_untested_terms, without_loss_war
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
-from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.study_layout import JOBS, START, StudyInputs
-from semraft.studies.folder import record_started_runs, require_same_study, started_variants
+from semraft.storage.output_places import require_output_folder
+from semraft.studies.folder import open_report, record_started_runs, require_same_study, started_variants
 from semraft.studies.hardware import engine, require_hardware, require_valid_options, study_gpus
 from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
@@ -45,6 +45,7 @@ class Execution:
     first_seed: bool = False
     extend: int | None = None
     details: bool = False
+    overwrite: bool = False
 
 
 def run_study(
@@ -97,7 +98,7 @@ def run_study(
         for part in (first_seed_jobs, jobs) if execution.first_seed else (jobs,):
             failed = _run_with_extensions(part, extensions, run)
             record_started_runs(folder)
-            text = report(folder, study, execution.details)
+            text = report(folder, study, execution.details, execution.overwrite)
             # A start shows only the path of its report, so that the command prints one answer.
             print(text.rpartition("\n")[2] if is_start else text)
     _print_failures(failed, folder)
@@ -168,6 +169,7 @@ def _check_request(
 ) -> tuple[list[int], StudyInputs]:
     """Check a request before anything is trained, and return the steps of its extensions and its inputs."""
     require_same_study(folder, study)
+    open_report(folder, execution.overwrite).check(creates_folder=True)
     extensions = plan_extensions(study, folder, execution.extend)
     unfinished = [
         job
@@ -255,11 +257,12 @@ def _run_with_extensions(
     return failed
 
 
-def report(folder: Path, study: Study, details: bool = True) -> str:
+def report(folder: Path, study: Study, details: bool = True, overwrite: bool = False) -> str:
     """Write summary.json and report.html for the finished runs, and return the text to print."""
     page = folder.resolve() / "report.html"
     try:
-        text = write_report([folder], page, details=details)
+        with open_report(folder, overwrite).writing():
+            text = write_report([folder], page, details=details)
     except NothingToCompare as error:
         return f"no report yet on the study {study.name} in {error}"
     return f"{text}\nsummary: {page.with_name(SUMMARY)}\nreport: {page}"

@@ -102,3 +102,8 @@ def option(name: str, value: object = None) -> str:
         return flag if value is None else f"{flag} {value}"
     name = name.replace("-", "_")
     return name if value is None else f"{name}={(str(value) if isinstance(value, Path) else value)!r}"
+
+
+def switch(name: str) -> str:
+    """Spell an argument that is turned on: `--overwrite` for a command, and `overwrite=True` in Python."""
+    return flag_of(name) if is_command_line else f"{name}=True"

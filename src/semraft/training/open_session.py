@@ -28,11 +28,11 @@ from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.schema import CodeEdits, Environment, RunData, warnings_of
 from semraft.runs.study_layout import study_of
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
+from semraft.storage.output_places import require_output_folder
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
 from semraft.system.extras import install_command

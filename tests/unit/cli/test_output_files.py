@@ -12,7 +12,7 @@ import pytest
 
 from semraft.cli.main import main, run
 from semraft.data.synthetic.world import export
-from semraft.runs.outputs.checks import require_writable
+from semraft.storage.output_file import OutputFile
 from semraft.system.signals import TERMINATING_SIGNALS
 from tests.e2e.small_study import write_inputs
 
@@ -20,7 +20,7 @@ from tests.e2e.small_study import write_inputs
 def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
     (tmp_path / "old.json").touch()
     for name in ("new.json", "old.json"):
-        require_writable(tmp_path / name, "scores")
+        OutputFile(tmp_path / name, "scores").check()
     assert [path.name for path in tmp_path.iterdir()] == ["old.json"]
 
 
@@ -31,7 +31,7 @@ def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
 def test_a_file_that_can_not_be_written_is_refused(tmp_path: Path, name: str, says: str) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(ValueError, match=says):
-        require_writable(tmp_path / name, "scores")
+        OutputFile(tmp_path / name, "scores").check()
 
 
 COMMANDS = [
@@ -132,7 +132,7 @@ def test_a_terminated_command_removes_its_partial_output(
 def test_a_read_only_folder_leads_to_the_option(command, flag, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     refusal = PermissionError(errno.EACCES, "Permission denied")  # Permissions would not stop root.
-    monkeypatch.setattr("semraft.runs.outputs.checks.TemporaryFile", Mock(side_effect=refusal))
+    monkeypatch.setattr("semraft.storage.output_places.TemporaryFile", Mock(side_effect=refusal))
     assert run(command.split()) == 2
     assert capsys.readouterr().err.endswith(f"{flag}\n")
 
@@ -142,7 +142,7 @@ def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:
     for name in ("config.json", "metrics.jsonl", "checkpoints/best.pt"):
         (tmp_path / name).touch()
     with pytest.raises(ValueError, match=r"best\.pt is a checkpoint"):
-        require_writable(tmp_path / "checkpoints" / "best.pt", "weights")
+        OutputFile(tmp_path / "checkpoints" / "best.pt", "weights").check()
 
 
 @pytest.mark.extended
@@ -182,7 +182,7 @@ def test_no_command_replaces_a_file_of_the_user(command, content, tmp_path, monk
     name = {"predict": "a.avi", "calibrate": "a.yaml", "submit": "a.zip"}.get(command[0], "a.pth")
     Path(name).write_bytes(content)
     assert run([name if word == "OUT" else word for word in command]) == 2
-    assert f"{name} was not written by this command" in capsys.readouterr().err
+    assert f"{name} may be your own file" in capsys.readouterr().err
     assert Path(name).read_bytes() == content
 
 
@@ -217,13 +217,13 @@ def write_files(folder, contents):
 def test_only_the_records_in_a_folder_of_semraft_are_protected(record, protected, own, tmp_path):
     write_files(tmp_path, dict.fromkeys([*record, *protected, *own], ""))
     for name in (*record, *protected):
-        require_writable(tmp_path / name, "scores")
+        OutputFile(tmp_path / name, "scores").check()
     write_files(tmp_path, record)
     for name in own:
-        require_writable(tmp_path / name, "scores")
+        OutputFile(tmp_path / name, "scores").check()
     for name in (*record, *protected):
-        with pytest.raises(ValueError, match="choose another output name"):
-            require_writable(tmp_path / name, "scores")
+        with pytest.raises(ValueError, match=r"is a .* of a .*, which even overwrite=True keeps"):
+            OutputFile(tmp_path / name, "scores", overwrite=True).check()
 
 
 LISTED = """
@@ -247,6 +247,6 @@ def test_in_the_folders_of_the_inputs_only_the_files_that_are_read_are_protected
     write_files(tmp_path, read | {"yard/scores.json": "", "yard/scores.csv": ""})
     command = "evaluate zero --dataset listed --root yard --plugin listed.py"
     for name in read:
-        assert run(f"{command} --objects boxes --json {name}".split()) == 2
-        assert "choose another output name" in capsys.readouterr().err
+        assert run(f"{command} --objects boxes --json {name} --overwrite".split()) == 2
+        assert "which even --overwrite keeps" in capsys.readouterr().err
     assert run(f"{command} --json yard/scores.json --per-sample yard/scores.csv".split()) == 0

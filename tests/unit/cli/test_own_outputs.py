@@ -11,10 +11,10 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.drive.optics.camera_file import format_camera
 from semraft.export.conversion import convert_weights
 from semraft.labels.pretrained import labeler
 from semraft.models.weights import build_model
+from semraft.storage.output_folder import RECORD
 from tests.unit.data.frames.clips import frame
 from tests.unit.results.analysis.fake_runs import make_config, make_run
 from tests.unit.video.sequence.drives import write_folder
@@ -46,7 +46,7 @@ def check_own_output(command, name, monkeypatch):
     arguments = [*command.split(), name]
     Path(name).touch()
     assert run(arguments) == 0
-    assert sorted(path.name for path in Path().iterdir()) == sorted(["frames", name])
+    assert sorted(path.name for path in Path().iterdir()) == sorted(["frames", name, RECORD])
     monkeypatch.chdir(shutil.copytree(".", "../there", copy_function=shutil.copyfile))
     assert run(arguments) == 0
     changed = Path(name).read_bytes() + b"# My note\n"
@@ -139,7 +139,7 @@ def test_a_named_report_follows_its_runs_and_no_others(name, capsys):
     assert run(["report", "moved", "--out", name]) == 0
     assert run(["report", "moved", "other", "--out", name]) == 0
     check_refusal("report moved third --out", name, capsys)
-    assert run(["report", "other"]) == run(["report", "third"]) == 0
+    assert [run(["report", name]) for name in ("other", "other", "third")] == [0, 0, 2]
 
 
 def test_a_named_diagnosis_is_kept_from_another_run(capsys):
@@ -154,13 +154,6 @@ def test_converted_weights_that_the_user_has_saved_again_stay():
     assert run(["convert", "small", "mine.pth"]) == 0
     torch.save(torch.load("mine.pth"), "mine.pth")
     assert run(["convert", "small", "mine.pth"]) == 2
-
-
-@pytest.mark.parametrize(("height", "code"), [("1.3", 0), ("1.65", 2)])
-def test_a_camera_file_without_a_seal_is_replaced_unless_it_was_corrected(height, code):
-    text = format_camera(semraft.calibrate("frames", field_of_view=80, camera_height=1.3))
-    Path("camera.yaml").write_text(text.replace("camera_height_m: 1.3", f"camera_height_m: {height}"))
-    assert run([*CALIBRATE.split(), "camera.yaml"]) == code
 
 
 class OneCar:

@@ -22,7 +22,7 @@ from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
 from semraft.evaluation.evaluate_command import score
 from semraft.evaluation.geometry import open_sample_objects
-from semraft.evaluation.score_files import write_json
+from semraft.evaluation.score_files import ScoreFiles
 from semraft.evaluation.score_table import table
 from semraft.evaluation.validate import network_predictor
 from semraft.labels.sources import objects_of_sample
@@ -68,7 +68,7 @@ def scored(
 @pytest.mark.extended
 def test_every_pair_left_out_is_named(broken: Path, tmp_path: Path) -> None:
     evaluations = scored(broken, "skip")
-    write_json(str(tmp_path / "out.json"), evaluations)
+    ScoreFiles(json=str(tmp_path / "out.json")).write(evaluations)
     result = json.loads((tmp_path / "out.json").read_text("utf-8"))
     assert result["checkpoint"] == "zero"
     assert result["pairs"] == 2

@@ -346,7 +346,7 @@ def test_an_archive_is_replaced_only_by_the_same_weights(weights, tmp_path):
     for _ in range(2):
         submission.write_submission("kitti", model, tmp_path, tmp_path / "a.zip", partial=True)
     next(model.parameters()).data += 1
-    with pytest.raises(ValueError, match="other weights"):
+    with pytest.raises(ValueError, match=r"another input.*overwrite"):
         submission.write_submission("kitti", model, tmp_path, tmp_path / "a.zip", partial=True)
 
 
@@ -355,9 +355,9 @@ def test_an_archive_is_replaced_only_by_the_same_weights(weights, tmp_path):
 def test_only_the_archived_files_are_removed(weights, tmp_path, monkeypatch):
     write_archive = submission.write_archive
 
-    def add_notes(out, folder, files, method):
+    def add_notes(out, folder, files):
         (folder / "notes.txt").touch()
-        write_archive(out, folder, files, method)
+        write_archive(out, folder, files)
 
     make_frames(tmp_path, "kitti")
     monkeypatch.setattr(submission, "write_archive", add_notes)

@@ -46,7 +46,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "a.pfm": lambda path: write_flow(path, FLOW),
     "a.npz": lambda path: write_flow(path, np.random.default_rng(0).normal(size=(40, 60, 2)).astype("f4")),
     "a.png": lambda path: write_image(path, np.random.default_rng(0).integers(0, 255, (40, 60, 3), np.uint8)),
-    "a.zip": lambda path: write_archive(path, Path(__file__).parent, [Path(__file__).name], "0"),
+    "a.zip": lambda path: write_archive(path, Path(__file__).parent, [Path(__file__).name]),
     "a.avi": write_overlay,
     "a.mp4": write_overlay,
     "pairs.csv": write_pairs,

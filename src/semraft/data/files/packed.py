@@ -26,7 +26,6 @@ from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, r
 from semraft.data.files.locate import fold_name
 from semraft.data.files.packed_arrays import PackedFile
 from semraft.data.files.packed_pairs import ROLES, Images, PackedPair, pack_pair, stored_files
-from semraft.runs.outputs.checks import require_empty_folder
 from semraft.sample import (
     OPTIONAL_FIELDS,
     Choose,
@@ -41,6 +40,7 @@ from semraft.sample import (
 )
 from semraft.sample.classes import StoredClasses
 from semraft.storage.atomic import append_line, write_text
+from semraft.storage.output_places import require_empty_folder
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, array_files, is_pack
 from semraft.storage.paths import absolute_path, user_path
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema

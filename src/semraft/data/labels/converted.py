@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from semraft.runs.outputs.checks import require_unused
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
+from semraft.storage.output_places import require_unused
 from semraft.storage.paths import relative_path
 from semraft.storage.records import read_json
 from semraft.storage.table_rows import notify_once

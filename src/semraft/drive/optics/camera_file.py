@@ -36,7 +36,6 @@ from semraft.geometry.camera import (
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import scaling
 from semraft.storage.atomic import write_text
-from semraft.storage.seals import seal_text
 from semraft.system.notices import inform, option, warn
 
 MODELS: dict[str, LensModel] = {
@@ -376,6 +375,6 @@ def format_camera(camera: Camera) -> str:
     return comments + str(yaml.safe_dump(entries, sort_keys=False, default_flow_style=None, width=200))
 
 
-def write_camera(path: Path, camera: Camera, *sources: str) -> None:
-    """Write a camera file atomically. `sources` are the digests of the inputs that it was measured on."""
-    write_text(path, seal_text(format_camera(camera), "camera", ".yaml", *sources))
+def write_camera(path: Path, camera: Camera) -> None:
+    """Write a camera file atomically."""
+    write_text(path, format_camera(camera))

@@ -92,7 +92,7 @@ def other_request(folder: Path, difference: str) -> ValueError:
 
 
 def open_label_folder(
-    out: Path, inputs: Sequence[Path], frames: Frames, options: ObjectOptions
+    out: Path, inputs: Sequence[Path], frames: Frames, options: ObjectOptions, overwrite: bool
 ) -> LabelFolder:
     """Open the output folder for `semraft label`, which has selected `frames` from its inputs."""
     content = digest_frames(filter(Path.is_file, inputs))
@@ -101,8 +101,10 @@ def open_label_folder(
         settings=digest(object_entries("detect", options, None), content),
     )
     if frames.frames_per_s is not None:
-        return LabelFolder(out, request, dict.fromkeys(frames.names, content), "")
+        return LabelFolder(out, request, dict.fromkeys(frames.names, content), request.input, overwrite)
     named = name_frames(inputs[0], []) if inputs[0].is_dir() else dict(zip(inputs, frames.names, strict=True))
     selected = set(frames.names)
     sources = {name: digest_files([path]) for path, name in named.items() if name in selected}
-    return LabelFolder(out, request, sources, digest(request.input, digest_files([next(iter(named))])))
+    folder = LabelFolder(out, request, sources, request.input, overwrite)
+    folder.protect(named)
+    return folder

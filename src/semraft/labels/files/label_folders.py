@@ -12,7 +12,7 @@ from semraft.data.frames import IMAGES, files_below
 from semraft.labels.boxes.text_files import NOT_XML
 from semraft.labels.files.matching import InputFrames
 from semraft.labels.masks.images import NotAMask, read_pixels, to_values
-from semraft.storage.output_folder import RECORD, written_before
+from semraft.storage.output_folder import written_before
 from semraft.system.notices import option
 
 INSTANCES_FOLDER = "instances"
@@ -72,7 +72,7 @@ def _is_other_file(file: Path) -> bool:
 def _find_outputs(files: Sequence[Path], folder: Path) -> set[Path]:
     """Return the files that `predict` wrote. A copy of its folder may lack the record of these files."""
     places = {file.parent for file in files if file.name.endswith(_SETTINGS)}
-    copies = {place for place in places if not (place / RECORD).exists()}
+    copies = {place for place in places if not written_before(place)}
     recorded = {place / name for place in {folder, *places} for name in written_before(place)}
     endings = (_SETTINGS, *(ending for kind in FORMATS.values() for ending in kind.endings))
     named = {file for file in files if file.name.endswith(endings)}

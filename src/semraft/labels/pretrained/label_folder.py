@@ -5,8 +5,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.labels.files.label_folders import INSTANCES_FOLDER
-from semraft.storage.output_folder import InputDigests, OutputFolder
-from semraft.system.notices import inform, option, warn
+from semraft.storage.output_folder import CHANGED, OTHER_INPUT, OutputFolder, move_aside
+from semraft.storage.output_inputs import FrameDigests
+from semraft.system.notices import inform, switch, warn
 
 
 class LabelRequest(NamedTuple):
@@ -21,14 +22,16 @@ class LabelFolder(OutputFolder):
 
     Args:
         sources: The digest of the image or the video that each frame comes from, by the frame's name.
-        start: The `InputDigests.start` of the input.
+        place: What identifies the folder of the frames.
     """
 
-    def __init__(self, path: Path, request: LabelRequest, sources: Mapping[str, str], start: str) -> None:
-        super().__init__(path)
+    def __init__(
+        self, path: Path, request: LabelRequest, sources: Mapping[str, str], place: str, overwrite: bool
+    ) -> None:
+        super().__init__(path, overwrite)
         self._request = request
         self._sources = sources
-        self._digests = InputDigests(set(sources.values()), start)
+        self._digests = FrameDigests.of_images(place, list(sources.values()))
 
     def check(self, kinds: Sequence[str]) -> set[str]:
         """Check the files that the request will write into these subfolders.
@@ -42,47 +45,52 @@ class LabelFolder(OutputFolder):
         """
         files = {name_file(kind, name): name for name in self._sources for kind in kinds}
         present = [file for file in files if (self.path / file).exists()]
-        for file in present:
-            self.require_own(file)
+        obstacles = {file: self.describe_obstacle(file) for file in present}
+        if self.overwrite:
+            self._check_other_frames(files, kinds)
+            return set()
+        for file, obstacle in obstacles.items():
+            if obstacle not in ("", CHANGED):
+                raise self.refusal(file, obstacle)
         recorded = [file for file in present if file in self.lines]
         unchecked = [file for file in recorded if "frames" not in self.lines[file]]
         for file in recorded:
             self._require_same_origin(file, files[file])
-        self._check_other_frames(files)
-        if corrected := list(filter(self.is_corrected, recorded)):
+        self._check_other_frames(files, kinds)
+        if corrected := [file for file in recorded if obstacles[file]]:
             inform(
-                f"keeping {len(corrected)} files that you have changed, such as {self.path / corrected[0]}"
+                f"keeping {len(corrected)} files that you have changed, such as {self.path / corrected[0]} "
+                f"({switch('overwrite')} replaces them)"
             )
         if unchecked:
             warn(
                 f"keeping {len(unchecked)} files of an earlier version, which did not record whether you "
-                "corrected them: to label a frame again, delete its files, such as "
-                f"{self.path / unchecked[0]}"
+                f"corrected them, such as {self.path / unchecked[0]}: {switch('overwrite')} labels them again"
             )
         return {files[file] for file in (*corrected, *unchecked)}
 
     def _require_same_origin(self, file: str, name: str) -> None:
-        if "frames" in self.lines[file]:
-            origin = "" if self._digests.has_made(self.lines[file]) else "another input"
-        else:
-            is_same = self._request_of(name_file(INSTANCES_FOLDER, name)) == self._request
-            origin = "" if is_same else "an earlier version with another input or other settings"
-        if origin:
-            raise ValueError(
-                f"{self.path / file} is a result of {origin}: choose another {option('out')}, or delete the "
-                "earlier labels"
-            )
+        if not self._digests.has_made(self.lines[file]):
+            raise self.refusal(file, OTHER_INPUT)
+        is_recorded = "frames" in self.lines[file]
+        if not is_recorded and self._request_of(name_file(INSTANCES_FOLDER, name)) != self._request:
+            raise self.refusal(file, "is a result of an earlier version with another input or other settings")
 
-    def _check_other_frames(self, files: Collection[str]) -> None:
-        """Raise a ValueError if the labels of the input's other frames come from other settings."""
+    def _check_other_frames(self, files: Collection[str], kinds: Sequence[str]) -> None:
+        """Refuse, or move aside, the labels that the input's other frames have from other settings."""
         of_instances = (file for file in self.lines if file.startswith(f"{INSTANCES_FOLDER}/"))
         kept = sorted(file for file in of_instances if file not in files and (self.path / file).exists())
-        for file in kept:
-            if (earlier := self._request_of(file)).input == self._request.input and earlier != self._request:
-                raise ValueError(
-                    f"{self.path / file} was labeled with other settings or frames, and would stay among the "
-                    f"new labels: delete the earlier labels, or choose another {option('out')}"
-                )
+        requests = {file: self._request_of(file) for file in kept}
+        stale = [file for file in kept if requests[file].input == self._request.input]
+        stale = [file for file in stale if requests[file] != self._request]
+        if stale and not self.overwrite:
+            reason = "was labeled with other settings or frames, and would stay among the new labels"
+            raise self.refusal(stale[0], reason)
+        if stale:
+            names = [kind + file.removeprefix(INSTANCES_FOLDER) for file in stale for kind in kinds]
+            folder = move_aside(self.path, [name for name in names if (self.path / name).exists()])
+            inform(f"moved the labels of {len(stale)} frames with other settings to {folder}")
+        kept = sorted(set(kept) - set(stale))
         if kept:
             inform(f"{self.path} keeps the earlier labels of {len(kept)} other frames, such as {kept[0]}")
 
@@ -93,10 +101,8 @@ class LabelFolder(OutputFolder):
     def claim_frame(self, kind: str, name: str) -> Path:
         """Claim the file of a frame in one of the subfolders."""
         file = name_file(kind, name)
-        frames = [self._sources[name]]
-        return self.claim(
-            file, {"file": file, "frames": frames, "start": self._digests.start, "labeled": self._request}
-        )
+        line = self._digests.describe(file, [self._sources[name]])
+        return self.claim(file, line | {"labeled": self._request})
 
 
 def name_file(kind: str, name: str) -> str:

@@ -183,8 +183,8 @@ def _wrapped(text: str, indent: str = "") -> str:
     )
 
 
-def write_page(diagnosis: Diagnosis, out: Path, sources: Sequence[str] = ()) -> None:
-    """Write the diagnosis as an HTML page, with a seal that lists `sources`."""
+def write_page(diagnosis: Diagnosis, out: Path) -> None:
+    """Write the diagnosis as an HTML page."""
     names = _names(diagnosis)
     values = {
         "title": f"diagnosis of {names[0]}",
@@ -197,7 +197,7 @@ def write_page(diagnosis: Diagnosis, out: Path, sources: Sequence[str] = ()) -> 
         "charts": list(charts(diagnosis)),
         "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
     }
-    write_html(out, "diagnosis.html.jinja", values, extra=("diagnosis.css",), sources=sources)
+    write_html(out, "diagnosis.html.jinja", values, extra=("diagnosis.css",))
 
 
 def _names(diagnosis: Diagnosis) -> list[str]:

@@ -17,7 +17,6 @@ from markupsafe import Markup
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.drive_log import printable
 from semraft.storage.atomic import write_text
-from semraft.storage.seals import seal_text
 
 COMMON = (
     *("report.js", "vendor/uPlot.iife.min.js", "charts.js"),
@@ -41,17 +40,11 @@ _TEMPLATES = jinja2.Environment(
 _TEMPLATES.globals.update(definition=definition, format_value=format_value)
 
 
-def write_html(
-    out: Path,
-    template: str,
-    values: Mapping[str, Any],
-    extra: Sequence[str] = (),
-    sources: Sequence[str] = (),
-) -> None:
-    """Write the result of `render_html` atomically, with a seal that lists `sources`."""
+def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
+    """Write the result of `render_html` atomically."""
     page = render_html(template, values, extra)
     out.parent.mkdir(parents=True, exist_ok=True)
-    write_text(out, seal_text(page, "report", ".html", *sources))
+    write_text(out, page)
 
 
 def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> str:

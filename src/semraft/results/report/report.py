@@ -64,7 +64,6 @@ from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_compared_runs
 from semraft.runs.study_layout import RUNS, STUDY
 from semraft.storage.atomic import write_text
-from semraft.storage.seals import seal_text
 from semraft.system.notices import option, warn
 from semraft.system.quoting import shell_command
 
@@ -95,7 +94,6 @@ def write_report(
     step: int | None = None,
     details: bool = True,
     served_from: Path | None = None,
-    sources: Sequence[str] = (),
 ) -> str:
     """Write the page or the table that compares runs, and return the text version of the report.
 
@@ -112,7 +110,6 @@ def write_report(
             unfinished runs, and leaves its summary.json unchanged.
         details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
         served_from: The folder of the viewer that will serve the page, and with it each run's diagnosis.
-        sources: The digests of the inputs, for the file's seal.
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
@@ -150,11 +147,9 @@ def write_report(
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
         out.parent.mkdir(parents=True, exist_ok=True)
-        table = format_table(numbers)
-        is_csv = out.suffix.lower() == ".csv"
-        write_text(out, table if is_csv else seal_text(table, "report", out.suffix, *sources))
+        write_text(out, format_table(numbers))
     else:
-        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, sources)
+        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from)
     return final_table(runs, numbers) if details else short_summary(runs, numbers)
 
 
@@ -178,7 +173,6 @@ def write_page(
     scored: Sequence[Run] = (),
     unfinished: Sequence[Run] = (),
     served_from: Path | None = None,
-    sources: Sequence[str] = (),
 ) -> None:
     """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
 
@@ -261,7 +255,7 @@ def write_page(
         "time_rows": time_rows(runs),
     }
     values["questions"] = dict(_questions(values))
-    write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"), sources=sources)
+    write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
 
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:

@@ -24,10 +24,10 @@ from semraft.models.network import FlowNetwork
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.runs.find import resolve_checkpoint, spell_weights
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.outputs.checks import require_output_folder
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.storage import shipped
+from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import PathName, expand_home, user_path
 from semraft.system.files import replace_file
 from semraft.system.full_memory import naming_memory_remedies

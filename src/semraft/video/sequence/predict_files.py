@@ -19,11 +19,12 @@ from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.results.report.drive_index import INDEX, find_drives, render_index
-from semraft.runs.outputs.checks import require_output_folder, require_writable
 from semraft.storage.atomic import write_text
+from semraft.storage.output_file import OutputFile
 from semraft.storage.output_folder import OutputFolder
+from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
-from semraft.system.notices import inform, join_some, option, warn
+from semraft.system.notices import inform, join_some, option, switch, warn
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -92,6 +93,7 @@ def predict_files(
     against: nn.Module | None = None,
     car_shape: bool = True,
     known_speed: tuple[float, float] | None = None,
+    overwrite: bool = False,
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -147,6 +149,8 @@ def predict_files(
         known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives meters
             to that input and to the clips that a dashcam has named as the same camera's. If the whole camera
             is stated, it corrects that camera for all inputs.
+        overwrite: Replace files that you have written or changed, and the results of another input. A job
+            whose files are unchanged still resumes.
 
     Raises:
         ValueError: The input or an option is invalid, or a file would be overwritten that is the user's,
@@ -193,11 +197,12 @@ def predict_files(
         chapters=chapters,
         workers=workers,
         restart=restart,
+        overwrite=overwrite,
         jobs=jobs,
         ray=ray,
         compares=against is not None,
         known_speed=known_speed,
-        mask_file=user_path(mask) if isinstance(mask, str | os.PathLike) else None,
+        read_files=tuple(user_path(name) for name in (mask, camera) if isinstance(name, str | os.PathLike)),
     )
     paths = user_paths(inputs)
     results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
@@ -255,7 +260,9 @@ def run_jobs(
         for workspace in filter(None, workspaces):
             remove_workspace(workspace)
     elif "report" in options.formats:
-        _write_index(options.out, sorted(problems), is_needed=len(recordings) > 1)
+        _write_index(
+            OutputFolder(options.out, options.overwrite), sorted(problems), is_needed=len(recordings) > 1
+        )
 
 
 def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
@@ -263,18 +270,19 @@ def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
         require_output_folder(options.out, advice=f", or write a video with {option('overlay')}")
     if options.overlay is not None:
         is_created = options.home.resolve().is_relative_to(options.overlay.parent.resolve())
-        require_writable(options.overlay, "overlay", *inputs, creates_folder=is_created, argument="overlay")
+        overlay = OutputFile(options.overlay, "overlay", options.overwrite, argument="overlay")
+        overlay.check(*inputs, creates_folder=is_created)
 
 
-def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
+def _write_index(folder: OutputFolder, problems: Sequence[str], is_needed: bool) -> None:
     """List the pages of all calls that have written to a folder, if there are several."""
-    folder = OutputFolder(out)
+    out = folder.path
     ending = FORMATS["report"].ending
     drives = find_drives(out, (out / file for file in folder.lines if file.endswith(ending)))
     if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.lines):
         return
-    if folder.is_foreign(INDEX) or folder.is_corrected(INDEX):
-        warn(f"{out / INDEX} has your content, so it stays: `semraft view` lists the drives")
+    if not folder.overwrite and (obstacle := folder.describe_obstacle(INDEX)):
+        warn(f"{out / INDEX} {obstacle}, so it stays: {switch('overwrite')} replaces it")
         return
     write_text(folder.claim(INDEX), render_index(drives, problems))
     folder.confirm(INDEX)

@@ -8,7 +8,7 @@ import pytest
 
 from semraft.cli import main
 from semraft.results.analysis import summary
-from semraft.runs.outputs import checks
+from semraft.storage import output_places
 from tests.unit.results.analysis.fake_runs import make_study
 from tests.unit.results.diagnosis.made_runs import pulse, write_run
 
@@ -35,7 +35,7 @@ def test_a_study_gets_its_page_elsewhere(code, exit_code, tmp_path, monkeypatch,
 
 def test_runs_are_diagnosed_without_their_pages(tmp_path, monkeypatch, capsys):
     runs = [write_run(tmp_path / name, pulses=pulse()) for name in ("first", "second")]
-    monkeypatch.setattr(checks, "TemporaryFile", refusing(errno.EACCES))
+    monkeypatch.setattr(output_places, "TemporaryFile", refusing(errno.EACCES))
     assert main.run(["diagnose", str(runs[0])]) == 0
     printed = capsys.readouterr()
     assert "healthy" in printed.out

@@ -192,7 +192,7 @@ def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     of_checkerboard = file.read_text("utf-8").partition("semraft:")[0]
     file.write_text(of_checkerboard)
     assert run([*command, "1.2"]) == 2
-    assert "will not be overwritten" in capsys.readouterr().err
+    assert "was changed after" in capsys.readouterr().err
     assert file.read_text("utf-8") == of_checkerboard
 
 

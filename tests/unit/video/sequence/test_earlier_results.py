@@ -42,7 +42,7 @@ def assert_refused(cause, inputs, **options):
 def test_the_results_of_another_input_are_replaced_only_on_request(names, outputs):
     predict(write_drive(names[0], range(3)), **outputs)
     second = write_drive(names[1], range(4, 7))
-    assert_refused("another input.*restart", second, **outputs)
+    assert_refused("another input.*overwrite", second, **outputs)
     assert predict(second, restart=True, **outputs) == predict(second, **outputs) == 2
 
 
@@ -59,16 +59,8 @@ def test_the_results_of_another_method_are_replaced_only_on_request(outputs, mon
     with monkeypatch.context() as patch:
         patch.setattr(identity, "METHOD_REVISION", 0)
         predict(video, **outputs)
-    assert_refused("another version.*restart", video, **outputs)
+    assert_refused("another version.*overwrite", video, **outputs)
     assert predict(video, restart=True, **outputs) == 2
-
-
-def test_an_overlay_without_a_seal_is_replaced_only_on_request():
-    """The releases up to 0.19.0 only named the kind of the file in its comment."""
-    predict(video := write_drive("a.mp4", range(3)), **ONLY_OVERLAY)
-    Path("flow.avi").write_bytes(Path("flow.avi").read_bytes().replace(b"checksum=", b" " * 9))
-    assert_refused("another version.*restart", video, **ONLY_OVERLAY)
-    assert predict(video, restart=True, **ONLY_OVERLAY) == 2
 
 
 @pytest.mark.parametrize("name", ["frames", "a.mp4"])

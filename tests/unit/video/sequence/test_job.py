@@ -22,7 +22,7 @@ from semraft.data.frames import Cut, pictures_of
 from semraft.drive import step
 from semraft.inference.identity.networks import identify_network
 from semraft.results.report.drive_index import read_summary
-from semraft.storage.output_folder import OutputFolder
+from semraft.storage.output_folder import RECORD, OutputFolder
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
 from semraft.video.sequence import predict_files
@@ -98,8 +98,6 @@ def test_an_interrupted_job_with_other_workers_ends_with_the_same_files(street, 
     monkeypatch.setattr(steps.Steps, "solve", stop_once)
     with pytest.raises(KeyboardInterrupt):
         predict(tmp_path, workers=3)
-    with (tmp_path / "street_pairs.csv").open("a") as table:
-        table.write("a row that a killed job had appended\n")
     before = len(solved)
     assert predict(tmp_path, workers=2).written == 5
     assert sorted(solved[before:]) == ["f3", "f4"]
@@ -433,7 +431,7 @@ def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, end
         stream = video.streams.video[0]
         height, width = stream.codec_context.height, stream.codec_context.width
         assert width * (stream.sample_aspect_ratio or 1) / height == 2
-    assert sorted(path.name for path in tmp_path.iterdir()) == [path.name, "wide.mp4"]
+    assert sorted(path.name for path in tmp_path.iterdir()) == [RECORD, path.name, "wide.mp4"]
 
 
 def test_formats_without_a_folder_are_refused(pan, tmp_path):

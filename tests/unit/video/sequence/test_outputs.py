@@ -78,7 +78,7 @@ def test_files_of_the_user_are_not_written_over(tmp_path: Path) -> None:
         write_prediction(tmp_path, pair, found, ("flo",))
         assert read_flow(tmp_path / "a.flo")[0].min() == motion
     (tmp_path / "a_kitti.png").write_bytes(b"truth")
-    with pytest.raises(ValueError, match=r"a_kitti\.png exists"):
+    with pytest.raises(ValueError, match=r"a_kitti\.png may be your own file"):
         write_prediction(tmp_path, pair, found, ("kitti",))
     assert (tmp_path / "a_kitti.png").read_bytes() == b"truth"
 

@@ -72,7 +72,7 @@ def test_a_folder_of_photographs_can_hold_its_outputs_and_corrupt_files(tmp_path
 
 def test_a_users_own_file_is_not_overwritten(tmp_path, model):
     own = save(tmp_path / "out/a_labels.png", frame(1)).read_bytes()
-    with pytest.raises(ValueError, match="not written by semraft"):
+    with pytest.raises(ValueError, match="may be your own file"):
         semraft.predict_files(model, save(tmp_path / "a.png", frame(0)), tmp_path / "out")
     assert (tmp_path / "out/a_labels.png").read_bytes() == own
 

@@ -22,9 +22,9 @@ from semraft.data.synthetic.world.example_street import draw_example_route
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.geometry.camera import STATED, Camera
-from semraft.runs.outputs.checks import require_unused
 from semraft.sample import Flow, Image, Mask
 from semraft.storage.atomic import atomic_write
+from semraft.storage.output_places import require_unused
 
 FRAMES_PER_S, FIELD_OF_VIEW_DEG = 20.0, 75.0
 GOOD_EXPOSURE = Light(brightness=1.25, contrast=1.1, tint=(1.0, 1.0, 1.0), noise=2.0)

@@ -25,9 +25,9 @@ from semraft.data.labels.taxonomy import VIPER_CLASSES, VIPER_PALETTE, VIRTUAL_K
 from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE
 from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
-from semraft.runs.outputs.checks import require_empty_folder
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, trial_folder, write_text
+from semraft.storage.output_places import require_empty_folder
 from semraft.system.files import replace_file
 from semraft.system.progress_bar import ProgressBar
 

@@ -17,10 +17,9 @@ from semraft.drive.optics.camera_file import write_camera
 from semraft.drive.optics.frames import FrameShape, scale_camera
 from semraft.geometry.camera import Camera
 from semraft.labels import open_objects
-from semraft.runs.outputs.checks import require_writable
-from semraft.storage.hashes import digest_files
+from semraft.storage.output_file import OutputFile
+from semraft.storage.output_inputs import FrameDigests
 from semraft.storage.paths import PathName, expand_home, is_same_path, user_path, user_paths
-from semraft.storage.seals import read_seal
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
 from semraft.video.sequence.calibration.footage import Footage
@@ -63,6 +62,7 @@ def calibrate(
     track: int | None = None,
     object_options: ObjectOptions = ObjectOptions(),
     device: torch.device | str = "cpu",
+    overwrite: bool = False,
 ) -> Camera:
     """Measure a camera on its own drives, as `semraft calibrate` does.
 
@@ -86,6 +86,7 @@ def calibrate(
         track: The video track, counted from 0. Default: the main track.
         object_options: The options of `objects`.
         device: The device for the models of "detect".
+        overwrite: Replace `out`, even if you have changed it or it was measured on other inputs.
 
     Returns:
         The camera, which `Stream`, `predict_files` and `adapt` take as `camera`.
@@ -118,12 +119,12 @@ def calibrate(
     warn_of_unused(options.object_options, options.objects)
     paths = user_paths(inputs)
     device = runtime.choose_device(str(device)) if options.objects == "detect" else "cpu"
-    if out is not None:
-        _check_output(user_path(out))
+    output = None if out is None else _open_output(user_path(out), overwrite, camera)
     sequences = _open_inputs(paths, options, needs_first=known_speed is not None)
-    sources = list(dict.fromkeys(_identify(sequence.clip) for sequence in sequences))
-    if out is not None:
-        _require_same_input(user_path(out), sources, camera)
+    if output is not None:
+        clips = dict.fromkeys(sequence.clip for sequence in sequences)
+        output = output._replace(inputs=FrameDigests.join([clip.digests for clip in clips]))
+        output.check()
     calibration = state_camera(options, sequences[0].shape, sequences[0].file)
     for sequence in sequences:
         _scale_to(calibration, sequence)
@@ -153,31 +154,21 @@ def calibrate(
         inform("kept the scale that an earlier known speed has given")
     if not calibration.has_scale:
         warn(describe_unknown_scale(calibration))
-    if out is not None:
-        write_camera(user_path(out), calibration, *sources)
+    if output is not None:
+        with output.writing() as path:
+            write_camera(path, calibration)
     return calibration
 
 
-def _check_output(out: Path) -> None:
+def _open_output(out: Path, overwrite: bool, camera: PathName | Camera | None) -> OutputFile:
+    """Return the checked camera file. An unchanged one of semraft may be refined in place."""
     if out.suffix.lower() not in (".yaml", ".yml"):
         raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
-    require_writable(out, "camera")
-
-
-def _identify(clip: Clip) -> str:
-    """Hash the first frame of an input, whichever frames are selected."""
-    if clip.frame_pairs.video is not None:
-        return clip.start
-    return digest_files([clip.whole_folder.files[0][0]])
-
-
-def _require_same_input(out: Path, sources: Sequence[str], camera: PathName | Camera | None) -> None:
-    """Raise a ValueError if a camera file was measured on none of the inputs, unless it is being refined."""
-    if isinstance(camera, str | os.PathLike) and is_same_path(user_path(camera), out):
-        return
-    seal = read_seal(out) if out.is_file() else None
-    if seal is not None and seal.sources and set(seal.sources).isdisjoint(sources):
-        raise ValueError(f"{out} is a result of another input: delete it, or choose another {option('out')}")
+    stated = user_path(camera) if isinstance(camera, str | os.PathLike) else ""
+    is_refined = is_same_path(stated, out) and not OutputFile(out, "camera").describe_obstacle()
+    output = OutputFile(out, "camera", overwrite, replaces_others=is_refined)
+    output.check("" if is_refined else stated)
+    return output
 
 
 def _open_inputs(paths: Sequence[Path], options: JobOptions, needs_first: bool) -> list[_Input]:

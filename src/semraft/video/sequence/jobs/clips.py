@@ -1,15 +1,18 @@
 """The inputs of a job: two images, a folder of frames, or each of several videos."""
 
 import re
+import zlib
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property
 from itertools import accumulate, chain, islice, pairwise
 from pathlib import Path
 
+import av
 import numpy as np
 
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
@@ -26,11 +29,13 @@ from semraft.data.frames.reading import (
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import in_order
 from semraft.data.frames.times import describe_unusual_rate
+from semraft.data.frames.video import open_video
 from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.geometry.sizes import reduced_size, shrink
 from semraft.inference.identity.digests import digest
 from semraft.labels import InputFrames
 from semraft.storage.hashes import hash_file, join_hashes
+from semraft.storage.output_inputs import FrameDigests, mark
 from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.chapters import group_chapters
@@ -43,6 +48,8 @@ SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""
 SCALE_PIXELS = 130_000
 """These pairs are reduced to this size."""
+MARKED_PACKETS = 1000
+"""A video that has grown is recognized by at most this many of its first frames."""
 STILL_WORDS = re.compile(
     r"thumb|preview|poster|(?<![a-z])(thm|thmbnl|cover|photo|snap|snapshot)s?(?![a-z])", re.IGNORECASE
 )
@@ -106,25 +113,28 @@ class Clip:
         return join_hashes(self._hashes[path] for path in self.files)
 
     @cached_property
-    def start(self) -> str:
-        """A hash of the input's name and first frame, which stays the same if the input grows."""
-        if self.frame_pairs.video is None:
-            return digest(self.name, self._hashes[self.files[0]])
-        first_pair = next(pairs_at(self.frame_pairs, WHOLE, 0), None)
-        return self.content if first_pair is None else digest(self.name, first_pair.image1)
+    def digests(self) -> FrameDigests:
+        """What identifies the input in the record of its results. Each track of a video is another input."""
+        place = digest([path.resolve() for path in self.inputs])
+        if (video := self.frame_pairs.video) is None:
+            return FrameDigests.of_images(place, [join_hashes([self._hashes[path]]) for path in self.files])
+        track = [str(video.track).encode()] if video.track else []
+        files = [join_hashes([self._hashes[path], *track]) for path in self.files]
+        marks = []
+        checksum = 0
+        with suppress(av.FFmpegError), open_video(self.files[0], video.track) as (container, stream):
+            for packet in islice(container.demux(stream), MARKED_PACKETS):
+                if packet.size:
+                    checksum = zlib.crc32(bytes(packet), checksum)
+                    marks.append(mark(place, str(checksum)))
+        # The last frames of an incomplete copy may differ from those of the complete one.
+        return FrameDigests(set(files), files[:1], set(marks), "".join(marks[len(marks) * 9 // 10 :][:1]))
 
-    def digest_each(self, files: Iterable[Path]) -> list[str]:
-        """Return the `digest_files` of each of some files. Each track of a video has another digest."""
-        video = self.frame_pairs.video
-        track = [str(video.track).encode()] if video is not None and video.track else []
-        return [join_hashes([self._hashes[path], *track]) for path in files]
-
-    def digest_sources(self, pair: FramePair | None = None) -> list[str]:
-        """Hash the files that a pair comes from. By default, the middle pair stands for the whole input."""
+    def digest_sources(self, pair: FramePair) -> list[str]:
+        """Hash the files that a pair comes from."""
         if self.frame_pairs.video is not None:
-            return self.digest_each(self.files[:1])
-        pairs = self.frame_pairs.files
-        return self.digest_each(pairs[len(pairs) // 2 if pair is None else self.index_of(pair)])
+            return self.digests.sample
+        return [join_hashes([self._hashes[path]]) for path in self.frame_pairs.files[self.index_of(pair)]]
 
     @cached_property
     def whole_folder(self) -> FramePairs:

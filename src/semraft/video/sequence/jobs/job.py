@@ -12,7 +12,6 @@ from semraft.data.frames.reading import open_pairs
 from semraft.drive.description import find_moving_regions
 from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
-from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
@@ -20,8 +19,6 @@ from semraft.labels.files.file_source import FileSource
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
-from semraft.storage.output_folder import InputDigests
-from semraft.storage.seals import read_seal
 from semraft.system.notices import inform, option
 from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.feed.feed import Feed
@@ -30,7 +27,7 @@ from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.finished import find_finished
 from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_change
 from semraft.video.sequence.jobs.input_watch import InputWatch
-from semraft.video.sequence.jobs.job_folder import OTHER_METHOD, JobFolder, find_lost, other_origin
+from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.meters import report_unknown_scale
 from semraft.video.sequence.jobs.pipeline import Pipeline
@@ -40,6 +37,7 @@ from semraft.video.sequence.jobs.publisher import (
     create_overlay,
     name_settings,
     name_tables,
+    open_overlay_file,
 )
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
 from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
@@ -126,26 +124,17 @@ class Job:
         if self._folder is not None:
             source = self._pipeline.source
             labels = source.files.files.values() if isinstance(source, FileSource) else ()
-            inputs = filter(None, (*clip.inputs, options.mask_file, *labels))
-            self._folder.require_inputs_stay(inputs, clip.is_result)
-            settings_file = [name_settings(clip.name)] if clip.frame_pairs.count > 1 else []
-            self._folder.require_free(chain(clip.name_results(options.formats), settings_file), done)
-            if not done:
+            self._folder.require_inputs_stay(
+                (*clip.inputs, *clip.files, *labels, *options.read_files), clip.is_result
+            )
+            self._folder.require_free(clip.name_results(options.formats), done)
+            if done:  # The tables are continued.
+                self._folder.require_free(name_tables(clip.name, options.formats)[0])
+            else:
+                self._folder.require_free([name_settings(clip.name)] if clip.frame_pairs.count > 1 else [])
                 self._folder.require_same_origin(clip.is_result)
-        if options.overlay is not None and options.overlay.is_file() and not (options.restart or done):
-            self._require_same_origin(options.overlay)
-
-    def _require_same_origin(self, overlay: Path) -> None:
-        """Raise a ValueError unless an overlay is empty, or its seal names this method and this input."""
-        if not overlay.stat().st_size:
-            return
-        seal = read_seal(overlay)
-        if seal is None or seal.sources[:1] != [str(self._description["settings"]["method_revision"])]:
-            raise other_origin(overlay, OTHER_METHOD, "overlay")
-        _, start, *frames = seal.sources
-        digests = InputDigests(set(self.clip.digest_each(self.clip.files)), self.clip.start)
-        if not digests.has_made({"file": overlay.name, "start": start, "frames": frames}):
-            raise other_origin(overlay, "another input", "overlay")
+        if options.overlay is not None:
+            open_overlay_file(clip, options, self._description).check(creates_folder=True)
 
     def _build_result(self, progress: Progress) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)
@@ -213,10 +202,9 @@ class Job:
         self._folder = None
         clip = self.clip
         if self.options.out is not None:
-            digests = InputDigests(set(clip.digest_each(clip.files)), digest(key.input, clip.start))
             revision = self._description["settings"]["method_revision"]
             prefix = "" if clip.frame_pairs.video is None else clip.name
-            self._folder = JobFolder(self.options.out, key, digests, revision, self.options.restart, prefix)
+            self._folder = JobFolder(self.options, key, clip.digests, revision, prefix)
 
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         frame_pairs = self.clip.frame_pairs

@@ -5,16 +5,24 @@ import os
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import BinaryIO
 
 from semraft.data.frames import Cut
 from semraft.results.report.drive_log import ROW
-from semraft.storage.atomic import append_to, open_shared
-from semraft.storage.checksums import file_checksum
+from semraft.storage.atomic import open_shared
+from semraft.storage.checksums import content_checksum, is_text
 from semraft.storage.hashes import digest_files
-from semraft.storage.output_folder import RECORD, InputDigests, OutputFolder, WrittenFile
-from semraft.storage.records import lines_of
-from semraft.system.files import move_file, remove_file, when_closed
+from semraft.storage.output_folder import (
+    AN_INPUT,
+    EARLIER,
+    OTHER_INPUT,
+    OTHER_METHOD,
+    RECORD,
+    OutputFolder,
+    is_changed,
+    move_aside,
+)
+from semraft.storage.output_inputs import FrameDigests
+from semraft.system.files import move_file, remove_file
 from semraft.system.locks import is_held
 from semraft.system.notices import inform, option
 from semraft.video.sequence.jobs.identity import JobKey
@@ -23,11 +31,8 @@ from semraft.video.sequence.jobs.resume import JOBS, LOCK, SETTINGS, Progress, W
 from semraft.video.sequence.writers.logbook import LOG
 from semraft.video.sequence.writers.overlay import part_path, times_path
 
-EARLIER = ".semraft-earlier"
-"""The subfolder to which the results of an earlier job on the same frames are moved."""
 NO_JOB = "--"
 """The empty key, for the files of single images and those that belong to no job."""
-OTHER_METHOD = "another version of semraft's method"
 
 
 class JobFolder(OutputFolder):
@@ -38,91 +43,60 @@ class JobFolder(OutputFolder):
     Args:
         digests: What identifies the job's input.
         revision: The revision of the job's method.
-        restart: Whether the job may replace the results of another input or revision.
-        prefix: The start of the names of all files that the job may write. The lines of other inputs are
-            skipped, because the record of many videos has millions.
+        prefix: The start of the names of all files that the job may write.
     """
 
     def __init__(
-        self, path: Path, key: JobKey, digests: InputDigests, revision: int, restart: bool, prefix: str = ""
+        self, options: JobOptions, key: JobKey, digests: FrameDigests, revision: int, prefix: str = ""
     ) -> None:
-        self._known_bytes = 0
-        start = json.dumps(prefix).removesuffix('"').encode()
-        of_input = key.input.encode()
-
-        def read_wanted() -> list[bytes]:
-            with suppress(FileNotFoundError), (path / RECORD).open("rb") as record:
-                self._known_bytes = os.fstat(record.fileno()).st_size
-                # Empty lines keep the line numbers in a message right.
-                return [text if start in text or of_input in text else b"\n" for text in record]
-            return []
-
-        # Windows refuses to read the record while another process has locked it.
-        wanted = when_closed(read_wanted, path / RECORD)
-        lines: list[WrittenFile] = lines_of(path / RECORD, b"".join(wanted), WrittenFile).records
-        super().__init__(path, {line["file"]: line for line in lines})
+        super().__init__(options.home, options.overwrite, [prefix, key.input])
         self.key = key
         self.job = "-".join(key)
         self._digests = digests
         self._revision = revision
-        self._restart = restart
-        self._pairs = {line["file"]: line.get("pair", 0) for line in lines if line.get("job") == self.job}
+        self._replaces_others = options.restart or options.overwrite
         self._set_aside: set[str] = set()
 
     def find_lost(self, done: int) -> Path | None:
-        """Return a file of the job's first `done` pairs that has been removed or replaced since."""
-        if not self._pairs:
-            return self.path / RECORD
-        files = (file for file, pair in self._pairs.items() if pair < done)
-        lost = (file for file in files if self._job_of(file) != self.job or not (self.path / file).exists())
-        return next((self.path / file for file in lost), None)
+        """Return a file of the first `done` pairs that is gone or replaced, or that `overwrite` restores."""
+        pairs = self.pairs_of_jobs.get(self.job, {})
+        for file in (file for file, pair in pairs.items() if pair < done):
+            is_gone = self._job_of(file) != self.job or not (self.path / file).exists()
+            if is_gone or (self.overwrite and self.describe_obstacle(file)):
+                return self.path / file
+        return None if pairs else self.path / RECORD
 
     def require_free(self, files: Iterable[str], done: int = 0) -> None:
-        """Raise a ValueError if the user has written or changed one of the files.
+        """Raise a ValueError if one of the files must not be replaced.
 
         The files of the job's first `done` pairs are not written again, so they may have changed.
         """
-        taken = [
-            file for file in files if self._pairs.get(file, done) >= done and (self.path / file).exists()
-        ]
+        pairs = self.pairs_of_jobs.get(self.job, {})
+        taken = [file for file in files if pairs.get(file, done) >= done and (self.path / file).exists()]
         if taken and (self.path / RECORD).exists():  # Another job may have just written them.
             with open_shared(self.path / RECORD) as record:
-                self._catch_up(record)
+                self.catch_up(record)
         for file in taken:
-            self.require_own(file)
-            self._require_unchanged(file)
-
-    def _require_unchanged(self, file: str) -> None:
-        if self.is_corrected(file):
-            raise ValueError(
-                f"{self.path / file} was changed after semraft wrote it, and will not be overwritten: move "
-                f"it away, or choose another {option('out')}"
-            )
+            self.require_replaceable(file)
 
     def require_same_origin(self, belongs_to_input: Callable[[str], bool]) -> None:
         """Raise a ValueError if results with this input's names come from another input or method."""
-        if self._restart:
+        if self._replaces_others:
             return
         for file, line in self.lines.items():
-            is_other_input = "frames" in line and not self._digests.has_made(line)
-            if not is_other_input and line.get("revision") == self._revision:
+            is_same_input = self._digests.has_made(line)
+            if "kind" in line or (is_same_input and line.get("revision") == self._revision):
                 continue
             is_own = self._job_of(file) == self.job != NO_JOB
             if not is_own and belongs_to_input(file) and (self.path / file).exists():
                 self._require_ended(self._job_of(file), file)
-                origin = "another input" if is_other_input else OTHER_METHOD
-                raise other_origin(self.path / file, origin, "out")
+                raise self.refusal(file, OTHER_METHOD if is_same_input else OTHER_INPUT)
 
     def require_inputs_stay(self, inputs: Iterable[Path], belongs_to_input: Callable[[str], bool]) -> None:
-        """Raise a ValueError if the job reads an earlier result that it would replace or set aside."""
-        folder = self.path.resolve()
-        for path in map(Path.resolve, set(inputs)):
-            file = path.relative_to(folder).as_posix() if path.is_relative_to(folder) else ""
+        """Protect the job's inputs, and raise a ValueError if it would set one of them aside."""
+        for file in sorted(self.protect(inputs)):
             if file in self.lines and belongs_to_input(file):
-                raise ValueError(
-                    f"{self.path / file} is an earlier result that this job would replace, but also an "
-                    f"input: choose another {option('out')}"
-                )
+                raise self.final_refusal(file, AN_INPUT)
 
     def keep_other_ranges(self, tables: Iterable[str], replaced: Collection[str], cut: Cut) -> None:
         """Move the tables that have frames outside `cut` to a new folder in `EARLIER`, where they stay.
@@ -138,7 +112,7 @@ class JobFolder(OutputFolder):
         by_range: dict[str, list[str]] = {}
         notices = []
         with open_shared(self.path / RECORD) as record:
-            self._catch_up(record)
+            self.catch_up(record)
             for file in present:
                 job = self._job_of(file)
                 if file not in self.lines or (file not in replaced and self._has_same_settings(job)):
@@ -147,7 +121,7 @@ class JobFolder(OutputFolder):
                     self._require_ended(job, file)
                     by_range.setdefault(name, []).append(file)
             for name, files in by_range.items():
-                folder = _move_to_free_folder(self.path, files, self.path / EARLIER / name)
+                folder = move_aside(self.path, files, name)
                 notices.append(
                     f"a table holds only the latest range of frames: moved the earlier {', '.join(files)} "
                     f"to {folder}"
@@ -174,72 +148,67 @@ class JobFolder(OutputFolder):
         The files that the user has corrected stay where they are.
         """
         with open_shared(self.path / RECORD) as record:
-            self._catch_up(record)
+            self.catch_up(record)
         self.require_same_origin(belongs_to_input)  # Another job may have ended since this one started.
         stale = {
             file: job
             for file, job in zip(self.lines, map(self._job_of, self.lines), strict=True)
             if not self._has_same_settings(job) and (job.startswith(self.key.input) or belongs_to_input(file))
             if not Path(file).is_absolute() and ".." not in Path(file).parts and (self.path / file).is_file()
-            if not self.is_corrected(file)
+            if not self.describe_obstacle(file)
         }
         for job, file in {job: file for file, job in stale.items()}.items():
             self._require_ended(job, file)
         with open_shared(self.path / RECORD):  # Another job's `finish` must not remove the new folders.
             for file in stale:
-                (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
-                move_file(self.path / file, self.path / EARLIER / file)
+                move_aside(self.path, [file])
                 self._set_aside.add(file)
         if self._set_aside:
             inform(f"replacing the results in {self.path} that came from other settings or other frames")
 
-    def claim_for(
-        self, file: str, pair: int | None, frames: list[str], is_table: bool = False, checksum: str = ""
-    ) -> Path:
-        """Record a file as `claim` does, and delete the earlier file that it replaces.
+    def move_in(
+        self,
+        staged: Path,
+        file: str,
+        pair: int | None,
+        frames: list[str] | None = None,
+        is_table: bool = False,
+    ) -> None:
+        """Record a complete file, and move it to the folder.
 
         Args:
-            file: The name in the folder.
+            staged: The file in the workspace.
+            file: Its name in the folder.
             pair: The index of the pair that writes it, or None for a file that belongs to no job.
-            frames: The digests of the input files that it is made from.
-            is_table: The job appends to the file, so that it cannot share it with a job of equal settings.
-            checksum: The checksum of its content if that is known, so that it needs no `confirm`.
+            frames: The digests of the input files that it is made from. Default: the whole input.
+            is_table: The job cannot share the file with a job of equal settings.
         """
-        line = WrittenFile(file=file, frames=frames, start=self._digests.start, revision=self._revision)
+        line = self._digests.describe(file, frames)
+        line |= {"revision": self._revision, "checksum": content_checksum(staged)}
         if pair is not None:
             line |= {"job": self.job, "pair": pair}
-        if checksum:
-            line["checksum"] = checksum
-        self._require_unchanged(file)
-        if self.lines.get(file) != line:
-            with open_shared(self.path / RECORD) as record:
-                self._catch_up(record)
-                owner = self._job_of(file)
-                if owner != self.job and (is_table or not self._has_same_settings(owner)):
-                    self._require_ended(owner, file)
-                self.require_own(file)
-                if checksum:  # After a kill, the earlier content would pass for a correction.
-                    remove_file(self.path / file)
-                append_to(record, line)
-            self.lines[file] = line
-        remove_file(self.path / EARLIER / file)
-        self._set_aside.discard(file)
-        return self.claim(file, line)
+        path = self.path / file
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with open_shared(self.path / RECORD) as record:
+            self.catch_up(record)
+            owner = self._job_of(file)
+            if owner != self.job and (is_table or not self._has_same_settings(owner)):
+                self._require_ended(owner, file)
+            self.require_replaceable(file)
+            self.keep_if_unproven(file)
+            self._remove_set_aside(file)
+            if self.lines.get(file) != line:
+                remove_file(path)  # After a kill, the earlier content would pass for a correction.
+                self.add_to(record, line)
+            move_file(staged, path)
 
-    def move_in(self, staged: Path, file: str, pair: int, frames: list[str]) -> None:
-        """Claim a file, and give it the complete content of a file in the workspace."""
-        move_file(staged, self.claim_for(file, pair, frames, checksum=file_checksum(staged)))
-
-    def _catch_up(self, record: BinaryIO) -> None:
-        """Read the lines that any job has added to the record."""
-        record.seek(self._known_bytes)
-        added = record.read()
-        self._known_bytes += len(added)
-        for text in added.splitlines():
-            with suppress(ValueError):  # A killed job may have left half a line.
-                line = json.loads(text)
-                if self.lines.get(line["file"]) != line:  # An equal line would only take more memory.
-                    self.lines[line["file"]] = line
+    def _remove_set_aside(self, file: str) -> None:
+        """Delete the earlier version of a file in `EARLIER`, unless the user has or may have edited it."""
+        path = self.path / EARLIER / file
+        line = self.find_line(file) if path.is_file() else None
+        if line and ("checksum" in line or not is_text(path)) and not is_changed(path, line):
+            remove_file(path)
+            self._set_aside.discard(file)
 
     def _job_of(self, file: str) -> str:
         return self.lines[file].get("job", NO_JOB) if file in self.lines else NO_JOB
@@ -269,14 +238,6 @@ class JobFolder(OutputFolder):
         ]
 
 
-def other_origin(path: Path, origin: str, argument: str) -> ValueError:
-    """Return the error for a result that a job replaces only on request."""
-    return ValueError(
-        f"{path} is a result of {origin}: choose another {option(argument)}, or pass {option('restart')} to "
-        "replace it"
-    )
-
-
 def find_lost(
     progress: Progress, workspace: Workspace, folder: JobFolder | None, options: JobOptions
 ) -> Path | None:
@@ -289,6 +250,10 @@ def find_lost(
         for file, size in progress.table_bytes.items()
         if not (out / file).exists() or (out / file).stat().st_size < size
     ]
+    if folder is not None and progress.report is None:  # Without a checksum, a table may hide an edit.
+        lost += [
+            out / file for file in progress.table_bytes if "checksum" not in (folder.find_line(file) or {})
+        ]
     if overlay is not None and progress.report is not None:
         lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
     elif overlay is not None and progress.overlay is not None:
@@ -300,16 +265,3 @@ def find_lost(
     ):
         lost.append(log)
     return next(filter(None, lost), None)
-
-
-def _move_to_free_folder(source: Path, files: Collection[str], wanted: Path) -> Path:
-    """Move files to a folder, whose name gets a number if it holds any of them. Return that folder."""
-    folder = wanted
-    number = 1
-    while any((folder / file).exists() for file in files):
-        number += 1
-        folder = wanted.with_name(f"{wanted.name}_{number}")
-    for file in files:
-        (folder / file).parent.mkdir(parents=True, exist_ok=True)
-        move_file(source / file, folder / file)
-    return folder

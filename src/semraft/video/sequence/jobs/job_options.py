@@ -29,14 +29,15 @@ class JobOptions(StreamOptions):
     chapters: bool = False
     workers: int | None = None
     restart: bool = False
+    overwrite: bool = False
     jobs: int | Literal["auto"] | None = None
     ray: str = ""
     device: str | None = None
     """The device that the user of the command has named. By default all jobs use the network's device."""
     compares: bool = False
     """Whether a second network predicts the same pairs."""
-    mask_file: Path | None = None
-    """The file that `mask` was read from, which the job must not replace."""
+    read_files: tuple[Path, ...] = ()
+    """The files that `mask` and `camera` were read from, which the job must not replace."""
     known_speed: tuple[float, float] | None = None
     """A time of the first input in seconds, and the speed at that time in km/h."""
     unscaled_camera: dict[str, Any] | None = None

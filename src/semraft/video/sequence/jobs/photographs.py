@@ -18,9 +18,9 @@ from semraft.inference.segmentation import has_decoder, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork
-from semraft.sample import DamagedFile, required, spread
+from semraft.sample import DamagedFile, spread
 from semraft.storage.hashes import digest_files
-from semraft.storage.output_folder import InputDigests
+from semraft.storage.output_inputs import FrameDigests, WrittenFile
 from semraft.system.notices import inform, logger, option
 from semraft.system.progress_bar import ProgressBar
 from semraft.video.sequence.jobs.identity import JobKey
@@ -157,9 +157,10 @@ def _segment(
         return 0
     formats = options.formats or IMAGE_FORMATS
     sources = {path: digest_files([path]) for path in names}
-    digests = InputDigests(set(sources.values()), "")
+    digests = FrameDigests(set(sources.values()), [])
     # A file that is claimed for no job no longer counts as a result of the job that first wrote it.
-    folder = JobFolder(required(options.out), JobKey("", "", ""), digests, METHOD_REVISION, options.restart)
+    folder = JobFolder(options, JobKey("", "", ""), digests, METHOD_REVISION)
+    folder.protect(names)
     endings = [FORMATS[kind].ending for kind in IMAGE_FORMATS if kind in ("labels", *formats)]
     files = {f"{name}{ending}" for name in names.values() for ending in endings}
     folder.require_free(sorted(files))
@@ -176,9 +177,8 @@ def _segment(
                 )
                 continue
             labels = segment_frame(network, image, settings)
-            folder.path.mkdir(parents=True, exist_ok=True)
-            place = partial(folder.claim_for, pair=None, frames=[sources[path]])
-            write_classes(name, image, labels, network.class_list, formats, place)
+            line = WrittenFile(file="", frames=[sources[path]], revision=METHOD_REVISION)
+            write_classes(name, image, labels, network.class_list, formats, partial(folder.claim, line=line))
             for ending in endings:
                 folder.confirm(f"{name}{ending}")
             count += 1

@@ -14,15 +14,17 @@ from semraft.drive.optics.camera_file import write_camera
 from semraft.geometry.camera import Camera
 from semraft.labels import Instances, ObjectSource
 from semraft.results.report.drive_log import ROW
-from semraft.runs.outputs.checks import describe_obstacle
 from semraft.sample import Estimate
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
+from semraft.storage.output_file import OutputFile
+from semraft.storage.paths import is_same_path
 from semraft.system.files import when_closed
-from semraft.system.notices import option, warn
+from semraft.system.notices import inform, option, warn
 from semraft.video.sequence.calibration.automatic import is_calibrated
 from semraft.video.sequence.calibration.stated import describe_unknown_scale
 from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.growing_table import GrowingTable
 from semraft.video.sequence.jobs.identity import Description
 from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -86,7 +88,7 @@ class Publisher:
         self._is_drive = is_drive
         self._description = description
         self._folder = folder
-        self._sources = clip.digest_sources()
+        self._growing: dict[str, GrowingTable] = {}
         self._tables, self._page = name_tables(clip.name, options.formats)
 
     def open_overlay(self, size: tuple[int, ...]) -> None:
@@ -172,22 +174,23 @@ class Publisher:
         progress = self.progress
         overlay = self.options.overlay
         if self.parts is not None:
-            revision = self._description["settings"]["method_revision"]
-            self.parts.join([str(revision), self.clip.start, *self._sources])
+            with open_overlay_file(self.clip, self.options, self._description).writing():
+                self.parts.join()
         if source is not None:
             source.finish()
         sizes = dict(progress.table_bytes)
+        if self._folder is not None:
+            for file, size in sizes.items():
+                self._open_table(self._folder, file, size).complete()
         if self._page is not None and self._folder is not None and progress.logbook is not None:
             self._keep_other_ranges(self._folder)  # Another job may have written a page in the meantime.
-            page = self._folder.claim_for(self._page, 0, self._sources, is_table=True)
+            page = self._stage(self._page)
             objects = source.description if source else ""
             log = self.workspace.path / LOG
             known_speed = self.options.known_speed
             write_page(page, self.clip.name, log, progress.logbook, frame_pairs, objects, known_speed)
             sizes[self._page] = page.stat().st_size
-        if self._folder is not None:
-            for file in sizes:
-                self._folder.confirm(file)
+            self._folder.move_in(page, self._page, 0, is_table=True)
         frame_pairs.notices += describe_incomplete_pairs(progress, self.options.formats)
         self.progress = replace(
             progress,
@@ -219,10 +222,17 @@ class Publisher:
             name = self.clip.name if len(self.clip.sequences) == 1 else task.pair.name
             file = f"{name}_camera.yaml"
             path = folder.path / file
-            if folder.is_foreign(file) or describe_obstacle(path, "camera"):
-                warn(f"{path} has your values, so it stays: {option('camera')} uses them")
+            if any(is_same_path(path, read) for read in self.options.read_files):
+                inform(f"{path} is an input, so it stays as it is")
+            elif not folder.overwrite and (obstacle := folder.describe_obstacle(file)):
+                warn(f"{path} {obstacle}, so it stays: {option('camera')} uses its values")
             else:
-                write_camera(folder.claim_for(file, None, self._sources), task.seen.pinhole.camera)
+                write_camera(self._stage(file), task.seen.pinhole.camera)
+                folder.move_in(self._stage(file), file, None)
+
+    def _stage(self, file: str) -> Path:
+        """Return the place in the workspace where a file is written before it is moved in."""
+        return self.workspace.path / f"staged{Path(file).suffix}"
 
     def _log(self, facts: PairFacts, camera: Camera, row: bytes) -> Logbook:
         """Append a pair's row to the log of the page, and return the logbook after the pair."""
@@ -242,9 +252,12 @@ class Publisher:
             self._keep_other_ranges(folder)
             folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
-            header = TABLES[name].header() if name in TABLES and not done else b""
-            place = folder.claim_for(file, 0, self._sources, is_table=True)
-            sizes[file] = _write_at(place, sizes.get(file, 0), header + rows.get(name, b""))
+            if not done:
+                sizes[file] = self._stage(file).write_bytes(TABLES[name].header() if name in TABLES else b"")
+                folder.move_in(self._stage(file), file, 0, is_table=True)
+            table = self._open_table(folder, file, sizes[file])
+            table.append(rows.get(name, b""))
+            sizes[file] = table.size
         sources = self.clip.digest_sources(pair)
         # The classes of a frame are the same result as those of the single image.
         of_one_frame = {
@@ -255,9 +268,16 @@ class Publisher:
         for file, staged in files.items():
             folder.move_in(staged, file, done, of_one_frame.get(file, sources))
         if not done and self.clip.frame_pairs.count > 1:
-            place = folder.claim_for(name_settings(self.clip.name), None, self._sources)
-            write_description(place, self._description)
+            file = name_settings(self.clip.name)
+            write_description(self._stage(file), self._description)
+            folder.move_in(self._stage(file), file, None)
         return sizes
+
+    def _open_table(self, folder: JobFolder, file: str, size: int) -> GrowingTable:
+        if file not in self._growing:
+            journal = self.workspace.path / f"{self._tables[file]}.checksums"
+            self._growing[file] = GrowingTable(folder, file, size, journal)
+        return self._growing[file]
 
     def _keep_other_ranges(self, folder: JobFolder) -> None:
         tables = {f"{self.clip.name}{kind.ending}": name for name, kind in FORMATS.items() if kind.is_table}
@@ -299,6 +319,15 @@ def name_tables(name: str, formats: Sequence[str]) -> tuple[dict[str, str], str 
     files = {kind: f"{name}{FORMATS[kind].ending}" for kind in formats if FORMATS[kind].is_table}
     page = files.pop("report", None)
     return {file: kind for kind, file in files.items()}, page
+
+
+def open_overlay_file(clip: Clip, options: JobOptions, description: Description) -> OutputFile:
+    """Return the overlay of a job as an output."""
+    assert options.overlay is not None
+    revision = description["settings"]["method_revision"]
+    return OutputFile(
+        options.overlay, "overlay", options.overwrite, clip.digests, revision, "overlay", options.restart
+    )
 
 
 def create_overlay(clip: Clip, options: JobOptions, size: tuple[int, ...], state: OverlayState) -> Overlay:

@@ -19,8 +19,8 @@ from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.network import naming_max_side
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.runs.outputs.checks import require_writable
 from semraft.runtime import is_device_failure
+from semraft.storage.output_file import OutputFile
 from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import error_line, is_out_of_memory
 from semraft.system.notices import inform, option
@@ -84,7 +84,7 @@ def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recordi
             overlay = overlay.with_stem(f"{overlay.stem}_{endings[number - 1]}")
         if overlay is not None and overlay.exists():
             try:
-                require_writable(overlay, "overlay", *chain(*videos), argument="overlay")
+                OutputFile(overlay, "overlay", options.overwrite, argument="overlay").check(*chain(*videos))
             except ValueError as error:
                 refusal = str(error)
         heading = f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}"

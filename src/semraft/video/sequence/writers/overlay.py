@@ -18,8 +18,7 @@ from av.container import OutputContainer
 from semraft.data.files.pictures import decode
 from semraft.data.frames.video import open_container
 from semraft.sample import Flow, Image
-from semraft.storage.atomic import atomic_path, is_device, write_text
-from semraft.storage.seals import blank_seal, fill_seal
+from semraft.storage.atomic import atomic_path, write_text
 from semraft.system.notices import warn
 from semraft.video.sequence.writers.captions import Captions, Rectangle, draw_captions
 from semraft.video.sequence.writers.flow_picture import draw_flow
@@ -189,11 +188,8 @@ class OverlayParts(ExitStack):
         write_text(times_path(self._part.path), json.dumps(self.state.times_s))
         self.state = replace(self.state, parts=self.state.parts + 1, pictures=(), times_s=())
 
-    def join(self, sources: Sequence[str] = ()) -> None:
-        """Copy all parts into the overlay's file at their frames' times, without encoding them again.
-
-        The file's seal lists `sources`, which identify the method and the input.
-        """
+    def join(self) -> None:
+        """Copy all parts into the overlay's file at their frames' times, without encoding them again."""
         if self.state.pictures:
             self._end_part()
         if not self.state.parts:
@@ -202,7 +198,7 @@ class OverlayParts(ExitStack):
         times_s = [time_s for path in paths for time_s in json.loads(times_path(path).read_bytes())]
         stamps, tick_s = stamp_frames(self.overlay, times_s)
         spans = pairwise(stamps)
-        with _create_video(self.overlay.path, sources) as container:
+        with _create_video(self.overlay.path) as container:
             stream = None
             for path in paths:
                 with open_container(path) as part:
@@ -281,20 +277,17 @@ def is_overlay(path: Path) -> bool:
 
 
 @contextmanager
-def _create_video(path: Path, sources: Sequence[str] = ()) -> Iterator[OutputContainer]:
+def _create_video(path: Path) -> Iterator[OutputContainer]:
     """Write a video file atomically, and without the random ids that would make two runs differ."""
     kind = path.suffix.lower()[1:]
     options = {"fflags": "+bitexact"} | ({"movflags": "+faststart"} if kind == "mp4" else {})
     # FFmpeg opens the file itself, because PyAV prints a traceback when a Python file fails twice.
     with atomic_path(path) as partial:
         container = av.open(str(partial.absolute()), "w", format=kind, container_options=options)
-        container.metadata["comment"] = blank_seal("overlay", *sources)
+        container.metadata["comment"] = COMMENT
         try:
             yield container
             container.close()
-            if not is_device(path):
-                with partial.open("r+b") as file:
-                    fill_seal(file)
         finally:
             with suppress(OSError, av.FFmpegError):  # After an error, the file is deleted anyway.
                 container.close()

@@ -1,1 +1,0 @@
-"""The rules that decide whether an output may be written."""

@@ -1,0 +1,143 @@
+"""An output that is one file, which the record of its folder protects."""
+
+import os
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from semraft.storage.atomic import is_device, open_shared
+from semraft.storage.checksums import content_checksum
+from semraft.storage.output_folder import (
+    AN_INPUT,
+    OTHER_INPUT,
+    OTHER_METHOD,
+    RECORD,
+    OutputFolder,
+    is_blank,
+    read_stamp,
+)
+from semraft.storage.output_inputs import FrameDigests, Sources
+from semraft.storage.output_places import require_output_folder, require_writable_folder, suggest_writable
+from semraft.storage.paths import PathName, absolute_path, is_same_path
+from semraft.storage.protected import describe_protected
+from semraft.storage.shipped import hugging_face
+from semraft.system.notices import switch, warn
+
+Kind = Literal[
+    "camera", "data", "graph", "image", "list", "overlay", "report", "scores", "submission", "weights"
+]
+"""What an output file holds. Without `overwrite`, it replaces only a file of its own kind."""
+
+
+class OutputFile(NamedTuple):
+    """A file to write in any format. A command calls `check` before its work, and writes inside `writing`."""
+
+    path: Path
+    kind: Kind
+    overwrite: bool = False
+    inputs: Sources | FrameDigests = Sources([])
+    revision: int | None = None
+    """The revision of the method, if the result of another one is kept."""
+    argument: str = "out"
+    """The argument that chooses the file, or an empty string for a positional one."""
+    replaces_others: bool = False
+    """Whether to replace the unchanged result of another input or revision."""
+
+    def check(self, *read: object, creates_folder: bool = False) -> None:
+        """Raise a ValueError if the file cannot or must not be written. Nothing is created.
+
+        Args:
+            read: What the request reads. Values that name no file or folder are ignored.
+            creates_folder: Whether the writer creates the folder of the file.
+        """
+        path = self.path
+        if path.is_dir():
+            raise ValueError(f"{path} is a folder, but the output is a file: add a file name")
+        if is_device(path):
+            return
+        require_folder = require_output_folder if creates_folder else require_writable_folder
+        require_folder(path.parent, self.argument)
+        if not path.exists():
+            return
+        if not os.access(path, os.W_OK):
+            raise ValueError(f"{path} is read-only: {suggest_writable(self.argument)}")
+        folder = self._open_folder()
+        if _is_input(path, read):
+            raise folder.final_refusal(path.name, AN_INPUT)
+        for place in (absolute_path(path), path.parent.resolve() / path.name, path.resolve()):
+            if description := describe_protected(place):
+                raise folder.final_refusal(path.name, description)
+        self._require_replaceable(folder)
+
+    def describe_obstacle(self) -> str:
+        """Return why the file is not an unchanged result of these inputs, or else an empty string."""
+        return self._describe_obstacle(self._open_folder())
+
+    @contextmanager
+    def writing(self) -> Iterator[Path]:
+        """Yield the path, to which the block writes atomically, and record the file afterwards.
+
+        Raises:
+            ValueError: The user or another command has written the file since `check`.
+        """
+        path = self.path
+        if is_device(path):
+            yield path
+            return
+        folder = self._open_folder()
+        self._require_replaceable(folder)
+        folder.keep_if_unproven(path.name, self.kind)
+        stamp = read_stamp(path)
+        try:
+            yield path
+        finally:  # A signal may arrive just after the file was replaced.
+            if read_stamp(path) not in (stamp, ()):
+                self._record(folder)
+
+    def _open_folder(self) -> OutputFolder:
+        return OutputFolder(self.path.parent, self.overwrite, [self.path.name], self.argument)
+
+    def _require_replaceable(self, folder: OutputFolder) -> None:
+        if not self.overwrite and (obstacle := self._describe_obstacle(folder)):
+            raise folder.refusal(self.path.name, obstacle)
+
+    def _describe_obstacle(self, folder: OutputFolder) -> str:
+        obstacle = folder.describe_obstacle(self.path.name, self.kind)
+        if obstacle or self.replaces_others or is_blank(self.path):
+            return obstacle
+        line = folder.find_line(self.path.name, self.kind)
+        assert line is not None
+        if not self.inputs.has_made(line):
+            return OTHER_INPUT
+        return "" if self.revision in (None, line.get("revision")) else OTHER_METHOD
+
+    def _record(self, folder: OutputFolder) -> None:
+        line = self.inputs.describe(self.path.name)
+        if self.revision is not None:
+            line["revision"] = self.revision
+        try:
+            # Under the lock, the last of several writers records the content that the file has.
+            with open_shared(folder.path / RECORD) as record:
+                line |= {"kind": self.kind, "checksum": content_checksum(self.path)}
+                if folder.lines.get(self.path.name) != line:
+                    folder.add_to(record, line)
+        except PermissionError as error:  # In a shared folder, the record may belong to another user.
+            warn(f"{error.strerror}, so replacing {self.path} will need {switch('overwrite')}")
+
+
+def open_output(
+    path: Path, kind: Kind, inputs: Collection[PathName], overwrite: bool, argument: str = "out"
+) -> OutputFile:
+    """Return a checked output whose inputs are files, runs, folders or plain names."""
+    output = OutputFile(path, kind, overwrite, Sources.of(inputs, path), argument=argument)
+    output.check(*inputs)
+    return output
+
+
+def _is_input(path: Path, read: Iterable[object]) -> bool:
+    inputs = {Path(name) for name in read if isinstance(name, str | os.PathLike) and name}
+    for folder in list(filter(os.path.isdir, inputs)):  # A folder may stand for the weights in it.
+        weights = hugging_face.file_in(folder)
+        inputs.update([weights, folder / "config.json"] if weights else [folder / "last.pt"])
+    return any(is_same_path(file, path) for file in inputs)
