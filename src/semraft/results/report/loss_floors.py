@@ -13,7 +13,6 @@ from semraft.results.report.figures import (
     MAX_ITERATION_POINTS,
     Chart,
     Curve,
-    losses_by_iteration,
     make_chart,
 )
 from semraft.runs.directory import HEALTH, PULSE
@@ -24,6 +23,10 @@ V1 = "semantic-v1"
 
 NEAR_FRAC = 0.5
 """A loss has little room to fall if its value on the ground truth is this fraction of its own, or more."""
+SLIGHT_FALL = 0.2
+"""A loss that has lost less than this fraction of its first value has hardly fallen."""
+FIRST_LINES = 5
+"""Number of log lines whose mean is the first value of a loss. A heavy term falls within a few more."""
 
 
 class LossFloor(NamedTuple):
@@ -34,24 +37,32 @@ class LossFloor(NamedTuple):
     floor: float
     value: float
     chart: Chart | None
-    steps: tuple[int, ...] = ()
+    steps: tuple[int, ...]
     """The steps whose batches the two values were measured on."""
+    course: tuple[float, float] | None
+    """The loss at the start and at the end of the training, if enough of it was logged."""
 
     @property
     def holds_v1_up(self) -> bool:
-        """Whether the term is V1, and its value on the ground truth explains why it does not fall."""
-        return self.term == V1 and self.floor >= NEAR_FRAC * self.value
+        """Whether the term is V1, has hardly fallen, and its value on the ground truth explains that."""
+        has_stayed = self.course is not None and self.course[1] > (1 - SLIGHT_FALL) * self.course[0]
+        return self.term == V1 and has_stayed and self.floor >= NEAR_FRAC * self.value
 
     @property
     def text(self) -> str:
-        """The explanation, in one sentence."""
-        why = ", because the true flow varies inside a class" if self.term == V1 else ""
-        start = f"The ground truth itself has a {self.term} loss of {self.floor:.3g}{why}"
-        reached = f"the flow of {quoted(self.variant)} has {self.value:.3g}"
+        """The measured values, with the steps that they belong to."""
+        course = ""
+        if self.course:
+            first, last = self.course
+            change = f"{'fell' if last < first else 'rose'} by {100 * abs(last / first - 1):.0f} %"
+            change += f", from {first:.3g} to {last:.3g}"
+            course = f"The {self.term} loss of {quoted(self.variant)} {change}. "
+        when = f"At step {self.steps[0]}"
         if len(self.steps) > 1:
-            reached += f" in steps {self.steps[0]} to {self.steps[-1]}"
-        elif self.steps:
-            reached += f" at step {self.steps[0]}"
+            when = f"In steps {self.steps[0]} to {self.steps[-1]}"
+        why = ", because the true flow varies inside a class" if self.term == V1 else ""
+        start = f"{course}{when}, the ground truth itself has a {self.term} loss of {self.floor:.3g}{why}"
+        reached = f"the flow of {quoted(self.variant)} has {self.value:.3g} there"
         if self.value <= self.floor:
             return f"{start}; {reached}, so even exact flow would not lower the loss."
         fall_pct = 100 * (self.value - self.floor) / max(abs(self.value), abs(self.floor))
@@ -66,20 +77,35 @@ def loss_floors(groups: Mapping[str, Sequence[Run]]) -> Iterator[LossFloor]:
         logs = [(_read(run, HEALTH), _read(run, PULSE)) for run in runs if terms]
         for term in terms:
             records = [lines_with_floor(health, pulse, term) for health, pulse in logs]
-            steps, floors, values = _mean_over_seeds(records, term)
+            steps, floors, values = _mean_over_seeds(records, f"floor_{term}", f"value_{term}")
             # Nothing was measured, or the term does not tell the prediction from the ground truth.
             if np.allclose(floors, values):
                 continue
+            logged_steps, logged = _mean_over_seeds([pulse for _, pulse in logs], f"value_{term}")
+            if not len(logged):
+                logged_steps, logged = steps, values
             curves = [
                 Curve(f"prediction of {variant}", color, steps, values),
                 Curve("ground truth", INITIAL_COLOR, steps, floors),
             ]
-            if steps.tolist() == [1] and term == V1:
-                curves = _from_training_log(runs, *curves)
+            if len(steps) == 1:
+                level = np.full(len(logged), floors[0])
+                curves = [
+                    curves[0]._replace(x=logged_steps, y=logged),
+                    Curve(f"ground truth at step {steps[0]}", INITIAL_COLOR, logged_steps, level),
+                ]
             chart = make_chart(f"{term} loss of {variant}", "step", "", curves, (), MAX_ITERATION_POINTS)
             late = slice(len(steps) // 2, None)
             floor, value = float(floors[late].mean()), float(values[late].mean())
-            yield LossFloor(variant, term, floor, value, chart, tuple(steps[late].tolist()))
+            measured = tuple(steps[late].tolist())
+            yield LossFloor(variant, term, floor, value, chart, measured, _find_course(logged))
+
+
+def _find_course(losses: np.ndarray) -> tuple[float, float] | None:
+    """Return the means of the first few and of the last quarter of some losses."""
+    quarter = max(len(losses) // 4, 1)
+    first = float(losses[: min(FIRST_LINES, quarter)].mean())
+    return (first, float(losses[-quarter:].mean())) if len(losses) > 1 and first > 0 else None
 
 
 def _read(run: Run, name: str) -> Series:
@@ -87,17 +113,9 @@ def _read(run: Run, name: str) -> Series:
     return series(read_lines(run.path / name, StepLine).records).between(0, run.result_step or run.steps)
 
 
-def _mean_over_seeds(records: Sequence[Series], term: str) -> tuple[np.ndarray, ...]:
-    """Return the measured steps, and a term's means on the ground truth and on the prediction."""
-    measured = [record.finite(f"floor_{term}", f"value_{term}") for record in records]
+def _mean_over_seeds(records: Sequence[Series], *names: str) -> tuple[np.ndarray, ...]:
+    """Return the steps at which some statistics were measured, and the mean of each."""
+    measured = [record.finite(*names) for record in records]
     steps, *columns = (np.concatenate(parts) for parts in zip(*measured, strict=True))
     distinct, place, counts = np.unique(steps, return_inverse=True, return_counts=True)
     return distinct, *(np.bincount(place, column) / counts for column in columns)
-
-
-def _from_training_log(runs: Sequence[Run], prediction: Curve, truth: Curve) -> list[Curve]:
-    """Return V1's logged curve and a level line, for runs that evaluated the ground truth only once."""
-    logged = losses_by_iteration([run.logged.get("train", {}) for run in runs], prediction.color)
-    last = logged.get("semantic_loss", [prediction])[-1]
-    level = truth._replace(label="ground truth (first batch)", x=last.x, y=np.full(len(last.x), truth.y[0]))
-    return [prediction._replace(x=last.x, y=last.y), level]

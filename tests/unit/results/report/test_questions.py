@@ -87,7 +87,7 @@ def test_later_records_do_not_change_the_report_of_an_earlier_step(study):
     write_lines(run / "health.jsonl", [{"step": 60, f"floor_{V1}": 0.2, f"value_{V1}": 0.3}])
     write_lines(run / "verdict.json", [{"state": "healthy"}])
     before = render(study, step=200)
-    assert "at step 60" in " ".join(before.text.split())
+    assert "At step 60" in " ".join(before.text.split())
     write_lines(run / "health.jsonl", [{"step": 300, f"floor_{V1}": 0.2, f"value_{V1}": 9}], "a")
     write_lines(run / "pulse.jsonl", [{"step": 300, "flow_loss": None}])
     write_lines(run / "metrics.jsonl", [{"step": 300, "split": "train", "flow_loss": None}], "a")
@@ -131,6 +131,20 @@ def test_the_semantic_loss_is_drawn_beside_its_value_on_the_ground_truth(study, 
     assert [line["y"] for line in lines_of(page, f"{V1} loss of {V1}")] == [[value, value], [0.3, 0.3]]
     assert said in page.text
     assert ("hardly fall" in page.text) == (value < 0.3)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("last", "said"), [(0.056, "fell by 72"), (0.19, "fell by 5")])
+def test_only_a_loss_that_hardly_fell_is_said_to(study, last, said):
+    """A short run evaluates the ground truth only at its first step."""
+    for seed in range(3):
+        run = study / "runs" / f"{V1}-seed{seed}"
+        write_lines(run / "health.jsonl", [{"step": 1, f"floor_{V1}": 0.3, f"value_{V1}": 0.2}])
+        lines = [{"step": step, f"value_{V1}": 0.2 if step < 10 else last} for step in range(1, 41)]
+        write_lines(run / "pulse.jsonl", lines)
+    text = " ".join(render(study).text.split())
+    assert ("hardly fall" in text) == (last > 0.1)
+    assert f"{said} %, from 0.2 to {last}. At step 1, the ground truth" in text
 
 
 def test_runs_that_train_only_heads_are_judged_by_their_miou(tmp_path):
