@@ -14,7 +14,7 @@ from typing import Any
 from benchmarks.results.tables import Table
 
 from semraft.results.diagnosis.record import Record, read_record, until_step
-from semraft.results.diagnosis.upsampling import COLLAPSE, TOP_LOGIT, TOP_WEIGHT
+from semraft.results.diagnosis.upsampling import COLLAPSE, RISING, TOP_LOGIT, TOP_WEIGHT
 from semraft.results.diagnosis.verdict import judge
 from semraft.training.monitor.monitor import is_judged
 
@@ -30,10 +30,11 @@ Run = dict[str, Any]
 
 
 def find_warning(record: Record) -> int | None:
-    """Return the step after which a run's monitor first names the collapse."""
+    """Return the step after which a run's monitor first warns of the collapse."""
     judged = (step for step in range(1, record.last_step + 1) if is_judged(step, record.config))
     for step in judged:
-        if COLLAPSE in [cause.name for cause in judge(until_step(record, step)).causes]:
+        verdict = judge(until_step(record, step))
+        if verdict.symptoms_named(RISING) or COLLAPSE in [cause.name for cause in verdict.causes]:
             return step
     return None
 

@@ -100,19 +100,19 @@ HARMFUL = {
 
 
 def is_accused(record: Record) -> bool:
-    """Return whether the verdict reports a cause."""
-    return bool(judge(record).causes)
+    """Return whether the verdict has a finding."""
+    return judge(record).state != "healthy"
 
 
 def is_detected(record: Record) -> bool:
-    """Return whether the verdict reports a cause at the end of the run, but none halfway through."""
+    """Return whether the verdict has a finding at the end of the run, but none halfway through."""
     validation = {name: scores.between(0, STEPS // 2) for name, scores in record.validation.items()}
     half = replace(record, health=record.health.between(0, STEPS // 2), validation=validation)
     return is_accused(record) and not is_accused(half)
 
 
 def main(runs: int = 500, seed: int = 1) -> None:
-    for title, cases, counts in (("healthy", SOUND, is_accused), ("harmful", HARMFUL, is_detected)):
+    for title, cases, counts in (("sound", SOUND, is_accused), ("harmful", HARMFUL, is_detected)):
         for name, draw in cases.items():
             rng = np.random.default_rng(seed)
             print(f"| {title}: {name} | {sum(counts(draw(rng)) for _ in range(runs))} of {runs} |")

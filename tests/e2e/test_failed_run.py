@@ -67,12 +67,12 @@ def test_a_heavy_term_fails_the_run_and_has_one_name_everywhere(tmp_path, capsys
 
     assert main.run(["diagnose", str(run), "--json"]) == 0
     diagnosis = json.loads(capsys.readouterr().out)
-    assert (diagnosis["outcome"], diagnosis["ranked_causes"][0]["name"]) == ("diverged", "term-too-heavy")
-    supported = [cause for cause in diagnosis["ranked_causes"] if cause["evidence_for"]]
-    assert "dead-term" not in [cause["name"] for cause in supported]
-    assert "world-train does not come from" not in json.dumps(supported)
+    assert (diagnosis["outcome"], diagnosis["causes"]) == ("diverged", [])
+    of_terms = {symptom["name"] for symptom in diagnosis["symptoms"] if "term" in symptom}
+    assert of_terms == {"term-dominant"}
+    assert diagnosis["loss_shares"][0]["largest_pct"] > 80
     text = write_report([run], tmp_path / "report.html")
-    assert "likely cause: term too heavy (semantic-v1)" in text
+    assert "--experiments" in text
     assert "trains nothing" not in text
 
 

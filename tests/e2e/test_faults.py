@@ -24,7 +24,7 @@ SMALL = [
     *("--data.world.size", "64", "96", "--data.crop", "64", "72"),
 ]
 COLLAPSE_STUDY = Path(__file__).parents[2] / "benchmarks/results/collapse.py"
-NAMED = {"v1-weight": "term-too-heavy", "v1-constant": "term-biased"}
+NAMED = {"v1-weight": "term-too-heavy", "v1-constant": "term-too-heavy"}
 
 
 def verdict(run: Path) -> dict[str, Any]:
@@ -83,8 +83,7 @@ def test_a_rollback_drops_the_faulty_term(tmp_path: Path) -> None:
     done = semraft("train", "fault-v1-weight", *options, "--output", str(run))
     (rollback,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text("utf-8").splitlines()]
     assert rollback["dropped"] == "semantic-v1"
-    # After five steps, rounding decides between these.
-    assert rollback["cause"] in ("term-too-heavy", "term-biased")
+    assert rollback["cause"] == "term-too-heavy"
     assert rollback["step"] == 20
     assert rollback["first_step"] == 25
     assert "without semantic-v1" in done.stderr

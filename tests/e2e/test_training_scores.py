@@ -103,7 +103,8 @@ def test_a_ruined_run_is_not_healthy(tmp_path):
     out, _ = run_command("train", "world-base", *WORLD, *options)
     found = json.loads(run_command(*next_command(out), "--json")[0])
     assert found["state"] == "worse"
-    assert found["ranked_causes"][0]["name"] == "rate-too-high"
+    assert (found["symptoms"][0]["name"], found["causes"]) == ("oversized-updates", [])
+    assert "--experiments" in found["command"]
 
 
 def test_a_fault_after_the_last_step_is_reported(tmp_path):

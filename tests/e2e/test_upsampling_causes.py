@@ -38,9 +38,9 @@ def diagnose(capsys, path):
 
 
 def train(capsys, out, options):
-    """Train a run to its end, and return its likely causes."""
+    """Train a run to its end, and return its diagnosis."""
     assert run([*TRAIN.split(), *options.split(), "--out", out]) == 0
-    return [cause for cause in diagnose(capsys, out)["ranked_causes"] if cause["evidence_for"]]
+    return diagnose(capsys, out)
 
 
 def train_head(upsample, rate=0.02, seed=0):
@@ -74,9 +74,8 @@ def test_a_rounded_softmax_shows_before_its_collapse_and_a_later_run_inherits_it
     assert alone["causes"] == [SOFTMAX, "rate-too-high"]
 
     options = "--weights 60_raft.pth --optim.steps 11 --optim.learning-rate 1e-5 --when-worse lower-rate"
-    (cause,) = train(capsys, "tuned", options)
+    (cause,) = train(capsys, "tuned", options)["causes"]
     assert cause["name"] == "initial-weights"
-    assert cause["experiment"].startswith("semraft diagnose")
     assert diagnose(capsys, "tuned/checkpoints/last.pt")["checkpoints"][0]["causes"] == ["initial-weights"]
 
 
@@ -88,10 +87,9 @@ def test_the_same_training_in_float32_is_not_blamed_on_the_softmax(capsys, rate,
     assert diagnose(capsys, ".")["checkpoints"][-1]["causes"] == causes
 
 
-def test_a_high_rate_is_named_for_a_run_and_its_checkpoint_even_if_the_softmax_is_rounded(capsys):
-    causes = train(capsys, "hot", "--optim.steps 12 --optim.learning-rate 0.2 --altered half-softmax")
-    assert causes[0]["name"] == "rate-too-high"
-    assert SOFTMAX not in [cause["name"] for cause in causes]
+def test_a_high_rate_is_not_blamed_on_a_rounded_softmax(capsys):
+    hot = train(capsys, "hot", "--optim.steps 12 --optim.learning-rate 0.2 --altered half-softmax")
+    assert (hot["symptoms"][0]["name"], hot["causes"]) == ("oversized-updates", [])
     shutil.copy("hot/checkpoints/last.pt", "copy.pt")
     (found,) = diagnose(capsys, "copy.pt")["checkpoints"]
     assert (found["findings"], found["causes"]) == (["saturated-upsampling"], ["rate-too-high"])

@@ -29,19 +29,30 @@ def diagnose(
     json: Json = False,
     checks: bool = False,
     images: Annotated[tuple[Path, Path] | None, tyro.conf.arg(metavar="FIRST SECOND")] = None,
+    experiments: bool = False,
+    jobs: int | None = None,
+    ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = "",
+    device: str = "",
+    data_root: Annotated[str, tyro.conf.arg(name="data.root", metavar="ROOT")] = "",
     overwrite: Overwrite = False,
 ) -> int:
-    """Report whether a run is healthy. If it is not, show the likely cause and a command that tests it.
+    """Report the outcome and the symptoms of a run, and find the cause of a failure by experiment.
 
     In checkpoints of RAFT and SEA-RAFT, also from other training code, the upsampling is checked.
 
     Args:
         paths: Runs, finished or not, studies, files of weights, or folders of these. Several runs get one
             line each, and the checkpoints of one training run are compared in the order of their steps.
-        against: A healthy run to compare with, ideally with the same seed.
+        against: A sound run to compare with, ideally with the same seed.
         out: The HTML page to write. Default: RUN/diagnosis.html.
-        checks: Also list the causes that were ruled out and the causes that could not be checked.
+        checks: Also list the values of the invariants that were checked.
         images: Two frames on which the checkpoints are measured. Default: synthetic frames.
+        experiments: Repeat the steps in which the run failed, once unchanged and then with one change each,
+            in RUN/experiments. The same command resumes. In a study, one failed seed per variant is examined.
+        jobs: Number of experiments to train in parallel. Default: as for `semraft study run`.
+        ray: Address of a Ray cluster for the experiments, which shares the run's folder.
+        device: The device of the experiments. Default: the run's setting.
+        data_root: The folder of the data for the experiments, if it has moved.
     """
     from semraft.cli.diagnose_paths import find_targets
 
@@ -57,21 +68,37 @@ def diagnose(
         raise ValueError(
             f"--images is for checkpoints: pass {targets.runs[0] / 'checkpoints'} or a file in it"
         )
-    if not targets.runs and (against or out or checks):
-        raise ValueError("--against, --out and --checks need the folder of a run: remove them")
-    if only is not None and targets.runs == [only]:
-        _print_run(only, against, out, json, checks, overwrite)
-        return 0
-    if out is not None:
+    if not targets.runs and (against or out or checks or experiments):
+        raise ValueError("--against, --out, --checks and --experiments need the folder of a run: remove them")
+    is_single = only is not None and targets.runs == [only]
+    if out is not None and not is_single:
         named = f"{only} is a folder of runs" if only else "there are several paths"
         raise ValueError(f"--out writes a single page, but {named}: pass a single run")
+    settings = {name: value for name, value in (("device", device), ("data.root", data_root)) if value}
+    if (settings or ray or jobs is not None) and not experiments:
+        raise ValueError("--jobs, --ray, --device and --data.root apply to experiments: add --experiments")
+    if against is not None:
+        from semraft.results.diagnosis.record import read_record
+
+        read_record(against)  # A wrong --against is one error, before any experiment.
+    is_complete = not experiments or _run_experiments(targets.runs, settings, jobs, ray)
+    if is_single:
+        _print_run(targets.runs[0], against, out, json, checks, overwrite)
+        return 0 if is_complete else 1
     output = _Output(unreadable=dict(targets.missing))
     if targets.runs:
-        _add_runs(output, only, targets.runs, against, checks, overwrite)
+        _add_runs(output, only, targets.runs, against, checks, experiments, overwrite)
     if targets.checkpoints:
         _add_checkpoints(output, targets, images)
     output.show(json)
-    return 1 if output.unreadable.keys() - targets.beside_runs else 0
+    return 0 if is_complete and not output.unreadable.keys() - targets.beside_runs else 1
+
+
+def _run_experiments(runs: list[Path], settings: dict[str, str], jobs: int | None, ray: str) -> bool:
+    with fast_imports():
+        from semraft.studies.repetitions import run_experiments
+
+    return run_experiments(runs, settings, jobs, ray)
 
 
 @dataclass(kw_only=True, slots=True)
@@ -130,15 +157,13 @@ def _add_runs(
     runs: list[Path],
     against: Path | None,
     checks: bool,
+    experiments: bool,
     overwrite: bool,
 ) -> None:
     """Diagnose several runs. A corrupt run is skipped."""
-    from semraft.results.diagnosis.record import read_record
     from semraft.results.report.diagnosis_section import as_text, overview
     from semraft.storage.records import DamagedFile
 
-    if against is not None:
-        read_record(against)  # A wrong --against is one error, not one per run.
     results = []
     for run in runs:
         try:
@@ -147,7 +172,9 @@ def _add_runs(
             output.unreadable[str(run)] = str(error)
     diagnoses = [diagnosis for diagnosis, _ in results]
     output.entries["runs"] = [_as_json(*result) for result in results]
-    output.blocks += [as_text(diagnosis, checks) for diagnosis in diagnoses] if checks else []
+    for diagnosis in diagnoses:
+        if checks or (experiments and diagnosis.experiments and diagnosis.experiments.results):
+            output.blocks.append(as_text(diagnosis, checks))
     output.blocks.append(overview(folder, diagnoses))
 
 

@@ -23,7 +23,15 @@ from semraft.runs.study_layout import study_of
 from semraft.system.notices import flag_of
 from semraft.training.records.resuming import extend_run, plan_resumption
 
-OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map(flag_of, RESUMABLE_FIELDS))
+OWN_OPTIONS = (
+    "--from",
+    "--resume",
+    "--extend",
+    "--peak",
+    "--max-minutes",
+    "--stop-after",
+    *map(flag_of, RESUMABLE_FIELDS),
+)
 """The options whose values this module reads without the parser."""
 
 
@@ -54,6 +62,7 @@ def train(arguments: Sequence[str]) -> None:
     if validate_only and first == "--resume":
         raise ValueError("--validate-only scores initial weights: use --from RUN instead of --resume RUN")
     minutes = _take_number(rest, "--max-minutes", "minutes, 0 or more", lambda number: number >= 0)
+    last_step = _take_number(rest, "--stop-after", "a step", lambda n: n >= 1 and n.is_integer())
     profiled, as_json = "--profile" in rest, "--json" in rest
     if profiled:
         rest = [option for option in rest if option not in ("--profile", "--json")]
@@ -95,6 +104,10 @@ def train(arguments: Sequence[str]) -> None:
             from semraft.training import loop  # Only the first `fast_imports` of a process has an effect.
 
             require_parts(config, recorded_plugins(earlier))
+    stop_after = None if last_step is None else int(last_step)
+    if stop_after and stop_after % config.validate_every and not config.optim.ends_cycle(stop_after):
+        expected = f"a step at which the run validates, such as {config.validate_every}"
+        raise ValueError(f"--stop-after is {stop_after}: expected {expected}")
     if "--print-config" in arguments:
         print(to_json(config), end="")
         return
@@ -118,9 +131,9 @@ def train(arguments: Sequence[str]) -> None:
     if config.altered:
         from semraft.studies.experiments.faults import altered_training
 
-        altered_training.train(config, run, resume, max_minutes)
+        altered_training.train(config, run, resume, max_minutes, stop_after=stop_after)
     else:
-        loop.train(config, run, resume, max_minutes)
+        loop.train(config, run, resume, max_minutes, stop_after=stop_after)
     if is_main:
         from semraft.training.progress.score_lines import summary_lines
 
@@ -225,6 +238,7 @@ options:
                     the planned last step.
   --peak RATE       The highest rate of that cycle. Default: the previous peak.
   --max-minutes M   Save a checkpoint after M minutes and exit with code 75.
+  --stop-after STEP Pause the run after the validation of this step.
   --print-config    Print the configuration as JSON, without training.
   --validate-only   Score the initial weights, without training.
   --profile         Time the parts of a step, without training. Accepts --json.

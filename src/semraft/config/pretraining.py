@@ -3,7 +3,7 @@
 Each stage is a recipe that starts from the previous stage's weights. As in RAFT's training, the frames grow
 from stage to stage. The motion and the number of iterations grow too, because a network trained with few
 iterations diverges when it runs many. The first stage warms up slowly: with twice the learning rate after 100
-steps, the context features became permanently inactive (`inactive-context` in `semraft diagnose`).
+steps, the context features became permanently inactive.
 
 `make weights` runs the stages in order. The `cpu` chain takes some hours on one core. The `gpu`
 chain runs as several jobs of a few minutes each, on a GPU with 16 CPU cores that render the scenes.

@@ -328,7 +328,7 @@ class RunConfig:
     """Faults and bugs to inject into training for experiments. Leave this empty in a normal run."""
     when_worse: Literal["go-on", "stop", "lower-rate", "drop-term"] = "go-on"
     """What to do when a run goes wrong. `go-on` only reports it, and `stop` ends the run. `lower-rate` rolls
-    back to the last healthy checkpoint and halves the learning rate. `drop-term` rolls back and removes the
+    back to the last sound checkpoint and halves the learning rate. `drop-term` rolls back and removes the
     loss term that caused the problem, or halves the rate if no term did. A run of more than 180 steps acts
     only on a certain fault, or on a divergence that two validations show."""
     saved_pairs: int = 8

@@ -17,6 +17,7 @@ _OF_RUN = (
     r"(config|environment|verdict|times)\.json|per_sample\.csv|(saving|interrupted)\.flag|training\.lock"
     r"|(metrics|skipped|health|pulse|fixed_pairs|rollbacks|weights|refused)\.jsonl"
     r"|events\.out\.tfevents\.[^/]+|pairs/[^/]+/[^/]+\.npz|validations/step-\d{6,}\.npz|clearml/.+"
+    r"|experiments/from-step-.+"
 )
 _OF_STUDY = (
     r"(study|summary)\.json|(initial/)?jobs/[^/]+-seed\d+\.(json|log|lock|state|device)"

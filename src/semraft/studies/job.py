@@ -73,6 +73,8 @@ class Job:
     """The file that holds the initial weights now, if the configuration names another one."""
     _has_safe_path: bool = False
     """Whether the job imports nothing from the working directory, because the study's process does not."""
+    is_partial: bool = False
+    """Whether the job ends after `steps`, although its configuration plans more."""
 
     @property
     def name(self) -> str:
@@ -189,14 +191,15 @@ def training_command(job: Job) -> list[str]:
     """Return the command that starts a job's run, or resumes it if it has results."""
     semraft = [sys.executable, _module_flag(job), "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
+    end = ["--stop-after", str(job.steps)] if job.is_partial else []
     if job.steps and has_results(job.run):
-        return [*semraft, "--resume", str(job.run), *_own_options(job, job.run / CONFIG), *plugins]
+        return [*semraft, "--resume", str(job.run), *_own_options(job, job.run / CONFIG), *plugins, *end]
     weights = job.start or job._weights_file
     options = ["--model.weights", str(weights)] if weights else []
     options += ["--precision", job.precision] if job.precision else []
     if job.config.exists():  # A command with another device or data folder may have written it.
         options += _own_options(job, job.config)
-    mode = [] if job.steps else ["--validate-only"]
+    mode = end if job.steps else ["--validate-only"]
     return [*semraft, "--from", str(job.config), "--output", str(job.run), *options, *plugins, *mode]
 
 

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 from semraft import runtime
@@ -33,6 +34,7 @@ def train(
     max_minutes: float = math.inf,
     clock: Callable[[], float] = time.monotonic,
     *,
+    stop_after: int | None = None,
     draw_seed: int | None = None,
     open_batches: OpenBatches = training_batches,
     step: Callable[..., StepResult] = training_step,
@@ -50,6 +52,7 @@ def train(
         resume: Resume from checkpoints/last.pt.
         max_minutes: Save a checkpoint and stop after the first step that ends this long after the call.
         clock: A function that returns the time in seconds.
+        stop_after: A validated step after which to return. The schedule is still that of the whole run.
         draw_seed: Seed of the sample order and the augmentation. Default: the run's seed.
         open_batches: The function that opens the loader. A wrapper may change its batches.
         step: The function that runs one step. A wrapper may change its configuration.
@@ -104,7 +107,8 @@ def train(
                 # A CUDA graph overwrites its outputs in the next step, while the statistics still read them.
                 needs_copies = has_own_loop or bool(session.state.plugins)
                 session.monitor.copies_gradients = needs_copies
-                for batch in session.batches():
+                steps_left = None if stop_after is None else max(0, stop_after - session.state.step)
+                for batch in islice(session.batches(), steps_left):
                     state = session.state
                     separates = separates_terms(session.config, state.step + 1)
                     result = step(state, batch, session.config, separates, session.local_stop_reason)

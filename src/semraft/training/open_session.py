@@ -365,10 +365,8 @@ def _add_setup(
         frozen = option("model.freeze", "features")
         record["warnings"].append(f"loss term {name!r} has no gradient with {frozen}, so it trains nothing")
     if not isinstance(state.model, RAFT | SeaRAFT):
-        record["warnings"].append(
-            f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
-            "and inactive_context_pct are skipped"
-        )
+        skipped = "the check of correlation_abs_max is skipped"
+        record["warnings"].append(f"network {state.model.arch!r} is not RAFT: {skipped}")
     if state.plugins:
         names = [chosen.name for chosen in config.loss.terms]
         record["label_terms"] = [name for name in names if {"labels1", "labels2"} & {*TERMS[name].needs}]

@@ -104,9 +104,11 @@ def test_any_rise_of_a_stored_run_is_ambiguous(validation, tmp_path):
 
 
 def test_the_batches_decide_nothing(tmp_path):
-    pulses = [{"step": step, "epe_px": 1.0 + step**2, "true_length_px": 4.0} for step in range(1, 401)]
+    pulses = [
+        {"step": step, "epe_px": 1.0 + 9 * (step > 99), "true_length_px": 4.0} for step in range(1, 401)
+    ]
     verdict = diagnose(write(tmp_path, LEARNING, LATE_RISE, pulses=pulses)).verdict
-    assert verdict.symptoms_named("worsening")
+    assert verdict.symptoms_named("spike")
     assert verdict.outcome.kind == "sound"
 
 

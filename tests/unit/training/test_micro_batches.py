@@ -16,7 +16,7 @@ from semraft.config import RunConfig, changed, with_terms
 from semraft.losses.terms import TERMS
 from semraft.models.raft import RAFT
 from semraft.results.diagnosis.record import RecordReader
-from semraft.results.diagnosis.symptoms import dead_term
+from semraft.results.diagnosis.term_symptoms import dead_term
 from semraft.sample import FlowBatch
 from semraft.training import loop
 from semraft.training.monitor.gradient_stats import ActivationRanges
@@ -146,7 +146,6 @@ def test_the_monitor_sees_the_whole_batch_with_a_loss_scale() -> None:
         state = initial_state(config, torch.device("cpu"))
         state.model.double().train()
         ranges = ActivationRanges(state.model)
-        ranges.sees_hidden = True
         gradients = training_step(state, batch, config, separate_terms=True).gradients
         found.append([gradient_of(state), flat(gradients.flow), torch.stack(list(ranges.take().values()))])
     for whole, split in zip(*found, strict=True):

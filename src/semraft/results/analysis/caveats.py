@@ -153,7 +153,13 @@ def _outcome_caveats(numbers: Summary) -> Iterable[Caveat]:
         if cause := outcome["cause"]:
             by_cause.setdefault(cause["name"], []).append(outcome["run"])
     for name, runs in by_cause.items():
-        text = f"the diagnosis has a finding, likely cause: {name} (see `semraft diagnose`)."
+        text = f"the diagnosis has measured a cause: {name} (see `semraft diagnose`)."
+        yield Caveat("warning", f"{join_some(runs, MAX_NAMED)}: {text}")
+    unexplained = [outcome for outcome in numbers["run_outcomes"] if not outcome["cause"]]
+    if runs := [outcome["run"] for outcome in unexplained if outcome["findings"]]:
+        text = "the diagnosis has symptoms, but has measured no cause (see `semraft diagnose`)."
+        if any(outcome["command"] for outcome in unexplained):
+            text = "no cause has been measured. `semraft diagnose FOLDER --experiments` looks for it."
         yield Caveat("warning", f"{join_some(runs, MAX_NAMED)}: {text}")
 
 

@@ -248,7 +248,11 @@ class RunOutcome(TypedDict):
     reason: str
     """The measured values behind a `kind` that is not sound."""
     cause: dict[str, str] | None
-    """The `name` and the `evidence` of the likely cause, as `semraft diagnose` gives them."""
+    """The `name` and the `evidence` of the cause that an invariant or an experiment has measured."""
+    findings: list[str]
+    """The symptoms, each term's share of the loss, and the conclusion of experiments that show no cause."""
+    command: str
+    """The command for the run's remaining experiments, or an empty string."""
 
 
 class StoredCaveat(TypedDict):

@@ -8,6 +8,7 @@ from contextlib import suppress
 from semraft.results.analysis.records import Backing, RunKind, RunOutcome, WorseValidation
 from semraft.results.analysis.runs import Run, is_finished
 from semraft.results.analysis.variants import quoted
+from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.runs.directory import PULSE
 from semraft.runs.evidence import collect_evidence, find_halt, read_fixed_pairs
@@ -40,6 +41,8 @@ def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
         counted=False,
         reason="",
         cause=None,
+        findings=[],
+        command="",
     )
 
 
@@ -54,20 +57,23 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
     record["splits"] = list(outcome.splits) if len(outcome.splits) < len(every) else []
     record["finished"] = has_finished
     record["reason"] = explain(outcome) if outcome.kind != "sound" else ""
-    if outcome.kind in (*BROKEN, "suspected") or run.verdict.get("state", "healthy") != "healthy":
-        record["cause"] = _find_cause(run)
+    if outcome.kind != "sound" or outcome.rises or run.verdict.get("state", "healthy") != "healthy":
+        _add_diagnosis(record, run)
     return record
 
 
-def _find_cause(run: Run) -> dict[str, str] | None:
-    """Return the cause that `semraft diagnose` names first, or the stored one if it lacks the records."""
+def _add_diagnosis(record: RunOutcome, run: Run) -> None:
+    """Add what `semraft diagnose` shows. Without the run's statistics, a stored cause stands in."""
     with suppress(DamagedFile, ValueError):
         if (run.path / PULSE).is_file():
-            likely = diagnose(run.path, step=run._end_step).likely
-            return {"name": likely[0].title, "evidence": likely[0].evidence_for[0]} if likely else None
-    for cause in run.verdict.get("causes") or ():
-        return {"name": cause["name"].replace("-", " "), "evidence": cause.get("evidence", "")}
-    return None
+            diagnosis = diagnose(run.path, step=run._end_step)
+            record["cause"] = diagnosis.cause
+            record["findings"] = diagnosis.findings
+            record["command"] = diagnosis.command
+            return
+    # Up to release 0.20.0, a verdict without a violated invariant lists its symptoms as causes.
+    if cause := next((cause for cause in run.verdict.get("causes") or () if cause["name"] in CAUSES), None):
+        record["cause"] = {"name": cause["name"].replace("-", " "), "evidence": cause.get("evidence", "")}
 
 
 def find_worse_validations(run: Run, variant: str, outcome: Outcome) -> Iterator[WorseValidation]:

@@ -7,7 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_untested_terms
-from semraft.results.diagnosis.ranking import RankedCause, ranked_causes
+from semraft.plugins.records import plugin_options_of
+from semraft.results.diagnosis.causes import CAUSES
+from semraft.results.diagnosis.experiments import Experiments, read_experiments
 from semraft.results.diagnosis.record import (
     Record,
     read_record,
@@ -17,7 +19,8 @@ from semraft.results.diagnosis.record import (
 )
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
-from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.stretch import find_stretch
+from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.upsampling_checks import upsampling_notes
 from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
@@ -26,56 +29,82 @@ from semraft.runs.evidence import find_halt
 from semraft.runs.outcome import explain
 from semraft.runs.schema import MetricsLine, VerdictFile
 from semraft.storage.atomic import json_ready
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
+from semraft.system.quoting import shell_command
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Diagnosis:
-    """The verdict on a run, with its ranked causes and notes."""
+    """The verdict on a run, with the results of its experiments and its notes."""
 
     run: Path
     record: Record
     """The run's record. If pulse.jsonl is missing, the training errors of metrics.jsonl replace it."""
     verdict: Verdict
-    causes: tuple[RankedCause, ...]
+    experiments: Experiments | None
+    """None if the run has no failure to repeat."""
     against: Comparison | None
     other: Record | None
     notes: tuple[str, ...]
     """Remarks that qualify the verdict, such as rollbacks, overlapping datasets and missing files."""
 
     @property
-    def first_symptom(self) -> Finding | None:
-        """The earliest symptom, if there is one."""
-        return next(iter(self.verdict.symptoms), None)
+    def outcome(self) -> str:
+        """The kind of the outcome. A run that has not failed so far is `unfinished` until it ends."""
+        kind = self.verdict.outcome.kind
+        return "unfinished" if kind == "sound" and not self.record.is_finished else kind
 
     @property
-    def likely(self) -> tuple[RankedCause, ...]:
-        """The causes that have supporting evidence."""
-        return tuple(cause for cause in self.causes if cause.evidence_for)
+    def cause(self) -> dict[str, str] | None:
+        """The `name` and the `evidence` of the first measured cause, if there is one."""
+        if self.experiments and (cause := self.experiments.cause):
+            return {"name": cause, "evidence": self.experiments.conclusion}
+        return next(
+            ({"name": cause.title, "evidence": cause.evidence} for cause in self.verdict.causes), None
+        )
 
     @property
-    def ruled_out(self) -> tuple[RankedCause, ...]:
-        """The causes that have only contradicting evidence."""
-        return tuple(cause for cause in self.causes if cause.evidence_against and not cause.evidence_for)
+    def findings(self) -> list[str]:
+        """The symptoms, the shares of the loss and an open result of the experiments, for a report."""
+        symptoms = self.verdict.symptoms
+        shares = find_loss_shares(self.record) if symptoms or self.command else []
+        texts = [str(finding) for finding in (*symptoms, *shares)]
+        if self.experiments and self.experiments.conclusion and not self.experiments.cause:
+            texts.append(self.experiments.conclusion)
+        return texts
 
     @property
-    def not_judged(self) -> tuple[RankedCause, ...]:
-        """The causes for which the run's files contain too little evidence."""
-        return tuple(cause for cause in self.causes if not (cause.evidence_for or cause.evidence_against))
+    def command(self) -> str:
+        """The command that runs the remaining experiments, or "" if there are none."""
+        if not (self.experiments and self.experiments.pending):
+            return ""
+        return shell_command("semraft", "diagnose", self.run, "--experiments", *plugin_options_of(self.run))
+
+    @property
+    def checks(self) -> dict[str, str | None]:
+        """The measured values of each invariant that is not a cause, or None if it could not be checked."""
+        causes = {cause.name for cause in self.verdict.causes}
+        checks = {name: cause.check(self.record) for name, cause in CAUSES.items() if name not in causes}
+        return {name: check.text if check and check.is_conclusive else None for name, check in checks.items()}
 
     def to_json(self) -> dict[str, Any]:
         """Return the diagnosis as a JSON-serializable dictionary."""
-        first = self.first_symptom
+        experiments = self.experiments
         fields = {
             "run": str(self.run),
             "step": self.record.last_step,
             "steps": self.record.config.optim.steps,
             **self.verdict.to_json(),
+            "outcome": self.outcome,
             "outcome_reason": explain(self.verdict.outcome),
-            "first_symptom": first and dataclasses.asdict(first),
-            "ranked_causes": [dataclasses.asdict(cause) for cause in self.causes],
+            "first_symptom": next(map(dataclasses.asdict, self.verdict.symptoms), None),
+            "cause": self.cause,
+            "loss_shares": [share._asdict() for share in find_loss_shares(self.record)],
+            "checks": self.checks,
+            "experiments": [result.to_json() for result in experiments.results] if experiments else [],
+            "repeated_steps": experiments and [experiments.stretch.start + 1, experiments.stretch.end],
+            "conclusion": experiments.conclusion if experiments else "",
+            "command": self.command,
             "against": self.against and dataclasses.asdict(self.against),
             "zero_flow": [
                 {"set": name, "metric": metric, "error": float(errors[-1]), "zero_flow": float(floors[-1])}
@@ -87,7 +116,7 @@ class Diagnosis:
 
 
 def diagnose(run: Path, against: Path | None = None, step: int | None = None) -> Diagnosis:
-    """Diagnose a run from its files, optionally `against` a healthy run, or as it was after a `step`."""
+    """Diagnose a run from its files, optionally `against` a sound run, or as it was after a `step`."""
     record, lacks = _read(run)
     halt = None
     if step is not None:
@@ -97,12 +126,13 @@ def diagnose(run: Path, against: Path | None = None, step: int | None = None) ->
     other = _read(against)[0] if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None
     verdict = judge(record, halt=halt)
+    stretch = find_stretch(run, record, verdict) if step is None else None
     rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
     return Diagnosis(
         run=run,
         record=record,
         verdict=verdict,
-        causes=ranked_causes(record, verdict, run, compared),
+        experiments=read_experiments(run, record, stretch) if stretch else None,
         against=compared,
         other=other,
         notes=(

@@ -1,24 +1,25 @@
 """Invariants of a training run: pairs of values that are computed independently and must agree.
 
-A symptom shows that a run is unhealthy, whereas a violated invariant identifies the cause. `causes.CAUSES`
-lists each invariant with an explanation and an experiment.
+A symptom shows that something is wrong, whereas a violated invariant identifies the cause. `causes.CAUSES`
+lists each invariant with an explanation.
 """
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import numpy as np
-from jaxtyping import Bool, Int64
+from jaxtyping import Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.config.data import uses_compression
 from semraft.config.per_dataset import parse_mixture
-from semraft.results.diagnosis.record import Record, Values, lines_with_floor, lines_with_truth, with_truth
-from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
+from semraft.results.diagnosis.record import Record, Values, lines_with_truth, with_truth
+from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, again, cumulative_sum_alarm, first
 from semraft.storage.pickles import accepts_old_pickles
 
 RATE_RATIO = 1.5
+WEIGHT_RATIO = 1.01
 SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
 """Parameters of the test for swapped u and v: the fraction of samples that align better when swapped, in a
 healthy and in a faulty run, and the alarm threshold as a log-likelihood ratio in nats."""
@@ -50,6 +51,8 @@ class Check:
     first_step: int | None = None
     is_conclusive: bool = True
     """Whether the run has recorded enough data that a violation would have been detected."""
+    term: str = ""
+    """The loss term that violates the invariant."""
 
 
 Invariant = Callable[[Record], Check | None]
@@ -59,11 +62,13 @@ Invariant = Callable[[Record], Check | None]
 def half_overflow(record: Record) -> Check | None:
     """Check that the largest correlation is within the range of float16."""
     steps, largest = record.pulse.known("correlation_abs_max")
+    # Large updates also give large correlations, which a type with a wider range holds without harm.
+    limit = math.inf if record.config.precision in ("float32", "bfloat16") else HALF_RANGE
     return _check(
         steps,
-        first(largest >= HALF_RANGE),
+        first(largest >= limit),
         lambda at: f"correlations reach {largest[at]:.3g}, above the float16 maximum of {HALF_RANGE:.0f}",
-        lambda: f"correlations reach {largest.max():.3g}, below the float16 maximum of {HALF_RANGE:.0f}",
+        lambda: f"correlations reach {largest.max():.3g}, and do not overflow",
     )
 
 
@@ -76,6 +81,20 @@ def learning_rate(record: Record) -> Check | None:
         lambda at: f"the learning rate is {ratio[at]:.3g} times the scheduled rate",
         lambda: f"the learning rate follows the schedule within {np.abs(ratio - 1).max():.1%}",
     )
+
+
+def term_weight(record: Record) -> Check | None:
+    """Check that no term exceeds its configured weight, unless that weight is measured or learned."""
+    check = None
+    for chosen in record.config.loss.terms:
+        steps, weights = record.pulse.finite(f"weight_{chosen.name}")
+        if chosen.share is not None or chosen.modulation != "none" or not len(steps):
+            continue
+        if (at := first(np.abs(weights) > WEIGHT_RATIO * abs(chosen.weight))) is not None:
+            text = f"{chosen.name} has the weight {weights[at:].max():.3g} instead of {chosen.weight:.3g}"
+            return Check(text, int(steps[at]), term=chosen.name)
+        check = Check("no term exceeds its configured weight")
+    return check
 
 
 def optimizer_restart(record: Record) -> Check | None:
@@ -216,77 +235,6 @@ def normalization(record: Record) -> Check | None:
         lambda: f"the flow loss is {np.median(ratio):.3f} times the mean L1 distance over {pixels}",
         is_conclusive=len(steps) >= AGAIN,
     )
-
-
-PULLING_SHARE_PCT = 12.0
-PULL = 1.25
-"""A term's value on the ground truth must exceed its value on the prediction by this factor to count."""
-HEAVY_SHARE_PCT = 45.0
-"""Percentage of the gradient or the loss above which a term has as much influence as the flow loss."""
-LOSS_LINES = 10
-RULED = 0.05
-"""A term dominates the flow if it falls below this fraction of its value on the ground truth."""
-LINES_PER_PULL, MAX_PULLS = 10, 10
-"""A long run has more batches that look biased by chance. A bias therefore requires one such batch per
-LINES_PER_PULL lines of the planned run, at most MAX_PULLS, within twice that number of lines."""
-
-
-def heavy_term(record: Record) -> Iterator[Finding]:
-    """Detect terms that pull the flow away from the ground truth with a large fraction of the gradient.
-
-    A term pulls away if its value on the ground truth (its floor) is higher than its value on the
-    prediction. Above PULLING_SHARE_PCT of the gradient, it biases the flow, especially late in training. If
-    its value has almost vanished, it dominates the flow.
-    """
-    for term in (chosen.name for chosen in record.config.loss.terms):
-        names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
-        steps, share, floor, value = lines_with_floor(record.health, record.pulse, term).finite(*names)
-        pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
-        # A term that has flattened the flow between two measurements has no gradient left to measure.
-        loss_pct = largest_loss_share_pct(record, term)
-        ruled = (value < RULED * floor) & (pulls | ((steps > 1) & (loss_pct > HEAVY_SHARE_PCT)))
-        starts = [at for at in (first(ruled), _lasting_pull(record, steps, pulls)) if at is not None]
-        if not starts:
-            continue
-        place, since = starts[0], min(starts)
-        name = "term-too-heavy" if ruled.any() else "term-biased"
-        part = f"{share[place]:.0f}% of the gradient" if pulls[place] else f"had {loss_pct:.0f}% of the loss"
-        evidence = (
-            f"{term} has {part} and pulls away from the ground truth: its value "
-            f"is {floor[place]:.3g} on the ground truth and {value[place]:.3g} on the prediction"
-        )
-        yield Finding(name, _weight_since(record, term, int(steps[since])), evidence, term)
-
-
-def largest_loss_share_pct(record: Record, term: str) -> float:
-    """Return the largest part that a term has had of its sum with the flow loss, over LOSS_LINES lines."""
-    _, weights, values, flow_losses = with_truth(record.pulse, f"weight_{term}", f"value_{term}", "flow_loss")
-    if len(values) < LOSS_LINES:
-        return 0.0
-    weighted, flow = (
-        np.convolve(part, np.ones(LOSS_LINES), "valid") for part in (weights * values, flow_losses)
-    )
-    return float(np.max(100 * weighted / np.maximum(weighted + flow, 1e-12)))
-
-
-def _lasting_pull(
-    record: Record, steps: Int64[np.ndarray, " N"], pulls: Bool[np.ndarray, " N"]
-) -> int | None:
-    """Return the first log line from which more batches appear biased than is expected by chance."""
-    for at in np.flatnonzero(pulls):
-        # Use the end of the cycle, not of the run, so that an extension cannot change an earlier verdict.
-        _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
-        count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MAX_PULLS)
-        if pulls[at : at + 2 * count].sum() >= count:
-            return int(at)
-    return None
-
-
-def _weight_since(record: Record, term: str, seen: int) -> int:
-    """Return the last step up to `seen` at which a term's weight changed abruptly, or else `seen`."""
-    steps, weight = record.pulse.between(0, seen).known(f"weight_{term}")
-    jumps = np.flatnonzero((weight[1:] > 2 * weight[:-1]) & (weight[:-1] > 0))  # Ignore the term's start.
-    return int(steps[jumps[-1] + 1]) if len(jumps) else seen
 
 
 def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float) -> int | None:

@@ -89,6 +89,12 @@ class Record:
         return max((int(part.steps[-1]) for part in (self.pulse, self.health) if len(part.steps)), default=0)
 
     @property
+    def is_finished(self) -> bool:
+        """Whether the run has completed its last step, and the validation of that step."""
+        scored = [int(part.steps[-1]) for part in self.validation.values() if len(part.steps)]
+        return max(scored, default=self.last_step) >= self.config.optim.steps
+
+    @property
     def lacks_ground_truth(self) -> bool:
         """Whether the run has recorded batches, and none of them had ground-truth flow."""
         _, fractions = self.pulse.known("trusted_frac")

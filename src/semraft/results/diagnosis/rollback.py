@@ -1,4 +1,4 @@
-"""Rollback of a failing run to a healthy checkpoint, from which it resumes with a changed setting."""
+"""Rollback of a failing run to a sound checkpoint, from which it resumes with a changed setting."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -7,7 +7,8 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.results.diagnosis.record import read_whole_lines
 from semraft.results.diagnosis.symptoms import Finding, last_healthy_step
-from semraft.results.diagnosis.upsampling import COLLAPSE
+from semraft.results.diagnosis.term_symptoms import BIASED, CONFLICT, DEAD, DOMINANT
+from semraft.results.diagnosis.upsampling import COLLAPSE, SATURATED
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import numbered_checkpoints
 from semraft.runs.directory import ROLLBACKS
@@ -18,24 +19,25 @@ LOWER_RATE_FRAC = 0.5
 MAX_ROLLBACKS = 3
 """Maximum number of rollbacks. A run that fails again after that is stopped."""
 VALIDATED_STEPS = 180
-"""Longest run in which `when_worse` acts on the causes of IN_SHORT_RUNS."""
+"""Longest run in which `when_worse` acts on the findings of IN_SHORT_RUNS."""
 OF_ANY_LENGTH = (
     "non-finite",
     "no-flow-truth",
     "half-overflow",
     "learning-rate",
+    "term-too-heavy",
     "optimizer-restart",
     "skipped-steps",
     "no-clipping",
     "batch-norm",
     "normalization",
 )
-"""Causes that are detected within a single step, so their false-positive rate does not grow in long runs."""
+"""Findings that show within a single step, so their false-positive rate does not grow in long runs."""
 IN_SHORT_RUNS = (
     *("invalid-zeros", "swapped-flow", "flow-scale", "label-resize"),
-    *("oversized-updates", "term-too-heavy", "term-biased", "dead-term", COLLAPSE),
+    *("oversized-updates", DOMINANT, BIASED, DEAD, COLLAPSE),
 )
-"""Causes that a statistical test detects. A short run cannot wait for the errors to confirm them."""
+"""Findings that a statistical test detects. A short run cannot wait for the errors to confirm them."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -64,40 +66,31 @@ class Rollback:
         )
 
 
-def is_acted_on(config: RunConfig, cause: Finding) -> bool:
-    """Return whether `when_worse` acts on a cause, given the length of the run."""
-    return cause.name in OF_ANY_LENGTH or (
-        cause.name in IN_SHORT_RUNS and config.optim.steps <= VALIDATED_STEPS
-    )
-
-
 def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) -> Finding | None:
-    """Return the most likely cause that `when_worse` acts on, or else a lasting rise of the error."""
-    # A cause that is only reported must not hide a loss that is not finite.
-    for cause in (*verdict.causes, *verdict.symptoms_named("non-finite")):
-        if cause.name == COLLAPSE and verdict.collapse is None:
-            continue
-        if cause.name == "dead-term" and is_last_step:  # It has done no harm, and no step is left to save.
-            continue
-        if is_acted_on(config, cause):
-            return cause
+    """Return the first finding that `when_worse` acts on, or else a lasting rise of the error."""
+    names = {*OF_ANY_LENGTH, *(IN_SHORT_RUNS if config.optim.steps <= VALIDATED_STEPS else ())}
+    if not verdict.symptoms_named(SATURATED):
+        names.discard(COLLAPSE)
+    if is_last_step:  # A dead term has done no harm, and no step is left to save.
+        names.discard(DEAD)
+    # Oversized updates come first, because they also violate invariants from some later step on.
+    for finding in (*verdict.symptoms_named("oversized-updates"), *verdict.causes, *verdict.symptoms):
+        if finding.name in names:
+            return finding
     rise = verdict.lasting_rise
-    if rise and verdict.collapse:
-        return verdict.collapse
-    if rise and verdict.causes and verdict.causes[0].name == COLLAPSE:  # The weights have begun to sharpen.
-        return verdict.causes[0]
+    if rise and (collapse := next((cause for cause in verdict.causes if cause.name == COLLAPSE), None)):
+        return collapse
     if rise and (suspect := _find_suspect(config, verdict)):
         # The rise keeps its dates, because a term may have been biased from the start without doing harm.
-        evidence = f"{rise.evidence}; the likely cause is {suspect.name}: {suspect.evidence}"
-        return replace(rise, evidence=evidence, term=suspect.term)
+        return replace(rise, evidence=f"{rise.evidence}; {suspect.evidence}", term=suspect.term)
     return rise
 
 
 def _find_suspect(config: RunConfig, verdict: Verdict) -> Finding | None:
     """Return the gravest finding on a term that the run still has. Among equal ones, it is the latest."""
     terms = {chosen.name for chosen in config.loss.terms}
-    findings = [finding for finding in (*verdict.causes, *verdict.symptoms) if finding.term in terms]
-    for name in ("term-too-heavy", "term-biased", "gradient-conflict"):
+    findings = [finding for finding in verdict.symptoms if finding.term in terms]
+    for name in (DOMINANT, BIASED, CONFLICT):
         if named := [finding for finding in findings if finding.name == name]:
             return named[-1]
     return None

@@ -1,4 +1,4 @@
-"""Comparison of a run with a healthy run: settings, statistics, and the step at which errors diverge."""
+"""Comparison of a run with a sound run: settings, statistics, and the step at which errors diverge."""
 
 import dataclasses
 from collections.abc import Iterator, Mapping
@@ -6,18 +6,13 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from jaxtyping import Float64
 from numpy.lib.stride_tricks import sliding_window_view
+from scipy.special import stdtr
 
 from semraft.config import RunConfig, TermConfig, flat, term_text
-from semraft.results.diagnosis.record import Record, Series
-from semraft.results.diagnosis.symptoms import (
-    FALSE_ALARM,
-    MIN_LINES,
-    first,
-    relative_error,
-    student_p,
-    welch_p,
-)
+from semraft.results.diagnosis.record import Record, Series, Values
+from semraft.results.diagnosis.symptoms import FALSE_ALARM, MIN_LINES, first, relative_error
 
 NOT_COMPARED = ("recipe", "output", "altered", "device", "tracker", "saved_pairs")
 """Names, paths and injected faults are not compared, because a diagnosis relies on symptoms only."""
@@ -53,12 +48,11 @@ class Difference:
     step: int
     own: float
     other: float
-    of_a_term: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Comparison:
-    """The result of comparing a run with a healthy run."""
+    """The result of comparing a run with a sound run."""
 
     name: str
     settings: Mapping[str, tuple[str, str]]
@@ -136,6 +130,23 @@ def parting(record: Record, other: Record, paired: bool) -> Parting | None:
     return Parting(step=int(steps[since]), p=float(p[place]), rise_frac=float(np.expm1(rises[since:].mean())))
 
 
+def welch_p(rise: Values, variances: np.ndarray, counts: np.ndarray | int) -> Values:
+    """Compute the one-sided p-value of Welch's t-test for two means that differ by `rise`.
+
+    `variances` and `counts` describe both samples for each of the N differences, and have the shape (2, N).
+    """
+    errors = np.maximum(variances / counts, 1e-18)
+    freedom = errors.sum(axis=0) ** 2 / (errors**2 / (counts - 1)).sum(axis=0)
+    return np.asarray(stdtr(freedom, -rise / np.sqrt(errors.sum(axis=0))))
+
+
+def student_p(windows: Float64[np.ndarray, "N W"]) -> Values:
+    """Compute the one-sided p-value of Student's t-test that each window's mean is above 0."""
+    count = windows.shape[1]
+    error = np.maximum(windows.std(axis=1, ddof=1) / count**0.5, 1e-12)
+    return np.asarray(stdtr(count - 1, -windows.mean(axis=1) / error))
+
+
 def _earlier(record: Record, other: Record, until: int, other_batches: int | None) -> Iterator[Difference]:
     """Yield the statistics that differ at a step up to `until`.
 
@@ -171,7 +182,6 @@ def _first(
             step=int(steps[place]),
             own=float(values[place]),
             other=float(other_values[place]),
-            of_a_term=name.startswith(("share_pct_", "weight_", "gradient_norm_", "floor_")),
         )
 
 

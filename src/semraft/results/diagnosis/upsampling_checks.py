@@ -10,7 +10,6 @@ from semraft.results.diagnosis.invariants import Check
 from semraft.results.diagnosis.record import Record, Values
 from semraft.results.diagnosis.symptoms import MIN_LINES, Finding
 from semraft.results.diagnosis.upsampling import (
-    COLLAPSE,
     MEAN_LOGIT,
     REMEDY,
     SATURATED,
@@ -46,12 +45,8 @@ def _levels(values: Values) -> Float64[np.ndarray, " L"]:
 
 def may_round(record: Record) -> bool:
     """Return whether a run's softmax can have been rounded. semraft's networks compute it in float32."""
-    return HALF_SOFTMAX in record.config.altered or own_code_may_round(record)
-
-
-def own_code_may_round(record: Record) -> bool:
-    """Return whether a run trains the user's own network code in half precision."""
-    return record.has_own_network and record.config.precision != "float32"
+    config = record.config
+    return HALF_SOFTMAX in config.altered or (record.has_own_network and config.precision != "float32")
 
 
 def saturated_upsampling(record: Record) -> Iterator[Finding]:
@@ -103,14 +98,8 @@ def initial_weights(record: Record) -> Check | None:
     return Check(f"the upsampling of {weights} had already collapsed ({start}); {advice}", 1)
 
 
-def is_harmless_runaway(record: Record, cause: str) -> bool:
-    """Return whether a cause is the rounded softmax, and has not sharpened the weights so far."""
-    curve = read_curve(record) if cause == COLLAPSE else None
-    return curve is not None and not curve.is_sharp
-
-
 def upsampling_notes(record: Record) -> Iterator[str]:
-    """Describe the states of the upsampling that do not make a run unhealthy."""
+    """Describe the states of the upsampling that do not count as symptoms."""
     if (curve := read_curve(record)) is None:
         return
     if find_rise(curve) is not None and not may_round(record):

@@ -10,17 +10,17 @@ from typing import Any, Literal
 
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
-from semraft.results.diagnosis.invariants import heavy_term
 from semraft.results.diagnosis.outcome_symptoms import divergence, validation_symptoms
 from semraft.results.diagnosis.record import Record, by_cycle, evidence_of
-from semraft.results.diagnosis.symptoms import SYMPTOMS, Finding
-from semraft.results.diagnosis.upsampling import COLLAPSE, SATURATED
-from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway, saturated_upsampling
+from semraft.results.diagnosis.symptoms import Finding, non_finite, spike
+from semraft.results.diagnosis.term_symptoms import DEAD, DOMINANT, conflict, dead_term, pulling_term
+from semraft.results.diagnosis.upsampling import COLLAPSE, RISING, SATURATED
+from semraft.results.diagnosis.upsampling_checks import read_curve, saturated_upsampling
 from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
 from semraft.results.diagnosis.zero_flow import oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT
 from semraft.runs.evidence import DIVERGENCE
-from semraft.runs.outcome import Halt, Outcome, find_outcome
+from semraft.runs.outcome import Evidence, Halt, Outcome, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, Environment
 from semraft.storage.atomic import write_text
 from semraft.storage.pickles import accepts_old_pickles
@@ -28,8 +28,11 @@ from semraft.storage.records import read_json
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
 
-SATURATING = ("oversized-updates", "learning-rate", "half-overflow", "term-too-heavy")
-"""The causes that can saturate the mask of the upsampling although its softmax is exact."""
+BY_STEP = attrgetter("first_step")
+SATURATING = ("oversized-updates", "learning-rate", "half-overflow", DOMINANT)
+"""The findings that can saturate the mask of the upsampling although its softmax is exact."""
+OVERFLOWS = ("half-overflow", "skipped-steps")
+"""The invariants that oversized updates violate as a consequence."""
 
 
 @accepts_old_pickles
@@ -40,7 +43,7 @@ class Verdict:
     state: State
     first_step: int | None
     causes: tuple[Finding, ...]
-    """The violated invariants, the most likely cause first. If there are none, the symptoms."""
+    """The violated invariants, the earliest first."""
     symptoms: tuple[Finding, ...]
     outcome: Outcome = field(default_factory=lambda: Outcome(kind="sound"))
     lasting_rise: Finding | None = None
@@ -49,12 +52,6 @@ class Verdict:
     def symptoms_named(self, *names: str) -> list[Finding]:
         """Return the symptoms that have one of these names."""
         return [symptom for symptom in self.symptoms if symptom.name in names]
-
-    @property
-    def collapse(self) -> Finding | None:
-        """The rounded softmax, if the upsampling is saturated and no other cause of that ranks higher."""
-        leading = next((cause for cause in self.causes if cause.name in (COLLAPSE, *SATURATING)), None)
-        return leading if leading and leading.name == COLLAPSE and self.symptoms_named(SATURATED) else None
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of verdict.json."""
@@ -79,43 +76,62 @@ def judge(record: Record, stopped: bool = False, halt: Halt | None = None) -> Ve
         stopped: Whether a check is ending the training.
         halt: The end of the training that a stored verdict has recorded.
     """
-    by_step = attrgetter("first_step")
-    detectors = (*SYMPTOMS, *(HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS))
-    findings = [symptom for cycle in by_cycle(record) for detect in detectors for symptom in detect(cycle)]
     evidence = evidence_of(record)
     of_errors = find_outcome(evidence)
-    # These read the whole run, because an extension can beat zero flow after the first cycle.
-    findings += [*oversized_updates(record), *validation_symptoms(evidence, of_errors)]
-    findings += saturated_upsampling(record)
-    # A divergence comes last, because it sums up the other symptoms and does not point to a cause.
-    symptoms = (*sorted(findings, key=by_step), *divergence(of_errors))
-    broken = (
-        Finding(name, check.first_step, check.text)
-        for name, cause in CAUSES.items()
-        if cause.check and (check := cause.check(record)) and check.first_step is not None
-    )
-    # Terms come last, because a wrong learning rate also shrinks the flow, which makes a term look biased.
-    causes = (*sorted(broken, key=by_step), *sorted(heavy_term(record), key=by_step)) or symptoms
-    # Oversized updates come first, because they also violate invariants from some later step on.
-    oversized = [symptom for symptom in symptoms if symptom.name == "oversized-updates"]
-    causes = _place_collapse(record, tuple(dict.fromkeys([*oversized, *causes])), symptoms)
-    first_step = causes[0].first_step if causes else None
+    symptoms = _find_symptoms(record, evidence, of_errors)
+    causes, runaways = _find_violations(record, symptoms)
+    # A divergence comes last, because it sums up the other symptoms.
+    symptoms = [*sorted([*symptoms, *runaways], key=BY_STEP), *divergence(of_errors)]
+    first_step = next((finding.first_step for finding in (*causes, *symptoms)), None)
     if not_finite := [symptom for symptom in symptoms if symptom.name == "non-finite"]:
         halt = Halt("diverged", not_finite[0].first_step)
     elif stopped:
         halt = Halt("stopped", first_step or record.last_step)
     outcome = find_outcome(replace(evidence, halt=halt)) if halt else of_errors
-    state: State = "worse" if causes else "healthy"
+    state: State = "worse" if causes or symptoms else "healthy"
     if outcome.kind == "diverged" or outcome.kind == "stopped":
         state = outcome.kind
     return Verdict(
         state=state,
         first_step=first_step,
-        causes=causes,
-        symptoms=symptoms,
+        causes=tuple(causes),
+        symptoms=tuple(symptoms),
         outcome=outcome,
         lasting_rise=_find_lasting_rise(record),
     )
+
+
+def _find_symptoms(record: Record, evidence: Evidence, outcome: Outcome) -> list[Finding]:
+    of_scores = HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS
+    detectors = (non_finite, spike, conflict, dead_term, *of_scores)
+    findings = [symptom for cycle in by_cycle(record) for detect in detectors for symptom in detect(cycle)]
+    # These read the whole run, because an extension can beat zero flow after the first cycle.
+    findings += [*oversized_updates(record), *validation_symptoms(evidence, outcome)]
+    findings += [*saturated_upsampling(record), *pulling_term(record)]
+    # A term that has flattened the flow has reached its minimum, where it has no gradient either.
+    dominant = {finding.term for finding in findings if finding.name == DOMINANT}
+    return [finding for finding in findings if finding.name != DEAD or finding.term not in dominant]
+
+
+def _find_violations(record: Record, symptoms: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
+    """Return the violated invariants as causes, and as symptoms those that have caused nothing."""
+    violations = [
+        Finding(name, check.first_step, check.text, check.term)
+        for name, cause in CAUSES.items()
+        if (check := cause.check(record)) and check.first_step is not None
+    ]
+    steps = {finding.name: finding.first_step for finding in reversed([*violations, *symptoms])}
+    rival_step = min(steps.get(name, math.inf) for name in SATURATING)
+    explained = set(OVERFLOWS if "oversized-updates" in steps else ())
+    if rival_step <= steps.get(COLLAPSE, 0):
+        explained.add(COLLAPSE)
+    causes = sorted((cause for cause in violations if cause.name not in explained), key=BY_STEP)
+    curve = read_curve(record)
+    if curve and curve.is_sharp and rival_step >= steps.get(SATURATED, math.inf):
+        return causes, []
+    # The rounded softmax has not sharpened the weights so far, or another fault may have done that.
+    runaways = [replace(cause, name=RISING) for cause in causes if cause.name == COLLAPSE]
+    return [cause for cause in causes if cause.name != COLLAPSE], runaways
 
 
 def _find_lasting_rise(record: Record) -> Finding | None:
@@ -128,26 +144,6 @@ def _find_lasting_rise(record: Record) -> Finding | None:
         return None
     name = DIVERGENCE if outcome.kind == "diverged" else "validation-worsening"
     return Finding(name, outcome.rise.first_step, outcome.reason, healthy_step=outcome.rise.best_step)
-
-
-def _place_collapse(
-    record: Record, causes: tuple[Finding, ...], symptoms: tuple[Finding, ...]
-) -> tuple[Finding, ...]:
-    """Rank the rounded softmax among the other causes, by what it can explain."""
-    collapse = next((cause for cause in causes if cause.name == COLLAPSE), None)
-    if collapse is None:
-        return causes
-    others = tuple(cause for cause in causes if cause is not collapse)
-    rival_step = min((cause.first_step for cause in others if cause.name in SATURATING), default=math.inf)
-    if rival_step <= collapse.first_step:
-        return others
-    saturated_step = next((symptom.first_step for symptom in symptoms if symptom.name == SATURATED), math.inf)
-    if rival_step < saturated_step or is_harmless_runaway(record, COLLAPSE):
-        return (*(others or symptoms), collapse)
-    if saturated_step == math.inf:
-        return causes
-    # V1 is biased by design, and a smaller weight is not the remedy.
-    return tuple(cause for cause in causes if cause.name != "term-biased")
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:

@@ -74,23 +74,16 @@ def largest_update(record: Record) -> float | None:
     return float(max(sizes) * highest_rate / optim.rate_at(0))
 
 
-def update_limit(record: Record) -> float:
-    """Return the relative update size above which a few steps overwrite what the network has learned."""
-    return OVERSIZED_PRETRAINED if record.config.model.weights else OVERSIZED_FROM_SCRATCH
-
-
-def update_text(size: float) -> str:
-    """Describe the result of `largest_update`."""
-    change = f"{size:.0f} times" if size >= 2 else f"{size:.1%} of"
-    return f"at the highest learning rate, one step can change the weights by {change} their norm"
-
-
 def oversized_updates(record: Record) -> Iterator[Finding]:
-    """Detect weight updates above `update_limit` in a run that is not clearly better than zero flow."""
+    """Detect weight updates that overwrite what was learned, in a run that hardly beats zero flow."""
     size = largest_update(record)
-    if size is None or size < update_limit(record):
+    if size is None or size < (
+        OVERSIZED_PRETRAINED if record.config.model.weights else OVERSIZED_FROM_SCRATCH
+    ):
         return
     curves = zero_flow_curves(record)
     failed = [curve.text() for curve in curves if not curve.is_below(LEARNT_FRAC)]
     if failed or not curves:
-        yield Finding("oversized-updates", 1, "; ".join([update_text(size), *failed[:1]]))
+        change = f"{size:.0f} times" if size >= 2 else f"{size:.1%} of"
+        text = f"at the highest learning rate, one step can change the weights by {change} their norm"
+        yield Finding("oversized-updates", 1, "; ".join([text, *failed[:1]]))

@@ -1,5 +1,6 @@
 """Presentation of a diagnosis as terminal text and as an HTML page with curves."""
 
+import math
 import textwrap
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -10,12 +11,13 @@ from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import Diagnosis
+from semraft.results.diagnosis.experiments import Experiments
 from semraft.results.diagnosis.head_symptoms import describe_head_scores
-from semraft.results.diagnosis.record import Series, has_lengths, lines_with_truth, read_whole_lines
+from semraft.results.diagnosis.record import Record, Series, has_lengths, lines_with_truth, read_whole_lines
 from semraft.results.diagnosis.run_diff import Comparison
 from semraft.results.diagnosis.symptoms import MIN_LINES
+from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.validation_symptoms import main_metric
-from semraft.results.diagnosis.zero_flow import zero_flow_curves
 from semraft.results.report.figures import (
     Chart,
     Curve,
@@ -25,6 +27,7 @@ from semraft.results.report.figures import (
     make_chart,
 )
 from semraft.results.report.page import write_html
+from semraft.results.report.text_layout import align, wrap
 from semraft.runs.directory import METRICS
 from semraft.runs.outcome import explain
 from semraft.runs.schema import MetricsLine
@@ -32,8 +35,6 @@ from semraft.runs.scores import EPE, zero_flow_name
 from semraft.system.notices import limit_lines
 from semraft.system.quoting import shell_command
 
-WIDTH = 96
-"""Line width of the terminal text. Commands are never wrapped."""
 OWN, THIRD = 0, 2
 """Color indices of this run and of the first additional curve. Index 1 is the run it is compared with."""
 LENGTHS, ERRORS = ("length_px", "true_length_px"), ("epe_px", "first_epe_px")
@@ -44,34 +45,66 @@ MAX_DIFFERENCES = 8
 
 
 def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
-    """Format a diagnosis for the terminal: the state, the likely causes, and a command that tests each.
+    """Format a diagnosis for the terminal: the outcome, the causes, the symptoms and the experiments.
 
     Args:
-        checks: Also list the causes that were ruled out and the causes that could not be checked.
+        checks: Also list the invariants that hold, and those that could not be checked.
     """
-    blocks = [_head(diagnosis)]
-    for cause in diagnosis.likely:
-        facts = [
-            *(f"+ {text}" for text in cause.evidence_for),
-            *(f"- {text}" for text in cause.evidence_against),
-        ]
-        block = _block(f"{cause.title} - {cause.weight}", [cause.means, *facts])
-        blocks.append(f"{block}\n  $ {cause.experiment}")
+    head = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}", *map(wrap, _reasons(diagnosis))]
+    blocks = ["\n".join([*head, *(wrap(text, "! ") for text in diagnosis.notes)])]
+    blocks += [_block(title, lines) for title, lines in _findings(diagnosis).items()]
     if diagnosis.against:
         title, *lines = beside(diagnosis.against)
         blocks.append(_block(title, lines))
     if losses := _losses(diagnosis):
         lines = [f"{loss}: {_first_and_last(curves)}" for loss, curves in losses.items()]
         blocks.append(_block("Losses from the first to the last iteration (the page plots all)", lines))
-    if not checks:
-        counts = f"{len(diagnosis.ruled_out)} causes were ruled out and {len(diagnosis.not_judged)}"
-        return "\n\n".join([*blocks, f"{counts} could not be checked. Add --checks to list them."])
-    if passed := [f"{cause.title}: {'; '.join(cause.evidence_against)}" for cause in diagnosis.ruled_out]:
-        blocks.append(_block("Ruled out", passed))
-    if diagnosis.not_judged:
-        names = ", ".join(cause.title for cause in diagnosis.not_judged)
-        blocks.append(_wrapped(f"Not enough evidence to check: {names}"))
+    if checks:
+        blocks.append(_block("Checks", [f"{name}: {text}" for name, text in _checks(diagnosis)]))
+    blocks += _experiment_blocks(diagnosis)
     return "\n\n".join(blocks)
+
+
+def _findings(diagnosis: Diagnosis) -> dict[str, list[str]]:
+    """Return the sentences under each heading that the terminal and the page have in common."""
+    record, verdict = diagnosis.record, diagnosis.verdict
+    courses = [f"{name}: {course}" for name, course in verdict.outcome.courses.items()]
+    findings = {
+        "Errors": [*courses, *describe_head_scores(record)],
+        "Measured causes": [f"{cause}. {CAUSES[cause.name].means}" for cause in verdict.causes],
+        "Symptoms": list(map(str, verdict.symptoms)) or ["none"],
+        "Shares of the loss": list(map(str, find_loss_shares(record))),
+    }
+    return {title: lines for title, lines in findings.items() if lines}
+
+
+def _checks(diagnosis: Diagnosis) -> list[tuple[str, str]]:
+    unknown = "not enough data to check"
+    return [(name.replace("-", " "), text or unknown) for name, text in diagnosis.checks.items()]
+
+
+def _experiment_blocks(diagnosis: Diagnosis) -> Iterator[str]:
+    if diagnosis.experiments and diagnosis.experiments.results:
+        title, rows = _experiment_table(diagnosis.experiments, diagnosis.record)
+        yield f"{title}\n{textwrap.indent(align(rows, to_left=True), '  ')}"
+        yield wrap(diagnosis.experiments.conclusion)
+    if diagnosis.command:
+        yield f"To find the cause by experiment:\n  {diagnosis.command}"
+
+
+def _experiment_table(experiments: Experiments, record: Record) -> tuple[str, list[tuple[str, str, str]]]:
+    """Return a title, and the rows of the finished repetitions below a header."""
+    stretch = experiments.stretch
+    metric = main_metric(record.validation.get(stretch.split, NOTHING))
+    title = f"Experiments on steps {stretch.start + 1} to {stretch.end}"
+    if stretch.best < math.inf:
+        title += f", before which the best error was {stretch.best:.2f}"
+    error = "EPE" if metric == EPE else "photometric error"
+    rows = [("change", f"{error} on {stretch.split}" if stretch.split else error, "cures")]
+    for result in experiments.results:
+        shown = f"{result.error:.2f}" if result.error < math.inf else "not finite"
+        rows.append((result.change.text, shown, "yes" if result.cures else "no"))
+    return title, rows
 
 
 def _first_and_last(curves: Sequence[Curve]) -> str:
@@ -87,30 +120,30 @@ def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
     ]
     width, lines = max(map(len, names), default=0), []
     for name, diagnosis in zip(names, diagnoses, strict=True):
-        remark = f", likely cause: {diagnosis.likely[0].title}" if diagnosis.likely else ""
+        remark = f", cause: {cause['name']}" if (cause := diagnosis.cause) else ""
         lines.append(f"  {name:{width}}  {state_of(diagnosis)}{remark}")
-    unhealthy = [diagnosis.run for diagnosis in diagnoses if not is_healthy(diagnosis)]
-    count = f"{len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
+    sound = sum(diagnosis.outcome == "sound" for diagnosis in diagnoses)
+    count = f"{sound} of {len(diagnoses)} runs are sound"
     title = f"{folder}: {count}" if folder else count
-    details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in unhealthy[:1]]
+    faulty = [diagnosis.run for diagnosis in diagnoses if _has_fault(diagnosis)]
+    details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in faulty[:1]]
     return "\n".join([title, *lines, *details])
 
 
-def is_healthy(diagnosis: Diagnosis) -> bool:
-    """Return whether a run is sound and has no finding."""
-    return diagnosis.verdict.state == "healthy" and diagnosis.verdict.outcome.kind == "sound"
+def _has_fault(diagnosis: Diagnosis) -> bool:
+    return diagnosis.verdict.state != "healthy" or diagnosis.verdict.outcome.kind != "sound"
 
 
 def state_of(diagnosis: Diagnosis) -> str:
     """Describe the outcome and the progress of a run in one line."""
     record, verdict = diagnosis.record, diagnosis.verdict
-    state = f"{verdict.outcome.kind} since step {verdict.outcome.first_step}"
-    if is_healthy(diagnosis):
-        state = "healthy"
-    elif verdict.outcome.kind == "sound":
-        state = f"sound, with a finding since step {verdict.first_step}"
-    elif verdict.outcome.kind == "recovered":
-        state = f"recovered from a rise at step {verdict.outcome.first_step}"
+    state = diagnosis.outcome
+    if state == "recovered":
+        state += f" from a rise at step {verdict.outcome.first_step}"
+    elif verdict.outcome.kind != "sound":
+        state += f" since step {verdict.outcome.first_step}"
+    elif _has_fault(diagnosis):
+        state += f", with a finding since step {verdict.first_step}"
     return f"{state} (step {record.last_step} of {record.config.optim.steps})"
 
 
@@ -120,7 +153,7 @@ def _reasons(diagnosis: Diagnosis) -> list[str]:
 
 
 def beside(against: Comparison) -> Iterator[str]:
-    """Yield a title, followed by one sentence for each difference from the healthy run."""
+    """Yield a title, followed by one sentence for each difference from the other run."""
     yield f"Compared with {against.name}"
     if not against.shared_lines:
         yield "the runs have no recorded step in common, so they cannot be compared"
@@ -128,8 +161,8 @@ def beside(against: Comparison) -> Iterator[str]:
         yield f"both runs saw the same batches at all {against.shared_lines} common steps"
     else:
         yield f"the runs saw different batches from step {against.other_batches_from} on"
-    for field, (setting, healthy_setting) in against.settings.items():
-        yield f"{field}: {setting} here, {healthy_setting} there"
+    for field, (setting, other_setting) in against.settings.items():
+        yield f"{field}: {setting} here, {other_setting} there"
     if against.parted:
         yield (
             f"the errors diverge at step {against.parted.step} (p = {against.parted.p:.1g}), and this "
@@ -146,58 +179,38 @@ def beside(against: Comparison) -> Iterator[str]:
     yield from limit_lines(differences, MAX_DIFFERENCES)
 
 
-def _scores(diagnosis: Diagnosis) -> list[str]:
-    record = diagnosis.record
-    return [*(curve.text() for curve in zero_flow_curves(record)), *describe_head_scores(record)]
-
-
-def _head(diagnosis: Diagnosis) -> str:
-    lines = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}"]
-    lines += [*map(_wrapped, _reasons(diagnosis)), *_scores(diagnosis)]
-    lines += [_wrapped(f"! {text}") for text in diagnosis.notes]
-    if symptom := diagnosis.first_symptom:
-        text = f"{symptom.name.replace('-', ' ')} at step {symptom.first_step}: {symptom.evidence}"
-        lines.append(_wrapped(f"First symptom {text}"))
-    elif diagnosis.likely:
-        lines.append("First symptom none so far")
-    if diagnosis.likely:
-        likeliest = diagnosis.likely[0]
-        reason = likeliest.evidence_for[0] if likeliest.is_broken else likeliest.means
-        text = f"{likeliest.title}, {likeliest.weight}: {reason}"
-        lines.append(_wrapped(f"Likely cause  {text}"))
-        lines.append(f"To test it    {likeliest.experiment}")
-        lines.append(_wrapped(f"              {likeliest.settles}"))
-    elif is_healthy(diagnosis):
-        lines.append("No symptom was found.")
-    return "\n".join(lines)
-
-
 def _block(title: str, lines: Sequence[str]) -> str:
-    return "\n".join([title, *(_wrapped(line, "  ") for line in lines)])
-
-
-def _wrapped(text: str, indent: str = "") -> str:
-    further = indent + "  " if text[:1] in "+-!" or indent else " " * 14
-    return textwrap.fill(
-        text, WIDTH, initial_indent=indent, subsequent_indent=further, break_on_hyphens=False
-    )
+    return "\n".join([title, *(wrap(line, "  - ") for line in lines)])
 
 
 def write_page(diagnosis: Diagnosis, out: Path) -> None:
     """Write the diagnosis as an HTML page."""
     names = _names(diagnosis)
+    experiments = diagnosis.experiments if diagnosis.experiments and diagnosis.experiments.results else None
     values = {
         "title": f"diagnosis of {names[0]}",
         "state": state_of(diagnosis),
         "reasons": _reasons(diagnosis),
-        "is_healthy": is_healthy(diagnosis),
+        "style": "ill" if _has_fault(diagnosis) else "better" if diagnosis.outcome == "sound" else "",
         "diagnosis": diagnosis,
         "names": names,
-        "scores": _scores(diagnosis),
+        "findings": _findings(diagnosis),
+        "checks": _checks(diagnosis),
+        "table": _experiment_table(experiments, diagnosis.record) if experiments else None,
+        "repetitions": _experiment_chart(experiments) if experiments else None,
         "charts": list(charts(diagnosis)),
         "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
     }
     write_html(out, "diagnosis.html.jinja", values, extra=("diagnosis.css",))
+
+
+def _experiment_chart(experiments: Experiments) -> Chart | None:
+    curves = [
+        Curve(result.change.text, color, np.array(result.curve.steps), np.array(result.curve.errors))
+        for color, result in enumerate(experiments.results)
+        if result.curve.steps
+    ]
+    return make_chart("error of each repetition", "step", "", curves)
 
 
 def _names(diagnosis: Diagnosis) -> list[str]:
@@ -206,13 +219,13 @@ def _names(diagnosis: Diagnosis) -> list[str]:
 
 
 def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
-    """Yield the charts that the diagnosis is based on, with the first symptom marked in each."""
+    """Yield the charts that the diagnosis is based on, with the first finding marked in each."""
     record, names = diagnosis.record, _names(diagnosis)
     records = [record, *([diagnosis.other] if diagnosis.other else [])]
     pulses = [run_record.pulse for run_record in records]
     fixed_pairs = [run_record.fixed_pairs for run_record in records]
-    likeliest = next(iter(diagnosis.likely), None)
-    quantity = CAUSES[likeliest.name].quantities[0] if likeliest and likeliest.is_broken else ""
+    verdict = diagnosis.verdict
+    quantity = next((CAUSES[cause.name].quantity.format(term=cause.term) for cause in verdict.causes), "")
     supervised = [lines_with_truth(part) for part in pulses]
     known = [part if has_lengths(part) else NOTHING for part in pulses]
     wanted = [
@@ -238,11 +251,9 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
         floor = Curve("zero flow", THIRD, steps, zero_flow_errors)
         metric, unit = (name, "") if name == EPE else ("", "photometric error")
         wanted.append((f"validation on {split}", metric, unit, [*_by_run(names, scored, name), floor]))
-    marks = []
-    if symptom := diagnosis.first_symptom:
-        marks = [Mark(symptom.first_step, f"first symptom: {symptom.name.replace('-', ' ')}", OWN)]
-    elif diagnosis.verdict.first_step is not None:
-        marks = [Mark(diagnosis.verdict.first_step, diagnosis.verdict.causes[0].name, OWN)]
+    marks = [
+        Mark(finding.first_step, finding.title, OWN) for finding in (*verdict.causes, *verdict.symptoms)[:1]
+    ]
     for title, metric, unit, curves in wanted:
         if chart := make_chart(title, "step", metric, [curve for curve in curves if curve.x.size], marks):
             yield chart._replace(unit=unit or chart.unit)

@@ -40,7 +40,7 @@ class HealthRow(NamedTuple):
         texts = [f"{capitalize(reason)}."] if (reason := self.outcome["reason"]) else []
         if not (self.outcome["finished"] or is_broken(self.outcome)):
             texts.append("It is unfinished, and has not failed.")
-        return texts
+        return [*texts, *self.outcome["findings"]]
 
     def link(self, folder: Path, is_served: bool) -> str:
         """Return the address of the run's diagnosis from a page in a folder, or "" if it cannot be opened."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.record import read_record
-from semraft.results.diagnosis.upsampling import COLLAPSE, TOP_LOGIT
+from semraft.results.diagnosis.upsampling import COLLAPSE, RISING, TOP_LOGIT
 from semraft.results.report.figures import Chart, Mark, make_chart, step_curves
 from semraft.storage.records import DamagedFile
 
@@ -21,8 +21,8 @@ def logit_chart(groups: Mapping[str, Sequence[Run]], marks: Sequence[Mark]) -> C
 
 
 def _is_in_question(run: Run) -> bool:
-    causes = [cause.get("name") for cause in run.verdict.get("causes", ())]
-    return COLLAPSE in causes or "half-softmax" in run.config.get("altered", ())
+    names = {finding["name"] for key in ("causes", "symptoms") for finding in run.verdict.get(key) or ()}
+    return bool(names & {COLLAPSE, RISING}) or "half-softmax" in run.config.get("altered", ())
 
 
 def _with_logits(run: Run) -> Run:

@@ -7,8 +7,7 @@ the terms), so the interval grows with the number of terms. This keeps the cost 
 
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -76,75 +75,36 @@ def terms_of_frozen_features(config: RunConfig) -> set[str]:
 
 
 class ActivationRanges:
-    """Tracks the largest correlation and hidden state values of a model during training.
+    """Tracks the largest correlation of a model during training.
 
-    The forward hooks stay attached to the model until `close` is called.
+    The forward hook stays attached to the model until `close` is called.
     """
 
     def __init__(self, model: nn.Module) -> None:
-        self.sees_hidden = False
-        """Whether to also track the context and the hidden state, which its gates keep between -1 and 1."""
         self.spent_s = 0.0
-        self._largest: dict[str, Tensor] = {}
-        self._hooks: list[RemovableHandle] = []
-        if not isinstance(model, RAFT | SeaRAFT):
-            return
-        update = model.update_block
-        self._channels = update.channels
-        seen: dict[str, tuple[nn.Module, Callable[..., Tensor]]] = {
-            "correlation_abs_max": (update.motion_encoder, lambda inputs, _: _abs_max(inputs[0])),
-        }
-        if isinstance(model, RAFT):  # Only RAFT bounds its hidden state and rectifies its context.
-            seen["hidden_abs_max"] = (update, lambda _, outputs: _abs_max(outputs[0]))
-            # A channel is inactive only if it is in all micro-batches, so the largest values are kept.
-            seen["context"] = (
-                model.context_encoder,
-                lambda _, encoded: encoded.detach().amax((0, 2, 3), True),
-            )
-        self._hooks = [
-            module.register_forward_hook(partial(self._see, name, value))
-            for name, (module, value) in seen.items()
-        ]
+        self._largest: Tensor | None = None
+        self._hook: RemovableHandle | None = None
+        if isinstance(model, RAFT | SeaRAFT):
+            self._hook = model.update_block.motion_encoder.register_forward_hook(self._see)
 
     def take(self) -> dict[str, Tensor]:
-        """Return the values collected since the last call, on the model's device, and reset them."""
-        maxima, self._largest = self._largest, {}
-        if "context" in maxima:
-            maxima["inactive_context_pct"] = inactive_pct(maxima.pop("context"), self._channels)
-        return maxima
+        """Return the value collected since the last call, on the model's device, and reset it."""
+        largest = self._largest
+        self._largest = None
+        return {} if largest is None else {"correlation_abs_max": largest}
 
     def close(self) -> None:
-        """Remove the forward hooks."""
-        for hook in self._hooks:
-            hook.remove()
+        """Remove the forward hook."""
+        if self._hook:
+            self._hook.remove()
 
-    def _see(
-        self, name: str, value: Callable[..., Tensor], module: nn.Module, inputs: Any, outputs: Any
-    ) -> None:
+    def _see(self, module: nn.Module, inputs: Any, outputs: Any) -> None:
         if not module.training:  # This is a validation pass or the pass for the backward flow.
             return
-        if name != "correlation_abs_max" and not self.sees_hidden:
-            return
         started = time.perf_counter()
-        top = value(inputs, outputs).float()
-        self._largest[name] = torch.maximum(self._largest[name], top) if name in self._largest else top
+        top = inputs[0].detach().abs().amax().float()  # This is an order of magnitude faster than a norm.
+        self._largest = top if self._largest is None else torch.maximum(self._largest, top)
         self.spent_s += time.perf_counter() - started
-
-
-def _abs_max(values: Tensor) -> Float[Tensor, ""]:
-    return values.detach().abs().amax()  # This is an order of magnitude faster than a norm.
-
-
-@torch.no_grad()
-def inactive_pct(encoded: Float[Tensor, "B D h w"], channels: tuple[int, int]) -> Float[Tensor, ""]:
-    """Return the percentage of context channels that are zero after the ReLU everywhere in a batch.
-
-    Args:
-        encoded: The output of the context encoder: the hidden state followed by the context.
-        channels: The number of channels of the hidden state and of the context.
-    """
-    largest = encoded.detach()[:, channels[0] :].amax(dim=(0, 2, 3))
-    return 100 * (largest <= 0).float().mean()
 
 
 @torch.no_grad()

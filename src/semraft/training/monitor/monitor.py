@@ -16,7 +16,6 @@ from semraft.results.diagnosis.record import RecordReader
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
-from semraft.runs.evidence import DIVERGENCE
 from semraft.sample import FlowBatch
 from semraft.storage.atomic import append_line
 from semraft.system.notices import inform, warn
@@ -79,7 +78,7 @@ class Monitor:
         self.ranges = ActivationRanges(self.model)
         self._masks = MaskSamples(self.model)
         self._reader: RecordReader | None = None
-        self._named_causes: set[tuple[str, str]] = set()
+        self._reported: set[tuple[str, str]] = set()
         self._unreported: deque[Verdict] = deque()
         self._first_step = step + 1
         self._began_s, self._spent_s = time.perf_counter(), 0.0
@@ -110,20 +109,20 @@ class Monitor:
         # The first step compiles the kernels of the statistics, during which batches would pile up.
         if not is_done or result.step == self._first_step:
             self.backlog.wait()
-        self._report_causes()
+        self._report_findings()
         self._prepare(result.step + 1)
         self._spent_s += time.perf_counter() - started + result.gradients.separation_s
 
     def wait(self) -> None:
         """Wait until the records of all observed steps are written, or raise the error that prevents it."""
         self.backlog.wait()
-        self._report_causes()
+        self._report_findings()
 
     def judge(self, stopped: bool = False) -> None:
-        """Write the current verdict to verdict.json, and print the causes that were not reported before."""
+        """Write the current verdict to verdict.json, and print the findings that were not reported before."""
         self.backlog.wait()
         self._write_verdict(stopped)
-        self._report_causes()
+        self._report_findings()
 
     def _write_verdict(self, stopped: bool) -> None:
         if self.tracker is None:
@@ -133,19 +132,16 @@ class Monitor:
         write_verdict(self.run, verdict, [rollback.text() for rollback in read_rollbacks(self.run)])
         self._unreported.append(verdict)
 
-    def _report_causes(self) -> None:
-        """Warn of the new verdicts' causes. In the training thread, a warning can point at the caller."""
+    def _report_findings(self) -> None:
+        """Warn of the new verdicts' findings. In the training thread, a warning can point at the caller."""
         while self._unreported:
             self._warn_of(self._unreported.popleft())
 
     def _warn_of(self, verdict: Verdict) -> None:
-        # A term that has flattened the flow has no gradient either.
-        heavy = {cause.term for cause in verdict.causes if cause.name == "term-too-heavy"}
-        dead = [symptom for symptom in verdict.symptoms_named("dead-term") if symptom.term not in heavy]
-        for cause in (*verdict.causes, *dead, *verdict.symptoms_named(DIVERGENCE)):
-            if (cause.name, cause.term) not in self._named_causes:
-                self._named_causes.add((cause.name, cause.term))
-                diagnosis = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
+        for finding in (*verdict.causes, *verdict.symptoms):
+            if (finding.name, finding.term) not in self._reported:
+                self._reported.add((finding.name, finding.term))
+                diagnosis = f"{finding.name} since step {finding.first_step}: {finding.evidence}"
                 warn(f"{diagnosis} ({shell_command('semraft', 'diagnose', self.run)})")
 
     def end(self) -> None:
@@ -166,9 +162,8 @@ class Monitor:
         self.backlog.close()
 
     def _prepare(self, step: int) -> None:
-        """Enable the hooks and copy the weights if the next step records gradient statistics."""
+        """Copy the weights if the next step records gradient statistics."""
         coming = has_statistics(self.config, step)
-        self.ranges.sees_hidden = coming
         self._before = gradient_stats.shared_weights(self.model) if coming else {}
 
     @cached_property

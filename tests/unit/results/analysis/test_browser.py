@@ -426,6 +426,7 @@ def marks_of(page: Any) -> int:
 @pytest.mark.parametrize(("width", "scheme"), [(1440, "light"), (390, "dark")])
 def test_the_page_of_a_diagnosis(browser: Any, tmp_path: Path, width: int, scheme: str) -> None:
     pulses = set_from(pulse({"epe_px": 8.0, "first_epe_px": 8.0}), rate_ratio=30.0)
+    pulses[-1]["flow_loss"] = None
     bad = write_run(tmp_path / f"a-{'long-' * 20}<i>name", pulses=pulses, healths=health(moved=30))
     good = write_run(tmp_path / "good", pulses=pulse(noise=1), healths=health())
     write_diagnosis(diagnose(bad, good), tmp_path / "diagnosis.html")
@@ -435,7 +436,7 @@ def test_the_page_of_a_diagnosis(browser: Any, tmp_path: Path, width: int, schem
         assert page.locator(".chart").count() == marks_of(page) == 6
         assert all(len(ink(page, figure, 0)) > 20 for figure in range(6))
         command = page.locator(".verdict .command")
-        assert command.inner_text().startswith("semraft train --from ")
+        assert command.inner_text().startswith("semraft diagnose ")
         command.click()  # One click selects the whole command.
         assert page.evaluate("getSelection().toString()") == command.inner_text()
         chart = page.locator(".chart").nth(1)

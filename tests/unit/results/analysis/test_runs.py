@@ -150,11 +150,11 @@ def with_verdict(folder: Path, verdict: Any) -> Any:
 
 
 def test_a_verdict_as_the_design_has_it(tmp_path: Path) -> None:
-    causes = [{"name": "gradient-conflict", "confidence": 0.9, "evidence": "cosine -0.4"}, {"name": "spike"}]
+    causes = [{"name": "spike"}, {"name": "swapped-flow", "confidence": 0.9, "evidence": "3 samples"}]
     found = with_verdict(tmp_path, {"state": "worse", "first_step": 5500, "causes": causes})
     assert (found["kind"], found["cause"]) == (
         "sound",
-        {"name": "gradient conflict", "evidence": "cosine -0.4"},
+        {"name": "swapped flow", "evidence": "3 samples"},
     )
 
 

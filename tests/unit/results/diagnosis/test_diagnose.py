@@ -34,15 +34,14 @@ def run(tmp_path: Path) -> Path:
 
 
 @pytest.mark.extended
-def test_the_terminal_says_first_symptom_cause_and_command(
+def test_the_terminal_shows_the_symptom_and_the_measured_cause(
     run: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main.run(["diagnose", str(run)]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == f"{run.name}: sound, with a finding since step {ONSET} (step 120 of 120)"
-    assert lines[1].startswith(f"First symptom spike at step {ONSET}: ")
-    assert re.match("Likely cause  learning rate.*check.* 30 times", lines[2])
-    assert any(line.startswith("To test it    semraft train --from ") for line in lines[3:5])
+    assert lines[lines.index("Symptoms") + 1].startswith(f"  - spike since step {ONSET}: ")
+    assert re.match("  - learning rate since step 61: .* 30 times", lines[lines.index("Measured causes") + 1])
     assert lines[-1] == f"page: {run / 'diagnosis.html'}"
 
 
@@ -56,7 +55,7 @@ def test_json_is_json_and_has_all_of_it(
     assert main.run(["diagnose", str(run), "--against", str(beside), "--json", "--out", str(out)]) == 0
     found = json.loads(capsys.readouterr().out, parse_constant=lambda text: pytest.fail(text))
     assert found["state"] == "worse"
-    assert found["ranked_causes"][0]["name"] == "learning-rate"
+    assert (found["causes"][0]["name"], found["experiments"]) == ("learning-rate", [])
     assert found["against"]["parted"]["step"] == pytest.approx(ONSET, abs=2)
     assert found["first_symptom"]["name"] == "spike"
     assert out.is_file()
@@ -108,7 +107,7 @@ def test_a_run_without_pulse_is_judged_by_its_metrics(
     }.items()
     assert abs(found.verdict.first_step - 60) <= 2
     assert "no pulse.jsonl" in found.notes[0]
-    assert "swapped-flow" in {cause.name for cause in found.not_judged}
+    assert found.checks["swapped-flow"] is None
     assert main.run(["diagnose", str(tmp_path / "old")]) == 0
     assert re.search("! no pulse.jsonl.* 100 .*lines", capsys.readouterr().out)
 
@@ -128,12 +127,13 @@ def test_a_rollback_is_reported_first(tmp_path: Path, capsys: pytest.CaptureFixt
 def test_runs_that_have_only_begun(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     started = write_run(tmp_path / "started")
     assert main.run(["diagnose", str(started)]) == 0
-    assert "healthy (step 0 of 120)" in capsys.readouterr().out
+    assert "unfinished (step 0 of 120)" in capsys.readouterr().out
     young = write_run(tmp_path / "young", pulses=pulse()[:3], healths=health()[:1])
     with (young / "pulse.jsonl").open("a") as file:
         file.write('{"step": 4, "epe_')
     assert main.run(["diagnose", str(young), "--against", str(started)]) == 0
-    assert "(step 3 of 120)" in capsys.readouterr().out
+    assert "young: unfinished (step 3 of 120)" in capsys.readouterr().out
+    assert diagnose(young).to_json()["outcome"] == "unfinished"
 
 
 def test_a_stopped_run_stays_stopped(run: Path) -> None:

@@ -12,14 +12,14 @@ CONFIG = changed(RECIPES["camvid"].config, optim={"steps": 600, "head_lr": 0.004
 
 
 @pytest.mark.parametrize(
-    ("car_ious", "symptoms", "advice"),
+    ("car_ious", "symptoms"),
     [
-        ((20, 60, 56), [], ""),
-        ((20, 60, 20), ["head-worsening"], "semraft evaluate"),
-        ((0, 0, 0), ["head-collapse"], "--optim.head-lr"),
+        ((20, 60, 56), []),
+        ((20, 60, 20), ["head-worsening"]),
+        ((0, 0, 0), ["head-collapse"]),
     ],
 )
-def test_the_heads_decide_although_the_frozen_flow_is_poor(tmp_path, car_ious, symptoms, advice):
+def test_the_heads_decide_although_the_frozen_flow_is_poor(tmp_path, car_ious, symptoms):
     shared = {"split": "camvid-val", "epe": 9, "zero_flow_epe": 1, "iou_pct_road": 80}
     metrics = [
         {"step": 200 * number, "iou_pct_car": iou, "miou_pct": (80 + iou) / 2, **shared}
@@ -27,8 +27,8 @@ def test_the_heads_decide_although_the_frozen_flow_is_poor(tmp_path, car_ious, s
     ]
     pulses = [{"step": step, "total_loss": 1.0, "trusted_frac": 0.0} for step in range(20, 601, 20)]
     found = diagnose(write_run(tmp_path / "run", config=CONFIG, pulses=pulses, metrics=metrics))
-    assert [cause.name for cause in found.verdict.causes] == symptoms
-    assert [advice in cause.experiment for cause in found.likely] == [True] * len(symptoms)
+    assert [symptom.name for symptom in found.verdict.symptoms] == symptoms
+    assert (found.cause, found.experiments) == (None, None)
 
 
 @pytest.mark.parametrize(("head", "state"), [("warp-occlusion", "healthy"), ("occlusion", "worse")])

@@ -15,6 +15,7 @@ from tests.unit.results.diagnosis.made_runs import CONFIG, STEPS, made, pulse, s
 
 LINE = {
     "rate_ratio": 1.0,
+    "weight_matching": 0.5,
     "optimizer_steps_missing": 2.0,
     "clipped_ratio_max": 0.25,
     "false_still_samples": 0.0,
@@ -51,7 +52,8 @@ NUMBERS = {
     "no-clipping": ["1"],
     "invalid-zeros": ["1", "480"],
     "label-resize": ["2.0%", "5.0%"],
-    "half-overflow": ["31", "65504"],
+    "half-overflow": ["31"],
+    "term-too-heavy": [],
     "swapped-flow": ["1", "480"],
     "flow-scale": ["3", "480"],
     "normalization": ["1.000"],
@@ -64,10 +66,9 @@ NUMBERS = {
 FROZEN = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))
 
 
-@pytest.mark.parametrize("name", [name for name, cause in CAUSES.items() if cause.check])
+@pytest.mark.parametrize("name", CAUSES)
 def test_the_sentence_of_an_invariant_that_holds(name: str) -> None:
     check = CAUSES[name].check
-    assert check is not None
     lines = [{"step": step, **LINE, **(ONCE if step == 40 else {})} for step in range(1, STEPS + 1)]
     found = check(made(lines, config=FROZEN))
     assert found is not None
@@ -84,7 +85,6 @@ def test_compressed_pairs_may_align_better_with_rescaled_flow(probability: float
 
 def test_batch_norm_may_learn_where_nothing_is_frozen() -> None:
     check = CAUSES["batch-norm"].check
-    assert check is not None
     found = check(made())
     assert found is not None
     assert (found.first_step, "--model.batch-norm auto" in found.text) == (None, True)
@@ -92,7 +92,6 @@ def test_batch_norm_may_learn_where_nothing_is_frozen() -> None:
 
 def test_batch_norm_that_overflows_is_one_that_moves() -> None:
     check = CAUSES["batch-norm"].check
-    assert check is not None
     lines = [{"step": step, "batch_norm_sum": 3.0 if step < 5 else None} for step in range(1, 9)]
     found = check(made(lines, config=FROZEN))
     assert found is not None

@@ -40,7 +40,7 @@ def validated(*curves, training=None):
 )
 def test_a_biased_term_is_dropped_only_after_a_lasting_rise(curves, back_to):
     verdict = judge(validated(*curves))
-    assert verdict.causes[0].name == "term-biased"
+    assert verdict.symptoms_named("term-biased")
     reason = acted_on(CONFIG, verdict)
     if back_to is None:
         assert reason is None

@@ -7,10 +7,9 @@ from typing import Any
 import numpy as np
 import pytest
 from benchmarks.results import long_runs
-from scipy import stats
 
 from semraft.config import ModelConfig, OptimConfig, RunConfig, with_terms
-from semraft.results.diagnosis import invariants, symptoms
+from semraft.results.diagnosis import invariants, symptoms, term_symptoms
 from semraft.results.diagnosis.record import Record, Series
 from semraft.results.diagnosis.verdict import judge
 
@@ -94,10 +93,7 @@ def test_ordinary_noise_is_healthy(seed: int) -> None:
         (symptoms.non_finite, "flow_loss", set_from(120, np.inf), 0),
         (symptoms.non_finite, "total_loss", set_from(120, np.inf), 0),
         (symptoms.spike, "epe_px", from_step(120, 10.0), 0),
-        (symptoms.worsening, "epe_px", from_step(120, 1.6), 10),
-        (symptoms.collapse, "epe_px", from_step(120, 1.2), 15),
-        (symptoms.shrinkage, "length_px", from_step(120, 0.5), 6),
-        (symptoms.dead_term, "gradient_norm_semantic-v1", set_from(120, 0.0), 0),
+        (term_symptoms.dead_term, "gradient_norm_semantic-v1", set_from(120, 0.0), 0),
     ],
 )
 def test_a_sign_is_seen_where_it_begins(
@@ -107,14 +103,6 @@ def test_a_sign_is_seen_where_it_begins(
     assert not list(detector(record))
     (found,) = detector(changed(record, name, change))
     assert abs(found.first_step - 120) <= near
-
-
-def test_refinements_collapse_only_once_something_is_learnt() -> None:
-    record = changed(sound(3), "epe_px", from_step(1, 1.5))
-    assert list(symptoms.collapse(record))
-    unlearnt = changed(record, "first_epe_px", lambda _, values: values / values * 10)
-    unlearnt = changed(unlearnt, "epe_px", lambda _, values: values / values * 15)
-    assert not list(symptoms.collapse(unlearnt))
 
 
 def quiet() -> Record:
@@ -134,11 +122,8 @@ def quiet() -> Record:
     [
         (symptoms.spike, "epe_px", from_step(120, 3.5), from_step(120, 4.5)),
         (symptoms.spike, "epe_px", lambda steps, values: values * np.where(steps == 120, 10, 1), None),
-        (symptoms.worsening, "epe_px", from_step(120, 1.03), from_step(120, 1.08)),
-        (symptoms.collapse, "epe_px", from_step(120, 1.02), from_step(120, 1.05)),
-        (symptoms.shrinkage, "length_px", from_step(120, 0.9), from_step(120, 0.8)),
         (
-            symptoms.dead_term,
+            term_symptoms.dead_term,
             "gradient_norm_semantic-v1",
             lambda steps, values: np.where((steps >= 120) & (steps < 180), 0, values),
             set_from(120, 0.0),
@@ -156,44 +141,6 @@ def test_a_change_too_small_or_too_short_is_no_sign(
     assert enough is None or list(detector(changed(quiet(), name, enough)))
 
 
-def test_a_context_that_is_switched_off() -> None:
-    record = sound(3)
-    steps = record.health.steps
-    middle = int(steps[len(steps) // 2])
-
-    def found(share: np.ndarray) -> list[symptoms.Finding]:
-        values = {**record.health.values, "inactive_context_pct": share}
-        return list(symptoms.inactive_context(replace(record, health=replace(record.health, values=values))))
-
-    assert not list(symptoms.inactive_context(record))
-    (switched_off,) = found(np.where(steps < middle, 25.0, 70.0))
-    assert switched_off.first_step == middle
-    assert switched_off.evidence.startswith("70% of the context channels")
-    assert "25% at step" in switched_off.evidence
-    assert not found(np.where(steps == middle, 70.0, 25.0))
-    assert not found(np.where(steps < middle, 60.0, 70.0))
-    assert not found(np.where(steps < middle, 25.0, 49.0))
-
-
-def test_the_noise_of_a_random_sea_raft_may_shrink() -> None:
-    record = replace(quiet(), config=replace(CONFIG, model=ModelConfig(arch="sea-raft-s")))
-    record = changed(record, "first_epe_px", lambda steps, values: np.where(steps < 80, 20 * values, values))
-    assert not list(symptoms.shrinkage(changed(record, "length_px", from_step(50, 0.5))))
-    assert list(symptoms.shrinkage(changed(record, "length_px", from_step(150, 0.5))))
-
-
-def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
-    """This imitates fine-tuning on frames from a stationary camera."""
-    longer = changed(quiet(), "length_px", lambda steps, values: np.where(steps < 60, 20 * values, values))
-    assert not list(symptoms.shrinkage(longer))
-    (found,) = symptoms.shrinkage(changed(longer, "length_px", from_step(120, 0.5)))
-    assert abs(found.first_step - 120) <= 6
-    short = changed(quiet(), "length_px", from_step(120, 0.5))
-    for name in ("length_px", "true_length_px"):
-        short = changed(short, name, lambda steps, values: 0.02 * values)
-    assert not list(symptoms.shrinkage(short))
-
-
 @pytest.mark.parametrize(
     ("cosine", "share_pct", "lines", "since"),
     [(-0.5, 30, 21, [120]), (-0.3, 30, 90, [120]), (-0.9, 30, 5, []), (-0.15, 30, 90, []), (-0.5, 9, 90, [])],
@@ -201,7 +148,7 @@ def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
 def test_a_conflict_is_large_and_lasts(cosine: float, share_pct: int, lines: int, since: list[int]) -> None:
     record = changed(sound(count=90 + 30 * lines), "share_pct_semantic-v1", set_from(1, share_pct))
     record = changed(record, "cosine_semantic-v1_update", set_from(120, cosine))
-    assert [found.first_step for found in symptoms.conflict(record)] == since
+    assert [found.first_step for found in term_symptoms.conflict(record)] == since
 
 
 @pytest.mark.extended
@@ -220,9 +167,9 @@ def test_harm_in_runs_of_days_is_found(case: str) -> None:
 
 def test_a_term_that_rules_is_named_at_once_in_a_long_run() -> None:
     record = changed(sound(config=long_runs.EMPTY.config), "share_pct_semantic-v1", set_from(180, 60.0))
-    assert not list(invariants.heavy_term(record))
-    (found,) = invariants.heavy_term(changed(record, "value_semantic-v1", set_from(180, 0.001)))
-    assert (found.name, found.first_step) == ("term-too-heavy", 180)
+    assert not list(term_symptoms.pulling_term(record))
+    (found,) = term_symptoms.pulling_term(changed(record, "value_semantic-v1", set_from(180, 0.001)))
+    assert (found.name, found.first_step) == ("term-dominant", 180)
 
 
 @pytest.mark.parametrize(
@@ -235,13 +182,13 @@ def test_a_term_that_replaces_truth_may_oppose_the_flow_loss(where: str, truth: 
     config = record.config
     loss = replace(config.loss, terms=tuple(replace(term, where=where) for term in config.loss.terms))
     config = replace(config, loss=loss, data=replace(config.data, truth=truth))
-    assert len(list(symptoms.conflict(replace(record, config=config)))) == named
+    assert len(list(term_symptoms.conflict(replace(record, config=config)))) == named
 
 
 def test_an_extension_keeps_a_bias_that_was_found() -> None:
     optim = OptimConfig(steps=100_000, restarts=((STEPS, 1e-4),))
     record = changed(sound(config=replace(CONFIG, optim=optim)), "share_pct_semantic-v1", set_from(180, 60.0))
-    assert [found.name for found in invariants.heavy_term(record)] == ["term-biased"]
+    assert [found.name for found in term_symptoms.pulling_term(record)] == ["term-biased"]
 
 
 def test_a_run_of_any_length_is_judged() -> None:
@@ -261,11 +208,6 @@ def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
     back = np.where(steps <= 200, 2.0, np.where(steps < 600, 2.5, 1.9))
     record = replace(record, validation={"world-val": Series(steps=steps, values={"epe": back})})
     assert judge(record).state == "healthy"
-    in_one_cycle = replace(record, config=replace(CONFIG, optim=replace(planned, steps=600)))
-    assert {found.name for found in judge(in_one_cycle).symptoms} == {"worsening"}
-
-    (worse,) = judge(changed(record, "true_length_px", from_step(400, 0.6))).symptoms
-    assert (worse.name, abs(worse.first_step - 400) <= 10) == ("worsening", True)
     ended = Series(steps=steps, values={"epe": np.where(steps <= 200, 2.0, 2.5)})
     worse, risen = judge(replace(record, validation={"world-val": ended})).symptoms
     assert (worse.name, worse.first_step, risen.name) == ("worse-than-start", 240, "validation-worsening")
@@ -293,39 +235,6 @@ def test_a_validation_that_gets_worse(epe: tuple[float, ...], seen: bool) -> Non
     assert [(sign.first_step, sign.evidence[:5]) for sign in found] == ([(240, "kitti")] if seen else [])
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_change_point_against_welch_place_by_place(seed: int) -> None:
-    rng = np.random.default_rng(seed)
-    values = rng.normal(0, 0.2, 90) + 0.5 * (np.arange(90) >= 51)
-    expected = min(
-        (
-            float(
-                stats.ttest_ind(
-                    values[place:],
-                    values[max(0, 2 * place - 90) : place],
-                    equal_var=False,
-                    alternative="greater",
-                ).pvalue
-            ),
-            place,
-        )
-        for place in range(15, 76)
-        if values[place:].mean() - values[max(0, 2 * place - 90) : place].mean() >= 0.1
-    )
-    found = symptoms.change_point(values, 15, 0.1)
-    assert found is not None
-    assert (found[0], found[1]) == (expected[1], pytest.approx(expected[0], rel=1e-6, abs=0))
-    assert abs(found[0] - 51) <= 6
-
-
-@pytest.mark.extended
-def test_false_alarms_of_a_change_point_are_as_rare_as_said() -> None:
-    rng = np.random.default_rng(1)
-    alarms = sum(symptoms.change_point(rng.normal(0, 1, 120), 15, 0.0) is not None for _ in range(2000))
-    # 90 candidate steps at FALSE_ALARM each give at most 1.8 expected alarms in 2000 series.
-    assert alarms <= 6
-
-
 @pytest.mark.parametrize(
     ("cause", "name", "change"),
     [
@@ -346,20 +255,37 @@ def test_false_alarms_of_a_change_point_are_as_rare_as_said() -> None:
         ("label-resize", "between_classes_frac", set_from(120, 0.08)),
         ("half-overflow", "correlation_abs_max", set_from(120, invariants.HALF_RANGE)),
         ("half-overflow", "correlation_abs_max", set_from(120, np.inf)),
-        ("term-biased", "share_pct_semantic-v1", set_from(120, 60.0)),
-        ("term-too-heavy", "value_semantic-v1", set_from(120, 0.01)),
+        ("term-too-heavy", "weight_semantic-v1", set_from(120, 5.0)),
     ],
 )
 def test_a_contradiction_names_its_cause(cause: str, name: str, change: Callable[..., np.ndarray]) -> None:
     config = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))
     record = sound(7, config)
-    if cause == "term-too-heavy":
-        record = changed(record, "share_pct_semantic-v1", set_from(120, 30.0))
     verdict = judge(changed(record, name, change))
     assert [found.name for found in verdict.causes] == [cause]
     assert verdict.first_step is not None
     assert abs(verdict.first_step - 120) <= (10 if cause == "skipped-steps" else 0)
     assert verdict.state == "worse"
+
+
+@pytest.mark.parametrize("term", ["semantic-v1:share=0.3", "semantic-v1:0.1,modulation=uncertainty"])
+def test_a_weight_that_is_measured_or_learned_may_have_any_value(term):
+    assert judge(sound(config=with_terms(RunConfig(), term))).causes == ()
+
+
+@pytest.mark.parametrize(("largest", "causes"), [(1e6, []), (np.inf, ["half-overflow"])])
+def test_large_correlations_do_not_overflow_float32(largest, causes):
+    record = sound(config=replace(CONFIG, precision="float32"))
+    verdict = judge(changed(record, "correlation_abs_max", set_from(120, largest)))
+    assert [cause.name for cause in verdict.causes] == causes
+
+
+def test_the_shares_of_the_loss_follow_the_weights():
+    record = sound()
+    values = {"flow_loss": np.ones(STEPS), "value_semantic-v1": np.full(STEPS, 2.0)}
+    values["weight_semantic-v1"] = np.where(record.pulse.steps < 100, 1.5, 0.5)
+    record = replace(record, pulse=replace(record.pulse, values={**record.pulse.values, **values}))
+    assert term_symptoms.find_loss_shares(record) == [("semantic-v1", 75.0, 50.0)]
 
 
 def holds(check: invariants.Invariant, record: Record) -> bool:
@@ -399,36 +325,22 @@ def test_skipped_steps_of_lines_of_several_steps() -> None:
     assert found.text.startswith("100%")
 
 
-@pytest.mark.parametrize(
-    ("change", "since"),
-    [
-        (set_from(97, 20.0), 97),
-        (lambda steps, values: np.select([steps >= 97, steps >= 50], [20.0, 3.0], 0.5), 97),
-        (set_from(97, 0.7), 120),
-        (set_from(150, 20.0), 120),
-        (lambda steps, values: np.where(steps >= 97, 0.5, 0.0), 120),
-    ],
-)
-def test_a_weight_that_jumped_dates_its_term(change: Callable[..., np.ndarray], since: int) -> None:
-    record = changed(sound(), "share_pct_semantic-v1", set_from(120, 60.0))
-    assert judge(changed(record, "weight_semantic-v1", change)).first_step == since
-
-
 def test_a_term_is_heavy_where_it_pulls_with_much_of_the_gradient() -> None:
     heavy = changed(sound(), "share_pct_semantic-v1", set_from(120, 60.0))
     near = changed(heavy, "value_semantic-v1", set_from(1, 0.17))
-    assert not list(invariants.heavy_term(near))
+    assert not list(term_symptoms.pulling_term(near))
     before = changed(heavy, "value_semantic-v1", lambda steps, values: np.where(steps < 90, 0.01, values))
-    assert [found.name for found in invariants.heavy_term(before)] == ["term-biased"]
+    assert [found.name for found in term_symptoms.pulling_term(before)] == ["term-biased"]
     early = changed(heavy, "share_pct_semantic-v1", lambda steps, values: np.where(steps == 30, 60.0, 5.0))
     steps = np.where(early.health.steps == 30, 1, early.health.steps)
-    assert not list(invariants.heavy_term(replace(early, health=replace(early.health, steps=steps))))
+    assert not list(term_symptoms.pulling_term(replace(early, health=replace(early.health, steps=steps))))
 
 
-def test_violated_invariants_are_ranked_first() -> None:
+def test_a_term_that_pulls_is_a_symptom_and_no_cause() -> None:
     record = changed(sound(), "rate_ratio", set_from(120, 30.0))
     verdict = judge(changed(record, "share_pct_semantic-v1", set_from(90, 30.0)))
-    assert [cause.name for cause in verdict.causes] == ["learning-rate", "term-biased"]
+    assert [cause.name for cause in verdict.causes] == ["learning-rate"]
+    assert [symptom.name for symptom in verdict.symptoms] == ["term-biased"]
     assert verdict.first_step == 120
 
 
@@ -460,7 +372,7 @@ def test_states() -> None:
     assert judge(sound(), stopped=True).state == "stopped"
     verdict = judge(changed(sound(), "epe_px", from_step(120, 10.0)))
     assert verdict.state == "worse"
-    assert verdict.causes == verdict.symptoms != ()
+    assert (verdict.causes, [symptom.name for symptom in verdict.symptoms]) == ((), ["spike"])
 
 
 def test_an_alarm_is_rare_and_near() -> None:
@@ -483,10 +395,10 @@ def test_an_alarm_is_rare_and_near() -> None:
 def test_a_floor_on_sparse_ground_truth_counts_only_with_its_pixels() -> None:
     heavy = changed(sound(), "share_pct_semantic-v1", set_from(1, 60.0))
     sparse = changed(heavy, "trusted_frac", set_from(1, 0.2))
-    assert list(invariants.heavy_term(heavy))
-    assert not list(invariants.heavy_term(sparse))
+    assert list(term_symptoms.pulling_term(heavy))
+    assert not list(term_symptoms.pulling_term(sparse))
     values = {**sparse.health.values, "pixels_semantic-v1": np.full(len(sparse.health.steps), 900.0)}
-    assert list(invariants.heavy_term(replace(sparse, health=replace(sparse.health, values=values))))
+    assert list(term_symptoms.pulling_term(replace(sparse, health=replace(sparse.health, values=values))))
 
 
 def test_samples_that_could_not_be_checked_rule_nothing_out() -> None:

@@ -2,10 +2,9 @@
 
 import pytest
 
-from semraft.results.diagnosis import evidence
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.run_diff import compare_records
-from semraft.results.diagnosis.symptoms import dead_term
+from semraft.results.diagnosis.term_symptoms import dead_term
 from semraft.results.report.diagnosis_section import beside, charts
 from tests.unit.results.diagnosis.made_runs import ONSET, made, pulse, write_run
 
@@ -31,33 +30,12 @@ def test_the_values_of_a_term_show_how_often_it_has_no_pixels(value, steps):
     assert [found.first_step for found in dead_term(made(pulses, lines))] == steps
 
 
-def test_the_evidence_leaves_out_batches_without_ground_truth():
-    record = made(mostly_empty())
-    assert "90% to 90%" in next(evidence.lengths(record, ONSET)).text
-    assert any("(10 -> 10)" in fact.text for fact in evidence.step_statistics(record, ONSET))
-
-
 def test_the_chart_leaves_out_batches_without_ground_truth(tmp_path):
     lines = mostly_empty()
     drawn = {chart.title: chart for chart in charts(diagnose(write_run(tmp_path / "run", pulses=lines)))}
     assert drawn["training error"].curves[0].x.tolist() == [line["step"] for line in lines if line["epe_px"]]
 
 
-def test_lengths_that_were_not_recorded_are_not_quoted(tmp_path):
-    metrics = [{"step": line["step"], "split": "train", "epe": line["epe_px"]} for line in pulse()]
-    record = diagnose(write_run(tmp_path / "run", metrics=metrics)).record
-    assert list(evidence.lengths(record, ONSET)) == []
-    assert not any("motion" in fact.text for fact in evidence.recovery(record, ONSET))
-
-
 def test_errors_that_were_not_tested_are_not_called_alike():
     worse = made(pulse({"epe_px": 50.0}, onset=1)[:10])
     assert "too few" in " ".join(beside(compare_records(worse, made(), "other")))
-
-
-def test_a_term_is_not_heavy_because_a_batch_has_no_flow_loss():
-    lines = [
-        {"step": 10, "gradient_norm_flow": 1.0, "share_pct_matching": 4.0},
-        {"step": 20, "gradient_norm_flow": 0.0, "share_pct_matching": 100.0},
-    ]
-    assert [fact.supports for fact in evidence.share(made(healths=lines), "matching")] == [False]

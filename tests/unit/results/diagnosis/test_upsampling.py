@@ -3,13 +3,12 @@
 import json
 import math
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from semraft.config import LossConfig, TermConfig
+from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import diagnose
-from semraft.results.diagnosis.ranking import ranked_causes
 from semraft.results.diagnosis.record import until_step
 from semraft.results.diagnosis.rollback import acted_on
 from semraft.results.diagnosis.verdict import judge
@@ -58,8 +57,9 @@ def collapsed_record(config=WITH_V1):
 
 
 def test_a_runaway_is_named_with_its_remedy_before_the_error_rises():
-    bias, cause = judge(until_step(collapsed_record(), ONSET - 10)).causes
-    assert (bias.name, cause.name) == ("term-biased", NAME)
+    verdict = judge(until_step(collapsed_record(), ONSET - 10))
+    (cause,) = verdict.symptoms_named("rising-logits")
+    assert verdict.causes == ()
     assert "not collapsed" in cause.evidence
     assert "remove --altered half-softmax" in cause.evidence
 
@@ -68,10 +68,6 @@ def test_a_collapse_blames_neither_the_term_nor_the_rate():
     record = collapsed_record()
     verdict = judge(record)
     assert [cause.name for cause in verdict.causes] == [NAME]
-    assert verdict.symptoms_named("worsening")
-    (likely,) = (cause for cause in ranked_causes(record, verdict, Path("run")) if cause.evidence_for)
-    assert likely.name == NAME
-    assert "run --altered --output" in likely.experiment
 
 
 def test_a_long_run_is_stopped_only_once_its_error_has_risen():
@@ -95,8 +91,8 @@ def test_other_logits_are_no_finding(mean_logit, spread):
     assert judge(made(with_logits(pulse(), mean_logit, spread=spread), config=WITH_V1)).state == "healthy"
 
 
-def likely_causes(record):
-    return [cause.name for cause in ranked_causes(record, judge(record), Path("run")) if cause.evidence_for]
+def causes_of(record):
+    return [cause.name for cause in judge(record).causes]
 
 
 @pytest.mark.parametrize("config", [WITH_V1, LONG], ids=["short", "long"])
@@ -104,15 +100,15 @@ def likely_causes(record):
 def test_a_runaway_does_not_hide_a_heavy_term(config, collapse_step):
     lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0}), runaway, collapse_step)
     record = made(lines, set_from(health(), **HEAVY), config, RISING)
-    assert [cause.name for cause in judge(record).causes] == ["term-too-heavy", NAME]
-    assert likely_causes(record)[0] == "term-too-heavy"
+    assert judge(record).symptoms_named("term-dominant")
+    assert causes_of(record) == []
     assert acted_on(config, judge(record)).term == "semantic-v1"
 
 
 def test_a_harmless_runaway_does_not_explain_a_rising_error():
     lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0, "gradient_norm": 5.0}), runaway)
     record = made(lines, health(moved=3.0), LONG, RISING)
-    assert likely_causes(record)[0] == "rate-too-high"
+    assert causes_of(record) == []
     assert acted_on(LONG, judge(record)).name == "divergence"
 
 
@@ -129,10 +125,8 @@ def test_only_a_softmax_that_can_have_been_rounded_is_named(tmp_path, environmen
     run = write_run(tmp_path / "run", config=config, pulses=with_logits(pulse(), runaway, ONSET))
     (run / "environment.json").write_text(json.dumps(environment), "utf-8")
     found = diagnose(run)
-    (likely,) = found.likely
-    assert found.first_symptom.name == "saturated-upsampling"
-    assert (likely.name == NAME) == is_named
-    assert ("--precision float32" in likely.experiment) == is_named
+    assert found.verdict.symptoms[0].name == "saturated-upsampling"
+    assert [cause.name for cause in found.verdict.causes] == [NAME] * is_named
     assert any("mean logit rose" in note for note in found.notes) != is_named
 
 
@@ -148,12 +142,12 @@ def test_initial_weights_that_recover_are_not_blamed_for_a_later_collapse():
     lines = with_logits(pulse(), runaway, ONSET)
     lines[:8] = set_from(lines[:8], 0, upsampling_top_weight=0.95)
     assert judge(made(lines[:20], config=WITH_V1)).state == "healthy"
-    assert likely_causes(made(lines, config=WITH_V1)) == [NAME]
+    assert causes_of(made(lines, config=WITH_V1)) == [NAME]
 
 
 def test_weights_that_saturate_while_the_logits_fall_are_not_blamed_on_the_softmax():
     record = made(with_logits(pulse(), lambda step: -runaway(step), ONSET), config=WITH_V1)
-    assert likely_causes(record) == ["rate-too-high"]
+    assert causes_of(record) == []
 
 
 @pytest.mark.parametrize(("step", "is_noted"), [(20, False), (900, True)])
@@ -167,14 +161,11 @@ def test_a_wrong_learning_rate_that_came_first_keeps_the_blame():
     record = made(with_logits(pulse({"rate_ratio": 30.0}, onset=20), runaway, ONSET), config=WITH_V1)
     verdict = judge(record)
     assert [cause.name for cause in verdict.causes] == ["learning-rate"]
-    (cause,) = (cause for cause in ranked_causes(record, verdict, Path("run")) if cause.name == NAME)
-    assert not cause.evidence_for + cause.evidence_against
 
 
 def test_a_run_without_the_record_is_not_cleared():
     record = made([{name: line[name] for name in line if "upsampling" not in name} for line in pulse()])
-    (cause,) = (cause for cause in ranked_causes(record, judge(record), Path("run")) if cause.name == NAME)
-    assert not cause.evidence_against
+    assert CAUSES[NAME].check(record) is None
 
 
 @pytest.mark.parametrize("is_named", [False, True])

@@ -64,13 +64,7 @@ def test_a_run_that_is_worse_than_where_it_began_is_named_first(
     assert re.match("better.*iteration 7.*4.80 -> 3.60.*worse", by_iteration)
     (undone,) = [entry for entry in found["symptoms"] if entry["name"] == "refinements-undone"]
     assert re.match("kitti: .*3.35.*iteration 6.*5.39.*iteration 8", undone["evidence"])
-    causes = {cause["name"]: cause for cause in found["ranked_causes"]}
-    differs = "\n".join(causes["validation-differs"]["evidence_for"])
-    assert re.search("kitti.* not .*training dataset", differs)
-    assert re.search("world-val.* not .*symptom", differs)
-    assert re.search(
-        "training.* 4 .*validation.* 8", "\n".join(causes["too-few-refinements"]["evidence_for"])
-    )
+    assert (found["causes"], found["cause"]) == ([], None)
 
 
 def made_of(folder: Path, epe_px: Sequence[float], steps: Sequence[int], last_step: int = STEPS) -> Record:

@@ -1,4 +1,4 @@
-"""The zero-flow floor, oversized updates, the evidence that rules a cause out, and folders of runs."""
+"""The zero-flow floor, oversized updates, the list of checks, and folders of runs."""
 
 import json
 from dataclasses import replace
@@ -63,7 +63,6 @@ def test_when_a_run_must_beat_zero_flow(tmp_path, epe_by_step, steps, since):
 def test_every_validation_set_has_its_own_floor(tmp_path):
     found = diagnosed(tmp_path, [*scored({200: 1.0}), *scored({200: 1.0}, "kitti", floor=0.9)], 200)
     assert [symptom.evidence.split(":")[0] for symptom in found.verdict.symptoms] == ["kitti"]
-    assert found.likely[0].name == "validation-differs"
 
 
 def test_an_extension_that_beats_zero_flow_is_healthy(tmp_path):
@@ -85,13 +84,17 @@ def test_the_first_update_is_scaled_to_the_highest_rate_so_far():
 
 
 @pytest.mark.parametrize(
-    ("update", "epe", "steps", "cause"),
-    [(0.4, 1.9, 20, "rate-too-high"), (0.4, 1.0, 20, None), (1e-4, 2.5, 200, "too-little-training")],
+    ("update", "epe", "steps", "symptoms"),
+    [
+        (0.4, 1.9, 20, ["oversized-updates"]),
+        (0.4, 1.0, 20, []),
+        (1e-4, 2.5, 200, ["no-better-than-zero-flow"]),
+    ],
 )
-def test_the_size_of_the_updates_decides_the_cause(tmp_path, update, epe, steps, cause):
+def test_large_updates_are_a_symptom_only_with_a_poor_error(tmp_path, update, epe, steps, symptoms):
     found = diagnosed(tmp_path, scored({steps: epe}), steps, update)
-    assert names(found.likely[:1]) == ([cause] if cause else [])
-    assert "rate-too-high" not in names(found.ruled_out)
+    assert (names(found.verdict.symptoms), found.cause) == (symptoms, None)
+    assert bool(found.command) == bool(symptoms)
 
 
 @pytest.mark.parametrize(("weights", "state"), [("", "healthy"), ("small", "worse")])
@@ -101,23 +104,18 @@ def test_pretrained_weights_tolerate_smaller_updates(tmp_path, weights, state):
     assert diagnose(write_run(tmp_path / "run", config=config, **lines)).verdict.state == state
 
 
-def test_oversized_updates_rank_before_the_overflow_that_they_cause(tmp_path):
-    lines = {"pulses": set_from(pulse(), correlation_abs_max=1e6), "metrics": scored({120: 9.0})}
+def test_an_overflow_that_follows_from_oversized_updates_is_no_cause(tmp_path):
+    lines = {"pulses": set_from(pulse(), correlation_abs_max=None), "metrics": scored({120: 9.0})}
     found = diagnose(write_run(tmp_path / "run", healths=[{"step": 1, "moved_update": 1.0}], **lines))
-    assert names(found.likely[:2]) == ["rate-too-high", "half-overflow"]
-    assert (found.verdict.first_step, names(found.verdict.causes)) == (
-        1,
-        ["oversized-updates", "half-overflow"],
-    )
+    assert (found.verdict.first_step, found.verdict.causes) == (1, ())
 
 
-def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):
+def test_a_short_run_confirms_nothing_that_it_cannot_show(tmp_path):
     lines = {"pulses": pulse()[:2], "healths": health()[:1], "metrics": scored({2: 2.5})}
     found = diagnose(write_run(tmp_path / "run", **lines))
     assert found.verdict.state == "healthy"
     assert found.verdict.outcome.kind == "unlearned"
-    unknown = {"rate-too-high", "overfitting", "swapped-flow", "label-resize", "too-few-refinements"}
-    assert unknown <= set(names(found.not_judged))
+    assert (found.checks["swapped-flow"], found.checks["label-resize"], found.command) == (None, None, "")
 
 
 @pytest.mark.parametrize(("gradient_norm", "state"), [(1.0, "healthy"), (0.0, "worse")])
@@ -125,7 +123,7 @@ def test_a_run_without_ground_truth_learns_if_a_term_has_a_gradient(tmp_path, gr
     lines = set_from(pulse(), onset=1, trusted_frac=0.0, gradient_norm=gradient_norm)
     found = diagnose(write_run(tmp_path / "run", pulses=lines, healths=health()))
     assert found.verdict.state == state
-    assert not {"swapped-flow", "term-too-heavy"} & set(names(found.ruled_out))
+    assert found.checks["swapped-flow"] is None
 
 
 def test_the_list_of_checks_is_behind_an_option(tmp_path, capsys):
@@ -144,7 +142,7 @@ def test_a_folder_of_runs_gets_one_line_per_run(tmp_path, capsys):
     (tmp_path / "other" / "config.json").write_text("{}")
     assert main.run(["diagnose", str(tmp_path)]) == 0
     title, bad, good, details = capsys.readouterr().out.splitlines()
-    assert ("1 of 2" in title, "learning rate" in bad, "healthy" in good) == (True, True, True)
+    assert ("2 of 2" in title, "learning rate" in bad, "sound (" in good) == (True, True, True)
     assert details.endswith(shell_command("semraft", "diagnose", runs / "bad one"))
     (runs / "good" / "pulse.jsonl").write_text("corrupt\n")
     assert main.run(["diagnose", str(tmp_path), "--json"]) == 1

@@ -235,29 +235,16 @@ def test_all_that_monitoring_costs_is_counted(
         separates = gradient_stats.separates_terms(config, step)
         monitor.observe(training_step(state, batch, config, separates), batch)
         spent.append(monitor.spent_s)
-    assert np.diff(spent).tolist() == [2 * 3 + 1 + 2, 3 + 1, 2 * 3 + 1 + 2 + 1]
-
-
-def test_inactive_channels_are_those_that_no_cell_of_the_batch_uses() -> None:
-    """One channel is negative everywhere, one is zero, and one is positive at a single location."""
-    encoded = torch.ones(2, 6, 3, 3)
-    encoded[:, :3] = -1.0
-    encoded[:, 3] = 0.0
-    encoded[:, 4] = -1.0
-    encoded[1, 4, 2, 2] = 0.5
-    assert float(gradient_stats.inactive_pct(encoded, (2, 4))) == 50.0
+    assert np.diff(spent).tolist() == [3 + 2, 3 + 1, 3 + 2 + 1]
 
 
 def test_activations_and_updates(model: RAFT, batch: FlowBatch) -> None:
     model.train()
     ranges = gradient_stats.ActivationRanges(model)
-    ranges.sees_hidden = True
     model(batch.image1, batch.image2, 2)
     found = {name: float(value) for name, value in ranges.take().items()}
     ranges.close()
     assert ranges.take() == {}
-    assert 0 < found["hidden_abs_max"] <= 1
-    assert 0 <= found["inactive_context_pct"] < 60
     # With normalized features, correlations and their interpolations are at most sqrt(C).
     assert 0 < found["correlation_abs_max"] <= 8.001
     before = gradient_stats.shared_weights(model)

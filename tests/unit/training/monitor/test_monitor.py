@@ -84,7 +84,7 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
     rollback = {"step": 1, "seen_at": 2, "first_step": 2, "cause": "spike", "evidence": "it jumped"}
     append_line(run / "rollbacks.jsonl", rollback)
     monitor = monitor_of(run, state)
-    for step, rate, largest in ((2, 1.0, 8.0), (4, 30.0, 8.0), (6, 30.0, 1e6)):
+    for step, rate, largest in ((2, 1.0, 8.0), (4, 30.0, 8.0), (6, 30.0, None)):
         line = {"step": step, "rate_ratio": rate, "correlation_abs_max": largest}
         append_line(run / "pulse.jsonl", line)
         monitor.judge()
@@ -115,15 +115,10 @@ def test_ranges_are_of_the_training_alone(run: Path, state: TrainingState) -> No
         state.model(image, image, 1)
         state.model.eval()
         state.model(51 * image, image, 1)
-        seen.append({name: value.tolist() for name, value in monitor.ranges._largest.items()})
+        seen.append(float(monitor.ranges._largest))
         observe(monitor, step, 1.0, gradients=separated(state))
-    assert [found.keys() for found in seen] == [
-        {"correlation_abs_max", "hidden_abs_max", "context"},
-        {"correlation_abs_max", "hidden_abs_max", "context"},
-        {"correlation_abs_max"},
-    ]
-    assert len({found["correlation_abs_max"] for found in seen}) == 1
+    assert len(set(seen)) == 1
     monitor.close()
-    assert not state.model.update_block._forward_hooks
+    assert not state.model.update_block.motion_encoder._forward_hooks
     assert not state.model.update_block.motion_encoder._forward_pre_hooks
     assert not state.model.context_encoder._forward_hooks

@@ -43,7 +43,9 @@ OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
 """The alterations whose losses cannot be computed from micro-batches."""
 
 
-def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -> Path:
+def train(
+    config: RunConfig, run: Path, resume: bool = False, *arguments: Any, stop_after: int | None = None
+) -> Path:
     """Run `training.loop.train` with the alterations in `config.altered`.
 
     Raises:
@@ -83,6 +85,7 @@ def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -
         run,
         resume,
         *arguments,
+        stop_after=stop_after,
         draw_seed=draw_seed(config),
         open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
         step=partial(altered_step, altered, fault),

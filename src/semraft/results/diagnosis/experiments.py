@@ -1,0 +1,161 @@
+"""The results of the experiments on a failed run: which changes cure it, and which remain to be tried.
+
+`studies.repetitions` trains the repetitions. Everything here is derived from their folders.
+"""
+
+import math
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from semraft.config import RunConfig
+from semraft.results.diagnosis.changes import LOWER_RATES, UNCHANGED, Change, list_changes, list_joint_changes
+from semraft.results.diagnosis.record import Record
+from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
+from semraft.results.diagnosis.stretch import Stretch
+from semraft.runs.course import CLEAR_RISE, LASTING_RISE, MIN_RISE_PX, NEAR_ZERO_FLOW, SUDDEN_RISE, Curve
+from semraft.runs.directory import CONFIG
+from semraft.runs.evidence import read_evidence
+from semraft.runs.study_layout import RUNS
+
+LEFT_FRAC = 0.2
+"""A change has undone a failure if at most this fraction of the rise is left."""
+
+
+class Repetition(NamedTuple):
+    """The errors of a finished repetition on the curve that shows the failure."""
+
+    change: Change
+    curve: Curve
+    error: float
+    """The error at the end of the stretch. It is infinite if the loss or the flow was not finite."""
+    cures: bool = False
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry in the list `experiments` of `semraft diagnose --json`."""
+        return {"change": self.change.text, "epe": self.error, "cures": self.cures}
+
+
+class Experiments(NamedTuple):
+    """The state of the experiments on a run."""
+
+    stretch: Stretch
+    pending: Sequence[Change]
+    """The changes that are to be trained next. Their results can call for further ones."""
+    results: Sequence[Repetition] = ()
+    """The finished repetitions. The cures come first, and a lower error comes before a higher one."""
+    conclusion: str = ""
+    cause: str = ""
+    """What is to blame, if all repetitions have finished and single out one change."""
+
+
+def folder_of(stretch: Stretch, change: Change, config: RunConfig) -> Path:
+    """Return the run directory of a repetition."""
+    return stretch.folder / RUNS / f"{change.name}-seed{config.seed}"
+
+
+def read_experiments(run: Path, record: Record, stretch: Stretch) -> Experiments:
+    """Read the finished repetitions of a stretch, and judge them."""
+    config = apply_rollbacks(record.config, read_rollbacks(run))
+    has_ground_truth = not record.lacks_ground_truth
+    single = [UNCHANGED, *list_changes(config, stretch, has_ground_truth), LOWER_RATES[0]]
+    joint = list(list_joint_changes(config, stretch, has_ground_truth))
+    changes = (*single, *joint, *LOWER_RATES[1:])
+    results = [result for change in changes if (result := _read_repetition(stretch, change, config))]
+    return judge_repetitions(stretch, single, joint, results)
+
+
+def _read_repetition(stretch: Stretch, change: Change, config: RunConfig) -> Repetition | None:
+    folder = folder_of(stretch, change, config)
+    if not (folder / CONFIG).is_file():
+        return None
+    evidence = read_evidence(folder)
+    curves = evidence.curves if stretch.split else evidence.validations or evidence.curves
+    steps, errors, zero_flow = curves.get(stretch.split or next(iter(curves), ""), Curve((), ()))
+    count = sum(step <= stretch.end for step in steps)  # The user may have trained it further.
+    curve = Curve(steps[:count], errors[:count], zero_flow)
+    if stretch.end in steps:
+        return Repetition(change, curve, curve.errors[-1])
+    return Repetition(change, curve, math.inf) if evidence.halt else None
+
+
+def judge_repetitions(
+    stretch: Stretch, single: Sequence[Change], joint: Sequence[Change], results: Sequence[Repetition]
+) -> Experiments:
+    """Decide which repetitions cure the run. `joint` and the further rates are tried only if none does."""
+    finished = [result.change for result in results]
+    pending = [change for change in single if change not in finished]
+    ordered = sorted(results, key=lambda result: result.error)
+    if UNCHANGED not in finished:
+        return Experiments(stretch, pending, ordered, _conclude((), "", False, pending) if results else "")
+    unchanged = results[finished.index(UNCHANGED)]
+    failed = unchanged.error
+    best, limit = _find_levels(stretch, unchanged, results)
+    if not _fails_again(stretch, best, failed):
+        conclusion = "The unchanged repetition has not failed again, so the experiments show no cause."
+        return Experiments(stretch, (), ordered, conclusion)
+
+    rates = [result for result in ordered if result.change in LOWER_RATES]
+    others = [result for result in ordered if result.change not in (UNCHANGED, *LOWER_RATES)]
+    holding = [result for result in rates if result.error <= limit]
+    learning = [result for result in holding if result.error < best / (1 + CLEAR_RISE)]
+    cures = [*(result for result in others if result.error <= limit), *learning]
+    if not cures:
+        pending += [change for change in joint if change not in finished]
+        untried = [change for change in LOWER_RATES if change not in finished]
+        # A rate that just holds the error may still be too high, so one more is tried.
+        pending += [change for change in untried[:1] if len(holding) < 2 and change not in pending]
+    # A lower rate hides every fault, so it does not count against a change that nearly cures the run.
+    is_nearly_cured = any(result.error < best + LEFT_FRAC * (failed - best) < math.inf for result in others)
+    hiding = [] if cures or pending or is_nearly_cured else holding
+    changes = [result.change for result in ordered if result in cures]
+    judged = [result._replace(cures=result in cures or result in hiding) for result in ordered]
+    judged.sort(key=lambda result: not result.cures)
+    causes = list(dict.fromkeys(change.cause for change in changes))
+    cause = causes[0] if len(causes) == 1 and not pending else ""
+    return Experiments(stretch, pending, judged, _conclude(changes, cause, bool(hiding), pending), cause)
+
+
+def _find_levels(
+    stretch: Stretch, unchanged: Repetition, results: Sequence[Repetition]
+) -> tuple[float, float]:
+    """Return the run's best error, and the error up to which a repetition has stayed at that level."""
+    failed = unchanged.error
+    zero_flow = next((result.curve.zero_flow for result in results if result.curve.zero_flow > 0), math.inf)
+    starts = [error for step, error in zip(*unchanged.curve[:2], strict=True) if step == stretch.start]
+    best = min([stretch.best, *starts])  # Only the repetitions may have scored the initial weights.
+    limits = [failed / (1 + LASTING_RISE)]
+    # A flow that collapses to zero is no cure, except for a loss that was not finite.
+    if best == math.inf:
+        best = zero_flow
+        limits += [NEAR_ZERO_FLOW * zero_flow] if failed < math.inf else []
+    elif best < zero_flow:
+        limits.append((best + zero_flow) / 2)
+    # A sound run wavers too, so a large failure allows for more than a small one.
+    noise = max(CLEAR_RISE * best, MIN_RISE_PX, min(LEFT_FRAC * (failed - best), SUDDEN_RISE * best))
+    return best, min(*limits, best + noise, sys.float_info.max)
+
+
+def _fails_again(stretch: Stretch, best: float, error: float) -> bool:
+    """Return whether the unchanged repetition has a grave rise, or at least half of the run's rise."""
+    if stretch.best == math.inf and stretch.failed < math.inf and error >= NEAR_ZERO_FLOW * best:
+        return True
+    return error >= min((best + stretch.failed) / 2, (1 + SUDDEN_RISE) * best)
+
+
+def _conclude(cures: Sequence[Change], cause: str, is_hidden: bool, pending: Sequence[Change]) -> str:
+    listed = "; ".join(change.text for change in cures)
+    if pending:
+        remaining = "; ".join(change.text for change in pending)
+        return f"The experiments are unfinished. These remain: {remaining}."
+    if cause:
+        return f"The run is cured {cures[0].text}, and by no other change. The cause is {cause}."
+    if cures:
+        return f"Several changes cure the run, so none of them is the only cause: {listed}."
+    if is_hidden:
+        return (
+            "Only a lower learning rate keeps the error at its best level. The run hardly learns at that "
+            "rate, which may therefore just hide another fault."
+        )
+    return "No change cures the run."
