@@ -120,8 +120,9 @@ def write_outcome(drawn: Drawn, folder: Path, rng: np.random.Generator) -> None:
         variant = job.variant if job.steps else drawn.variants[0]
         errors = {split: drawn.errors[variant, split] for split in drawn.splits}
         curve = {}
+        start = 2 * INITIAL_ERROR if drawn.accidents else INITIAL_ERROR  # No rise precedes an accident.
         if config.validate_start or not job.steps:
-            curve[0] = {split: dict.fromkeys(own, INITIAL_ERROR) for split, own in errors.items()}
+            curve[0] = {split: dict.fromkeys(own, start) for split, own in errors.items()}
         if job.steps and drawn.accidents:  # Otherwise, another validation would only take time.
             curve[drawn.middle_step] = scale(errors, EARLIER_TIMES)
         training = {0: 2.0, drawn.middle_step: 1.0} if job.steps else {}

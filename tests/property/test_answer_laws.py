@@ -15,7 +15,8 @@ import numpy as np
 import pytest
 
 from semraft.results.analysis.initial import scored_starts
-from semraft.results.analysis.summary import summarize_study, unfinished_runs
+from semraft.results.analysis.study_selection import select_runs
+from semraft.results.analysis.summary import summarize_study
 from semraft.results.report.report import write_page
 from semraft.results.report.short_summary import short_summary
 from semraft.results.report.terminal import final_table
@@ -209,7 +210,7 @@ def check_outcome(drawn, folder, rng):
         check_outcome(draw_outcome(start, list(start.variants), rng), folder / START, rng)
     write_outcome(drawn, folder, rng)
     runs, numbers = summarize_study(folder)
-    write_page(runs, numbers, folder / "report.html", scored_starts(folder), unfinished_runs(folder, numbers))
+    write_page(runs, numbers, folder / "report.html", scored_starts(folder), select_runs(folder).unfinished)
     page = (folder / "report.html").read_text("utf-8")
     summary = json.loads((folder / "summary.json").read_text("utf-8"))
     short = short_summary(runs, numbers)

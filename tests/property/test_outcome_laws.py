@@ -17,11 +17,11 @@ from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import NewScores, choose_runs, compare_on
 from semraft.results.analysis.runs import load_run
+from semraft.results.analysis.study_selection import select_runs
 from semraft.results.analysis.summary import (
     NothingToCompare,
     compare,
     summarize_study,
-    unfinished_runs,
 )
 from semraft.results.report import report
 from semraft.results.report.page import render_html
@@ -55,7 +55,7 @@ def summarize(study: DrawnStudy, folder):
         runs = [load_run(path) for path in find_compared_runs([folder / "runs"])]
         return runs, [], compare(runs, {}, runs[0].name.partition("-seed")[0])
     runs, numbers = summarize_study(folder, store=False)
-    return runs, unfinished_runs(folder, numbers), json.loads(json.dumps(numbers, allow_nan=False))
+    return runs, select_runs(folder).unfinished, json.loads(json.dumps(numbers, allow_nan=False))
 
 
 def check_named_runs(study: DrawnStudy, text: str) -> None:

@@ -115,7 +115,7 @@ def warn_of_runs(chosen: ChosenRuns) -> None:
     for sentence in describe_runs(list(chosen.breakdown.run_outcomes.values()), {}):
         warn(sentence)
     if chosen.unfinished:
-        warn(f"Failed or unfinished runs, which are left out: {', '.join(chosen.unfinished)}.")
+        warn(f"Runs without a result, which are left out: {', '.join(chosen.unfinished)}.")
     if chosen.without_checkpoint:
         warn(describe_removed(chosen))
 

@@ -3,9 +3,12 @@
 The answer begins with the runs that are not sound. It is derived from the summary, so every form agrees.
 """
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeVar
+from itertools import product
+from operator import itemgetter
+from typing import Literal, TypeVar
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import (
@@ -22,8 +25,9 @@ from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
 from semraft.results.analysis.records import JointComparison, Result, RunOutcome, StepResult, Summary
+from semraft.results.analysis.run_outcomes import find_worsened, is_broken
 from semraft.results.analysis.variants import quoted
-from semraft.runs.outcome import AMBIGUITY
+from semraft.runs.outcome import AMBIGUITY, TRAINING
 from semraft.runs.schema import TRAIN_SUFFIX
 
 Entry = Result | JointComparison
@@ -39,6 +43,7 @@ PREDICATES = {
     "collapsed": "collapsed{where} by step {step}, and did not beat zero flow",
     "unlearned": "did not beat zero flow{where}",
     "suspected": "got worse{where} from step {step} on",
+    "regressed": "ended worse than the start{where}",
     "recovered": "recovered from a large rise of the error at step {step}",
 }
 
@@ -130,32 +135,75 @@ def answer_lines(numbers: Summary) -> list[str]:
         lines += _describe_earlier_step(numbers)
         lines += _describe_scores(numbers) if len(numbers["variants"]) == 1 else _describe_table(numbers)
     lines += _describe_worse_validations(numbers)
-    missing = numbers.get("missing", ())
-    if names := [outcome["variant"] for outcome in numbers["run_outcomes"] if outcome["run"] in missing]:
-        # The seeds that survive can flatter a variant.
-        lines.append(f"Failed or unfinished runs of {name_variants(names)} are left out.")
+    # The seeds that survive can flatter a variant.
+    for words, runs in group_left_out(numbers).items():
+        if names := [outcome["variant"] for outcome in numbers["run_outcomes"] if outcome["run"] in runs]:
+            lines.append(f"{words} of {name_variants(names)} are left out.")
     return lines or ["No score has been measured yet."]
 
 
+def group_left_out(numbers: Summary) -> dict[str, list[str]]:
+    """Return the names of the runs that have no result, under the words for their reason."""
+    failed = {outcome["run"] for outcome in numbers["run_outcomes"] if is_broken(outcome)}
+    groups: dict[str, list[str]] = {}
+    for run in numbers.get("missing", ()):
+        groups.setdefault("Failed runs" if run in failed else "Unfinished runs", []).append(run)
+    return groups
+
+
 def describe_runs(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> list[str]:
-    """Return a sentence on each outcome that is not sound, with the worst first."""
+    """Return a sentence with the measured values on each finding in the runs, with the worst first."""
     seeds = Counter(outcome["variant"] for outcome in outcomes)
-    alike: dict[tuple[str, str], list[str]] = {}
-    for kind, pattern in PREDICATES.items():
-        for variant, total in seeds.items():
-            runs = [run for run in outcomes if (run["variant"], run["kind"]) == (variant, kind)]
-            if not runs:
-                continue
-            splits = list(dict.fromkeys(titles.get(split, split) for run in runs for split in run["splits"]))
-            where = f" on {list_words(splits)}" if all(run["splits"] for run in runs) else ""
-            predicate = pattern.format(where=where, step=min(run["first_step"] or 0 for run in runs))
-            predicate += f"; {AMBIGUITY}" * any(AMBIGUITY in run["reason"] for run in runs)
-            count = f"{len(runs)} of {total} seeds" if total > 1 else "the only seed"
-            alike.setdefault((count, predicate), []).append(variant)
-    return [
-        capitalize(f"{count} of {'each of ' * (len(names) > 1)}{list_variants(names)} {predicate}.")
-        for (count, predicate), names in alike.items()
+    findings = [(run, _list_findings(run)) for run in outcomes]
+    alike: dict[tuple[str, str], list[tuple[RunOutcome, list[str]]]] = {}
+    for (finding, pattern), (variant, total) in product(PREDICATES.items(), seeds.items()):
+        runs = [
+            (run, sets[finding]) for run, sets in findings if run["variant"] == variant and finding in sets
+        ]
+        if not runs:
+            continue
+        splits = dict.fromkeys(titles.get(split, split) for _, sets in runs for split in sets)
+        where = f" on {list_words(list(splits))}" if all(sets for _, sets in runs) else ""
+        predicate = pattern.format(where=where, step=min(run["first_step"] or 0 for run, _ in runs))
+        count = f"{len(runs)} of {total} seeds" if total > 1 else "the only seed"
+        alike.setdefault((count, predicate), []).extend(runs)
+    sentences = []
+    for (count, predicate), runs in alike.items():
+        names = {run["variant"]: None for run, _ in runs}
+        subject = f"{count} of {'each of ' * (len(names) > 1)}{list_variants(names)}"
+        doubt = f"; {AMBIGUITY}" * any(AMBIGUITY in run["reason"] for run, _ in runs)
+        sentences.append(capitalize(f"{subject} {predicate}{_describe_worst_curve(runs, titles)}{doubt}."))
+    return sentences
+
+
+def _list_findings(run: RunOutcome) -> dict[str, list[str]]:
+    """Return the sets of each finding in a run. A set that does not beat zero flow hides no other's rise."""
+    findings = {} if run["kind"] == "suspected" else {str(run["kind"]): run["splits"]}
+    if not is_broken(run) and (worsened := find_worsened(run)):
+        has_gained = any(run["curves"][name]["best_step"] for name in worsened)
+        splits = [name for name in worsened if name != TRAINING]
+        is_everywhere = len(splits) == len(run["curves"].keys() - {TRAINING})
+        findings["suspected" if has_gained else "regressed"] = [] if is_everywhere else splits
+    return findings
+
+
+def _describe_worst_curve(runs: Sequence[tuple[RunOutcome, list[str]]], titles: Mapping[str, str]) -> str:
+    """Give the values of the validation curve that ends furthest above its best, among the given sets."""
+    keys: tuple[Literal["start", "best", "last"], ...] = ("start", "best", "last")
+    curves = [
+        (curve["last"] / max(curve["best"], 1e-6), name, curve)
+        for run, splits in runs
+        for name, curve in run["curves"].items()
+        if name in (splits or run["curves"].keys() - {TRAINING})
+        and all(curve[key] is not None and math.isfinite(curve[key]) for key in keys)
     ]
+    if not curves:
+        return ""
+    _, name, curve = max(curves, key=itemgetter(0))
+    values = ", ".join(f"{key} {curve[key]:.2f}" for key in keys)
+    if ratio := curve["zero_flow_ratio"]:
+        values += f" or {ratio:.2f} times zero flow's"
+    return f" ({'worst ' * (len(runs) > 1)}error on {titles.get(name, name)}: {values})"
 
 
 def _describe_earlier_step(numbers: Summary) -> Iterator[str]:
@@ -205,6 +253,6 @@ def _describe_worse_validations(numbers: Summary) -> Iterator[str]:
         entries = [e for e in worse if (e["split"], e["knows_training"]) == (split, knows_training)]
         runs = f"{counted(len(entries), 'run')} of {name_variants(entry['variant'] for entry in entries)}"
         size = f"{'up to ' * (len(entries) > 1)}{max(entry['rise_pct'] for entry in entries):.0f} %"
-        ending = ", but the training error shows no clear rise" if knows_training else f"; {AMBIGUITY}"
+        ending = ", but the training error has not risen gravely" if knows_training else f"; {AMBIGUITY}"
         title = numbers["split_titles"].get(split, split)
         yield f"In {runs}, the error on {title} ends {size} above its best{ending}."

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 from semraft.results.analysis.comparability import count_runs
 from semraft.results.analysis.further_tests import compare_pairs
@@ -19,6 +19,7 @@ from semraft.results.analysis.run_outcomes import (
 from semraft.results.analysis.runs import Run, complete_objects
 from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.variants import variants
+from semraft.runs.outcome import BROKEN, Outcome
 
 Groups = Mapping[str, Sequence[Run]]
 """The runs of each variant."""
@@ -29,6 +30,8 @@ class Plan(NamedTuple):
 
     base: str
     runs: Mapping[Path, tuple[str, int]]
+    settings: Mapping[str, Mapping[str, Any]] = {}
+    """The distinguishing settings of each variant of a study, even if it has no run."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -40,8 +43,9 @@ class Breakdown:
     worse_validations: list[WorseValidation]
     planned_base: str | None
     """The base, even if it has no scores. It is None if the user has left it out."""
+    planned_settings: Mapping[str, Mapping[str, Any]]
     step: int | None = None
-    """The last validation before any run broke, or None if there is no such validation or no broken run."""
+    """The last validation before any run broke or got worse, if there are such a run and such a step."""
     tests: Sequence[JointTest] = ()
     """The comparisons at that step."""
 
@@ -108,9 +112,11 @@ def find_breakdown(
     plan = plan or Plan(base, dict(_find_lacking_seeds(groups)))
     outcomes = {path: describe_missing(path.name, *planned) for path, planned in plan.runs.items()}
     worse_validations: list[WorseValidation] = []
+    judged = []
     for name, group in groups.items():
         for run in group:
             outcome = judge_run(run)
+            judged.append(outcome)
             outcomes[run.path] = describe_outcome(run, name, outcome)
             worse_validations += find_worse_validations(run, name, outcome)
     is_base_planned = any(entry["variant"] == plan.base for entry in outcomes.values())
@@ -118,13 +124,9 @@ def find_breakdown(
         run_outcomes=outcomes,
         worse_validations=worse_validations,
         planned_base=plan.base if is_base_planned else None,
+        planned_settings=plan.settings,
     )
-    first_steps = [
-        entry["first_step"] or 0
-        for entry in outcomes.values()
-        if is_broken(entry) or entry["kind"] == "suspected"
-    ]
-    if not first_steps or not (step := _last_step_before(runs, min(first_steps))):
+    if not (step := _find_step_before_failures(runs, judged)):
         return breakdown
     then = {
         name: [at_step(run, step) for run in group if step in validated_steps(run)]
@@ -142,11 +144,17 @@ def _find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]
             yield groups[name][0].path / f"{name}-seed{seed}", (name, seed)  # No other run has this path.
 
 
-def _last_step_before(runs: Sequence[Run], first_step: int) -> int | None:
-    """Return the last earlier validation of all runs that got as far. A run that lags behind is left out."""
+def _find_step_before_failures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> int | None:
+    """Return the last validation before the first failure at which no curve of any run was in a rise."""
+    onsets = [outcome.first_step or 0 for outcome in outcomes if outcome.kind in BROKEN or outcome.worsened]
+    first_step = min(onsets, default=0)
+    # A run that lags behind is left out.
     shared = [validated_steps(run) for run in runs if run.splits and run.last_step >= first_step]
     steps = set.intersection(*shared) if shared else set().union(*map(validated_steps, runs))
-    return max((step for step in steps if step < first_step), default=None)
+    raised = {
+        step for outcome in outcomes for course in outcome.courses.values() for step in course.raised_steps
+    }
+    return max((step for step in steps - raised if step < first_step), default=None)
 
 
 def _compare_all(groups: Groups, base: str, against: Mapping[str, str], metric: str) -> list[JointTest]:

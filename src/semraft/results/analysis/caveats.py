@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple
 
 from semraft.config.loss_warmup import describe_idle_terms, describe_untested_terms
 from semraft.metrics import split_metric_name
+from semraft.results.analysis.answer import group_left_out
 from semraft.results.analysis.conclusion import counted, list_words, name_variants
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
@@ -99,9 +100,10 @@ def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
         yield Caveat(
             "warning", f"{text} {quoted(reference)} despite equal settings, so the two are not compared."
         )
-    if missing := numbers.get("missing"):
-        text = f"Failed or unfinished runs, which are left out: {join_some(missing, MAX_NAMED)}."
-        yield Caveat("warning", f"{text} `semraft report --step N` compares the runs that reached step N.")
+    for words, runs in group_left_out(numbers).items():
+        text = f"{words}, which are left out: {join_some(runs, MAX_NAMED)}."
+        remedy = "Repeating `semraft study run` resumes them, and `semraft report --step N` compares"
+        yield Caveat("warning", f"{text} {remedy} the runs that reached step N.")
     if unscored := numbers["initial"]["missing"]:
         who = "" if len(unscored) == len(numbers["variants"]) else f" of {name_variants(unscored)}"
         remedy = "Repeat `semraft study run`" if "missing" in numbers else "Train with --validate-start"

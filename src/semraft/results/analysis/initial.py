@@ -50,6 +50,14 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
     return None
 
 
+def from_start(run: Run, split: str, scored: Sequence[Run]) -> Run:
+    """Return a run whose curves on a validation set begin with the scores of its initial weights."""
+    start = initial_of(run, split, scored) if split in run.splits else None
+    return (
+        replace(run, logged=run.logged | {split: start.logged[split] | run.logged[split]}) if start else run
+    )
+
+
 def _has_same_start(run: Run, scored: Run) -> bool:
     """Compare the initial weights. Only within one study, which may have moved, is a path's end enough."""
     is_of_study = scored.path.parent.resolve() == (run.path / "../.." / INITIAL / RUNS).resolve()

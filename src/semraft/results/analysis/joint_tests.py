@@ -11,7 +11,6 @@ from semraft.metrics import OF_HEADS, split_metric_name
 from semraft.results.analysis.conclusion import METRIC, OUTCOMES, format_change, list_words, tested_together
 from semraft.results.analysis.metric_names import metric_label, region_phrase
 from semraft.results.analysis.records import Change, Comparison, JointDecision, State
-from semraft.runs.outcome import BROKEN, DOUBTFUL
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,10 +45,12 @@ class JointTest:
         return self.deciding.get("idle_terms", [])
 
     @property
-    def is_sound(self) -> bool:
-        """Whether no run of the two variants broke at any step, or is doubtful on this validation set."""
-        by_variant = self.deciding.get("run_outcomes", {})
-        return not any(kind in (*BROKEN, *DOUBTFUL) for kinds in by_variant.values() for kind in kinds)
+    def has_all_runs(self) -> bool:
+        """Whether every planned run is compared, and none is broken or doubtful on this validation set."""
+        planned = self.deciding.get("run_outcomes", {}).values()
+        return not self.deciding.get("remark") and all(
+            len(kinds) == self.deciding["seeds"] for kinds in planned
+        )
 
     @property
     def label(self) -> str:

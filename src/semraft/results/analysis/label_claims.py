@@ -1,21 +1,29 @@
 """Compare each variant with its control, and state what that shows about labels."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Literal, NamedTuple
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Literal, NamedTuple
 
+import numpy as np
+
+from semraft.results.analysis.conclusion import METRIC
 from semraft.results.analysis.controls import changes_labels, find_control
 from semraft.results.analysis.further_tests import compare_pairs
+from semraft.results.analysis.initial import from_start
 from semraft.results.analysis.joint_tests import JointTest
 from semraft.results.analysis.records import Claim, ControlResult, Reason
-from semraft.results.analysis.variants import Counted
+from semraft.results.analysis.run_outcomes import find_worsened
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import Counted, definition, quoted
 from semraft.results.analysis.wording import describe_control, describe_difference, terms_of
+from semraft.runs.course import stays_high
 
-Obstacle = Reason | Literal["no-base"]
+Obstacle = Reason | Literal["no-base", "flawed-runs", "risen-error"]
 """What keeps the test against a control from showing anything about the labels."""
 
 NO_CREDIT: dict[Obstacle | None, str] = {
-    "broken-runs": "because not all runs are sound",
+    "flawed-runs": "because some runs are not sound or are missing",
+    "risen-error": "because the error of some runs has risen and stayed high",
     "no-base": "without a comparison with its reference and the base",
 }
 """The words for the obstacles that need not lie in the control."""
@@ -27,6 +35,8 @@ class Pairing(NamedTuple):
     differs: str
     changes_labels: bool
     control: str | None
+    untested_control: str | None
+    """The control that a study defines, if no control has a finished run."""
     needs_test: bool
     """Whether there is a control that is not simply the base."""
     partial_control: str | None
@@ -44,6 +54,8 @@ class ControlTest:
     control_does: str
     lacks_base: bool
     """Whether `against_others` lacks the reference or the base."""
+    has_risen_error: bool
+    """Whether a run of any of these variants ends above a rise."""
 
     @property
     def gains(self) -> list[str]:
@@ -56,16 +68,16 @@ class ControlTest:
 
     @property
     def obstacle(self) -> Obstacle | None:
-        """The obstacle, if any. A run that broke is easy to beat, and the seeds that survive look good."""
+        """The gate before every claim. A harmed run is easy to beat, and the seeds that survive look good."""
         test = self.against_control
         if test.idle_terms:
             return "idle-loss"
         if not test.has_interval:
             return test.deciding["reason"]
-        if test.state == "worse":
-            return None
-        if not all(outcome.is_sound for outcome in (test, *self.against_others)):
-            return "broken-runs"
+        if not all(each.has_all_runs for each in (test, *self.against_others)):
+            return "flawed-runs"
+        if self.has_risen_error:
+            return "risen-error"
         return "no-base" if self.lacks_base else None
 
     @property
@@ -114,8 +126,14 @@ class ControlTest:
         return {**test.deciding, **test.to_json(), "claim": self.claim, "control_does": self.control_does}
 
 
-def pair_with_controls(references: Mapping[str, str], counted: Counted, base: str) -> dict[str, Pairing]:
-    """Return the pairing of each variant whose reference has a run, judged by the runs of one seed."""
+def pair_with_controls(
+    references: Mapping[str, str], counted: Counted, base: str, planned: Mapping[str, Mapping[str, Any]]
+) -> dict[str, Pairing]:
+    """Return the pairing of each variant whose reference has a run, judged by the runs of one seed.
+
+    Args:
+        planned: The distinguishing settings of all variants of a study.
+    """
     pairings = {}
     for name, reference in references.items():
         if reference not in counted:
@@ -128,11 +146,15 @@ def pair_with_controls(references: Mapping[str, str], counted: Counted, base: st
         candidates = {reference: other} | runs
         control = find_control(run, None, candidates) if has_labels else None
         nearest = find_control(run, other, candidates) if has_labels else None
+        unfinished = {
+            key: replace(run, config=run.config | dict(planned[key])) for key in planned if key not in runs
+        }
         is_plain_base = control == reference and terms_of(other) == terms_of(runs.get(base, other))
         pairings[name] = Pairing(
             differs=f"It {describe_difference(run, other)}.",
             changes_labels=has_labels,
             control=control,
+            untested_control=find_control(run, None, unfinished) if has_labels and not control else None,
             needs_test=control not in (None, base) and not is_plain_base,
             partial_control=None if nearest in (control, reference) else nearest,
             control_does=describe_control(runs[control], run) if control else "",
@@ -149,8 +171,13 @@ def compare_with_controls(
     base: str,
     metric: str,
     weighted: Sequence[str],
+    scored: Sequence[Run],
 ) -> Iterator[ControlTest]:
-    """Yield the tests against the controls. A comparison that is among `outcomes` keeps its verdict."""
+    """Yield the tests against the controls. A comparison that is among `outcomes` keeps its verdict.
+
+    Args:
+        scored: The runs that have only scored the initial weights.
+    """
     pairs = [(name, str(pairing.control)) for name, pairing in pairings.items() if pairing.needs_test]
     known = {(outcome.variant, outcome.against): outcome for outcome in outcomes if outcome.split == split}
     new_outcomes = compare_pairs(
@@ -160,7 +187,32 @@ def compare_with_controls(
         pairing = pairings[test.variant]
         others = tuple(outcome for outcome in known.values() if outcome.variant == test.variant)
         lacks_base = any((test.variant, name) not in known for name in (pairing.reference, base))
-        yield ControlTest(others, test, pairing.control_does, lacks_base)
+        names = {test.variant, test.against, *(other.against for other in others)}
+        metrics = {METRIC, *(change["metric"] for change in test.changes)}
+        has_risen_error = any(
+            _ends_above_rise(from_start(run, split, scored), split, metrics)
+            for name in names
+            for run in counted[name].values()
+        )
+        yield ControlTest(others, test, pairing.control_does, lacks_base, has_risen_error)
+
+
+def _ends_above_rise(run: Run, split: str, metrics: Collection[str]) -> bool:
+    """Return whether a run has got worse on any set, or is still above a large rise in a compared curve."""
+    for outcome in run._variant_outcomes or ():
+        curves = outcome["curves"]
+        # Other data has no curve, so the run's own validations stand in for it.
+        is_high = split not in curves and any(curve["stays_high"] for curve in curves.values())
+        if is_high or find_worsened(outcome):
+            return True
+    for metric in metrics:
+        steps, values = run.curve(split, metric)
+        values = values[(steps <= run.final(split)[0]) & np.isfinite(values)]
+        if (known := definition(metric)) and known.better == "higher":
+            values = 100 - (100 * values if known.unit == "fraction" else values)
+        if stays_high(values.tolist()):
+            return True
+    return False
 
 
 def describe_labels(
@@ -173,7 +225,11 @@ def describe_labels(
         pairing, test = pairings[result.variant], by_variant.get((result.variant, result.split))
         needs_control = pairing.needs_test or (pairing.changes_labels and pairing.control is None)
         if needs_control and result.metrics("better") and not (test and test.is_conclusive):
-            cause = NO_CREDIT.get(test.obstacle if test else None, "without a tested control")
+            control = pairing.control or pairing.untested_control
+            untested = (
+                f"a test against its control {quoted(control)}" if control else "a control without labels"
+            )
+            cause = NO_CREDIT.get(test.obstacle if test else None, f"without {untested}")
             endings[result.variant, result.against, result.split] = (
                 f"but the gain cannot be credited to the labels {cause}"
             )

@@ -201,6 +201,8 @@ class Result(Subject, JointDecision):
     """How the variant differs from its reference."""
     control: str | None
     """The variant that repeats this one without any labels."""
+    untested_control: str | None
+    """The variant of the study that would do so, but has no finished run."""
     from_initial: Direction | None
 
 
@@ -233,6 +235,22 @@ class BrokenRun(TypedDict):
     """The validation sets that show the harm, if only some of them do."""
 
 
+class CurveResult(TypedDict):
+    """What one curve of a run shows. An error that is not finite is None."""
+
+    start: float
+    best: float
+    best_step: int
+    last: float
+    onset: int | None
+    """The first step of a rise that has not passed."""
+    zero_flow_ratio: float | None
+    worsened: bool
+    """Whether the curve has a rise that overfitting does not explain."""
+    stays_high: bool
+    """Whether the error is still above a large rise."""
+
+
 class RunOutcome(TypedDict):
     """The outcome of a planned run. `first_step` and `splits` come from its `BrokenRun`, if it has one."""
 
@@ -245,6 +263,8 @@ class RunOutcome(TypedDict):
     finished: bool
     counted: bool
     """Whether the run's scores are in the means."""
+    curves: dict[str, CurveResult]
+    """The error on the fixed training pairs, under the key `training pairs`, and on each validation set."""
     reason: str
     """The measured values behind a `kind` that is not sound."""
     cause: dict[str, str] | None
@@ -275,7 +295,7 @@ class WorseValidation(TypedDict):
 
 
 class BeforeBreak(TypedDict):
-    """The comparisons at the last validation before any run broke or was `suspected`."""
+    """The comparisons at the last validation before any run broke or got worse."""
 
     step: int
     chosen_afterwards: bool

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from semraft.results.analysis.records import Backing, RunKind, RunOutcome, WorseValidation
+from semraft.results.analysis.records import Backing, CurveResult, RunKind, RunOutcome, WorseValidation
 from semraft.results.analysis.runs import Run, is_finished
 from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.causes import CAUSES
@@ -39,6 +39,7 @@ def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
         splits=[],
         finished=False,
         counted=False,
+        curves={},
         reason="",
         cause=None,
         findings=[],
@@ -56,6 +57,19 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
     every = held_out if outcome.kind in BROKEN else run.splits
     record["splits"] = list(outcome.splits) if len(outcome.splits) < len(every) else []
     record["finished"] = has_finished
+    record["curves"] = {
+        name: CurveResult(
+            start=course.start,
+            best=course.best,
+            best_step=course.best_step,
+            last=course.last,
+            onset=course.onset,
+            zero_flow_ratio=course.zero_flow_ratio,
+            worsened=name in outcome.worsened,
+            stays_high=course.stays_high,
+        )
+        for name, course in outcome.courses.items()
+    }
     record["reason"] = explain(outcome) if outcome.kind != "sound" else ""
     if outcome.kind != "sound" or outcome.rises or run.verdict.get("state", "healthy") != "healthy":
         _add_diagnosis(record, run)
@@ -81,7 +95,7 @@ def find_worse_validations(run: Run, variant: str, outcome: Outcome) -> Iterator
     if outcome.kind in BROKEN or run.last_step < (run.result_step or run.steps):
         return
     for split, rise in outcome.rises.items():
-        if math.isfinite(rise.last) and (outcome.knows_training or split not in outcome.splits):
+        if math.isfinite(rise.last) and split not in outcome.worsened:
             yield WorseValidation(
                 variant=variant,
                 seed=run.seed,
@@ -95,6 +109,11 @@ def find_worse_validations(run: Run, variant: str, outcome: Outcome) -> Iterator
 def is_broken(outcome: RunOutcome) -> bool:
     """Return whether a run broke at any step. It is then broken on all data, whichever set showed it."""
     return outcome["kind"] in BROKEN
+
+
+def find_worsened(outcome: RunOutcome) -> list[str]:
+    """Return the curves of a run that have a rise which overfitting does not explain."""
+    return [name for name, curve in outcome["curves"].items() if curve["worsened"]]
 
 
 def find_broken_by(outcomes: Sequence[RunOutcome], step: int) -> list[RunOutcome]:
@@ -118,9 +137,11 @@ def describe_backing(outcomes: Sequence[RunOutcome], split: str, step: int) -> B
 
 def _kind_on(outcome: RunOutcome, split: str) -> RunKind:
     """Confine a doubt to the sets that show it, because a sound run may not suit one of them."""
-    if outcome["kind"] in DOUBTFUL and outcome["splits"] and split not in outcome["splits"]:
-        return "sound" if outcome["finished"] else "unfinished"
-    return outcome["kind"]
+    if outcome["kind"] not in DOUBTFUL or not outcome["splits"] or split in outcome["splits"]:
+        return outcome["kind"]
+    if split in find_worsened(outcome):
+        return "suspected"
+    return "sound" if outcome["finished"] else "unfinished"
 
 
 def _count_flaws(planned: Sequence[RunOutcome], step: int) -> Iterator[tuple[int, str]]:

@@ -35,6 +35,8 @@ class Selection:
     """The names of the planned runs that are left out."""
     scored: Sequence[Run] = ()
     """The runs that have only scored the initial weights."""
+    unfinished: Sequence[Run] = ()
+    """The runs among `missing` that have begun."""
 
 
 def select_runs(study: Path, step: int | None = None) -> Selection:
@@ -53,7 +55,7 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
         runs = [run for run in begun if step in validated_steps(run)]
     metric = default_metric(runs or begun) if described["metric"] == DEFAULT_METRIC else described["metric"]
     scored = scored_starts(study)
-    plan = Plan(described["base"], _planned_runs(study, described))
+    plan = Plan(described["base"], _planned_runs(study, described), described["differences"])
     begun_base = _choose_base(begun, described) or described["base"]
     breakdown = find_breakdown(begun, begun_base, against, metric, plan)
     if not _choose_base(runs, described) and breakdown.step and breakdown.tests:
@@ -69,6 +71,7 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
         breakdown=breakdown,
         missing=[path.name for path in plan.runs if path not in selected],
         scored=scored,
+        unfinished=[run for run in begun if run.path not in selected],
     )
 
 

@@ -60,7 +60,7 @@ from semraft.results.analysis.study_file import (
     read_study,
 )
 from semraft.results.analysis.study_runs import protocol_of
-from semraft.results.analysis.study_selection import begun_runs, select_runs
+from semraft.results.analysis.study_selection import Selection, begun_runs, select_runs
 from semraft.results.analysis.variants import Counted, comparable, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.schema import TRAIN_SUFFIX
@@ -76,35 +76,27 @@ class NothingToCompare(ValueError):
 
 
 def finished_runs(study: Path) -> list[Run]:
-    """Load the runs of a study that have completed their last step and validation, ordered by variant.
-
-    Raises:
-        ValueError: There is no study.json, or a file of a run is corrupt.
-    """
+    """Load the runs of a study that have completed their last step and validation, ordered by variant."""
     return [run for run in begun_runs(study) if is_finished(run)]
-
-
-def unfinished_runs(study: Path, numbers: Summary) -> list[Run]:
-    """Load the runs that a study's summary leaves out because they broke or were interrupted."""
-    names = numbers["missing"]
-    return [run for run in begun_runs(study) if run.path.name in names] if names else []
 
 
 def summarize_study(study: Path, step: int | None = None, store: bool = True) -> tuple[list[Run], Summary]:
     """Write the summary.json of a study, and return the finished runs and the summary.
 
-    Paths in the summary are relative to the study. Unfinished runs are listed under `missing`. With `step`,
-    the validations at that step are compared, and summary.json keeps the study's own result. If runs broke
-    and no reference has finished, that result is the last validation before they broke. Without `store`,
-    nothing is written.
+    With `step`, the validations at that step are compared, and summary.json keeps the study's own result.
+    """
+    return summarize_selection(study, select_runs(study, step), store and step is None)
+
+
+def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple[list[Run], Summary]:
+    """Return the selected runs of a study and their summary, in which paths are relative to the study.
 
     Raises:
-        ValueError: There is no study.json or no finished run, several variants have no finished base, or
-            the runs have different protocols.
+        ValueError: No run has finished, several variants have no finished base, or the runs have different
+            protocols.
     """
     described = read_study(study)
     titles = SPLIT_TITLES.get(described["name"], {})
-    selection = select_runs(study, step)
     runs = selection.runs
     breakdown = selection.breakdown
     if selection.base is None:
@@ -134,7 +126,7 @@ def summarize_study(study: Path, step: int | None = None, store: bool = True) ->
     numbers["missing"] = list(selection.missing)
     numbers["changes"] = read_inputs(study).get("changes", [])
     conclude(runs, numbers)
-    if store and step is None:
+    if store:
         _store(study / SUMMARY, numbers)
     return runs, numbers
 
@@ -210,7 +202,7 @@ def compare(
             comparisons += judged(list(chain(*effects)), metric)
     weighted = _weighted_metrics(runs, comparisons)
     outcomes = find_joint_tests(comparisons, metric, weighted)
-    pairings = pair_with_controls(references, counted, base)
+    pairings = pair_with_controls(references, counted, base, breakdown.planned_settings)
     others = [(name, base) for name, reference in references.items() if reference != base]
     others += [
         (name, pairing.partial_control) for name, pairing in pairings.items() if pairing.partial_control
@@ -224,7 +216,14 @@ def compare(
         test
         for split in tested_splits
         for test in compare_with_controls(
-            [*outcomes, *further], pairings, counted, split, breakdown.planned_base or base, metric, weighted
+            [*outcomes, *further],
+            pairings,
+            counted,
+            split,
+            breakdown.planned_base or base,
+            metric,
+            weighted,
+            scored,
         )
     ]
     named = [(name, run) for name, group in groups.items() for run in group]
@@ -302,6 +301,7 @@ def _result(test: JointTest, pairing: Pairing, initial: InitialScores) -> Result
         "difference": test.deciding["difference"],
         "differs": pairing.differs,
         "control": pairing.control,
+        "untested_control": pairing.untested_control,
         "from_initial": direction(change) if change else None,
     }
 

@@ -59,10 +59,15 @@ def _comparisons_behind(numbers: Summary, entry: Entry) -> list[Comparison]:
 
 
 def describe_controls(numbers: Summary) -> list[str]:
-    """Return a sentence for each of the first controls that states what it does. The cards have all."""
+    """Return a sentence for each of the first controls that states how to run it, or what it does."""
     described = [test for test in numbers["controls"] if "control_does" in test]
     sentences = [f"The control {quoted(test['against'])} {test['control_does']}." for test in described]
-    return list(dict.fromkeys(sentences))[:MAX_LISTED]
+    untested = [
+        f"To train the control {quoted(control)}, repeat `semraft study run` with `--only {control}`."
+        for result in numbers["verdict"]["results"]
+        if (control := result["untested_control"]) and result["better_in"]
+    ]
+    return list(dict.fromkeys([*untested, *sentences]))[:MAX_LISTED]
 
 
 def change_tables(numbers: Summary) -> Iterator[ChangeTable]:

@@ -23,15 +23,15 @@ from semraft.results.analysis.conclusion import (
     with_unit,
 )
 from semraft.results.analysis.earlier_run import as_validated_at
-from semraft.results.analysis.initial import NAME, initial_of, scored_starts
+from semraft.results.analysis.initial import NAME, from_start, scored_starts
 from semraft.results.analysis.inputs import (
     with_common_weights,
 )
 from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, load_run
-from semraft.results.analysis.study_selection import default_metric
-from semraft.results.analysis.summary import compare, summarize_study, unfinished_runs
+from semraft.results.analysis.study_selection import default_metric, select_runs
+from semraft.results.analysis.summary import compare, summarize_selection
 from semraft.results.analysis.variants import differences, lower_is_better, quoted, short_setting, variants
 from semraft.results.report import forest, trade_plot
 from semraft.results.report.cards import verdict_cards
@@ -128,9 +128,9 @@ def write_report(
                 f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
                 f"by another metric, pass the folder {paths[0] / RUNS}"
             )
-        runs, numbers = summarize_study(paths[0], step, store=format_table is None)
-        scored = scored_starts(paths[0])
-        unfinished = unfinished_runs(paths[0], numbers)
+        selection = select_runs(paths[0], step)
+        runs, numbers = summarize_selection(paths[0], selection, store=format_table is None and step is None)
+        scored, unfinished = selection.scored, selection.unfinished
     else:
         unfinished = []
         runs = [load_run(path) for path in find_compared_runs(paths)]
@@ -340,16 +340,7 @@ def _validation_curves(
     groups: dict[str, list[Run]], table: Table, metric: str, scored: Sequence[Run]
 ) -> list[Curve]:
     """Return a metric's curves from step 0 on, and a level line for the initial weights."""
-
-    def from_start(run: Run) -> Run:
-        start = initial_of(run, table.split, scored)
-        logged = {table.split: start.logged[table.split] | run.logged[table.split]} if start else {}
-        return replace(run, logged=run.logged | logged)
-
-    groups = {
-        name: [from_start(run) if table.split in run.splits else run for run in group]
-        for name, group in groups.items()
-    }
+    groups = {name: [from_start(run, table.split, scored) for run in group] for name, group in groups.items()}
     steps = [step for group in groups.values() for run in group for step in run.logged.get(table.split, ())]
     ends = np.array([0, max(steps)])
     starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
