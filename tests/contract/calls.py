@@ -2,12 +2,14 @@
 
 import io
 import re
+import sys
 from contextlib import redirect_stdout
 from pathlib import Path
 from typing import NamedTuple
 
 from semraft.cli.main import run
 from semraft.distributed import TrainingStopped
+from semraft.storage.output_folder import EARLIER
 from tests.contract.entries import ARGUMENT, ENTRIES
 from tests.contract.workspace import content_of
 
@@ -35,22 +37,28 @@ class Call(NamedTuple):
     def entry(self):
         return ENTRIES[self.command]
 
-    def send(self, change=(), spelling="relative", request=None):
+    def send(self, change=(), spelling="relative", request=None, reads_results=True):
         """Send the entry's request with some options changed. An error that a user should not see escapes."""
         request = request or self.entry.request | dict(change)
         spelled = {name: _spell(value, spelling) for name, value in request.items()}
         with redirect_stdout(io.StringIO()) as printed:
             code = self._call(spelled) if self.in_python else run(self._words(spelled, spelling == "home"))
-        if not self.entry.results:
+        if not (self.entry.results and reads_results):
             return Result(code, re.sub(r"(?m)^.*st: |:\d+/", "", printed.getvalue()))  # A path or a port.
-        files = (file for pattern in self.entry.results for file in Path().glob(pattern))
+        files = (
+            file
+            for pattern in self.entry.results
+            for file in Path().glob(pattern)
+            if EARLIER not in file.parts
+        )
         return Result(code, {file: content_of(file) for file in files})
 
     def _call(self, request):
         arguments = [request.pop(ARGUMENT)] if ARGUMENT in request else []
         try:
             self.entry.function(*arguments, **request)
-        except (ValueError, OSError, TrainingStopped):
+        except (ValueError, OSError, TrainingStopped) as error:
+            print(error, file=sys.stderr)
             return 2
         return 0
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import semraft
 from semraft.data.files.pictures import write_ids
 from tests.contract import workspace
-from tests.contract.workspace import RUN
+from tests.contract.workspace import OTHER_FRAMES, OTHER_RUN, OTHER_WEIGHTS, RUN
 
 OUT = Path("new/out")
 ABSENT = Path("absent")
@@ -27,6 +27,10 @@ class Entry:
     """The options that name an output file."""
     folder: str = ""
     """The option that names an output folder."""
+    other: dict | None = None
+    """A change of the request that gives the same outputs another input. Each command that writes has one."""
+    edited: tuple[str, ...] = ()
+    """Patterns of outputs that the user may edit, and that a repetition would write. Default: `results`."""
     changes: tuple[Callable[[], None], ...] = ()
     """Edits of the inputs."""
     function: Callable | None = None
@@ -88,6 +92,7 @@ ENTRIES = {
         changes=(workspace.edit_settings, workspace.edit_truth, workspace.write_weights),
         function=train,
         resumption={"resume": OUT},
+        other={"weights": OTHER_WEIGHTS},
     ),
     "adapt": Entry(
         {ARGUMENT: Path("drive"), "out": OUT, "weights": Path("tiny.pth"), "steps": 0, "frames_per_s": 10.0},
@@ -96,6 +101,7 @@ ENTRIES = {
         folder="out",
         changes=(workspace.edit_frames,),
         function=semraft.adapt,
+        other={"weights": OTHER_WEIGHTS},
     ),
     "study run": Entry(
         {ARGUMENT: Path("mine.py"), "out": OUT, "only": "base", "data.root": Path("yard")},
@@ -110,6 +116,7 @@ ENTRIES = {
         folder="out",
         changes=(workspace.edit_settings, workspace.edit_truth),
         runs_jobs=True,
+        other={"optim.batch": 2},
     ),
     "study status": Entry(
         {ARGUMENT: Path("st")}, mistakes=({ARGUMENT: Path("yard")},), changes=(workspace.remove_run,)
@@ -130,6 +137,8 @@ ENTRIES = {
         files=("json", "per_sample"),
         changes=(workspace.write_weights, workspace.edit_truth),
         function=evaluate,
+        other={ARGUMENT: "zero"},
+        edited=("scores.json", "rows.csv"),
     ),
     "predict": Entry(
         {ARGUMENT: Path("frames"), **NETWORK, "out": OUT, "overlay": Path("flow.mp4"), "frames_per_s": 10.0},
@@ -145,6 +154,8 @@ ENTRIES = {
         folder="out",
         changes=(workspace.edit_plugin, workspace.edit_frames),
         function=predict,
+        other={ARGUMENT: OTHER_FRAMES},
+        edited=("new/out/f0.flo", "new/out/frames_settings.json", "flow.mp4"),
     ),
     "calibrate": Entry(
         {ARGUMENT: Path("frames"), "out": Path("camera.yaml"), "frames_per_s": 10.0, "field_of_view": 70.0},
@@ -153,6 +164,7 @@ ENTRIES = {
         files=("out",),
         changes=(workspace.edit_frames,),
         function=semraft.calibrate,
+        other={ARGUMENT: OTHER_FRAMES},
     ),
     "label": Entry(
         {ARGUMENT: Path("frames"), "out": OUT},
@@ -162,6 +174,7 @@ ENTRIES = {
         changes=(workspace.edit_frames,),
         function=label,
         function_writes=False,
+        other={ARGUMENT: OTHER_FRAMES},
     ),
     "convert": Entry(
         {"weights": Path("tiny.pth"), "out": Path("mixed.pth"), "mix_with": RUN},
@@ -169,6 +182,7 @@ ENTRIES = {
         results=("mixed.pth",),
         files=("out",),
         changes=(workspace.write_weights,),
+        other={"weights": OTHER_WEIGHTS},
     ),
     "export": Entry(
         {
@@ -183,6 +197,7 @@ ENTRIES = {
         results=("graph.pt2",),
         files=("out",),
         changes=(workspace.edit_plugin,),
+        other={"weights": OTHER_WEIGHTS},
     ),
     "submit": Entry(
         {ARGUMENT: ("sintel", Path("sintel")), **NETWORK, "out": OUT, "partial": True},
@@ -190,6 +205,7 @@ ENTRIES = {
         results=("new/out/**/*.flo",),
         folder="out",
         changes=(workspace.edit_plugin, workspace.edit_frames),
+        other={"weights": OTHER_WEIGHTS},
     ),
     "report": Entry(
         {ARGUMENT: Path("st"), "out": Path("page.html")},
@@ -197,6 +213,7 @@ ENTRIES = {
         results=("page.html",),
         files=("out",),
         changes=(workspace.remove_run,),
+        other={ARGUMENT: OTHER_RUN},
     ),
     "view": Entry({ARGUMENT: Path("frames"), "port": 0}, mistakes=({ARGUMENT: ABSENT}, {"port": 70000})),
     "diagnose": Entry(
@@ -205,12 +222,14 @@ ENTRIES = {
         results=("page.html",),
         files=("out",),
         changes=(workspace.replace_run,),
+        other={ARGUMENT: OTHER_RUN},
     ),
     "data synthesize": Entry(
         {"out": OUT, "layout": "kitti", "train": 1, "val": 0, "size": (64, 72)},
         mistakes=({"size": (0, 0)}, {"train": -1}, {"layout": "video"}, {"seed": -1}),
         results=("new/out/**/*.png",),
         folder="out",
+        other={"seed": 1},
     ),
     "data describe": Entry(
         {ARGUMENT: Path("frames"), "out": OUT},
@@ -218,6 +237,7 @@ ENTRIES = {
         results=("new/out/*.csv",),
         folder="out",
         changes=(workspace.edit_frames,),
+        other={ARGUMENT: OTHER_FRAMES},
     ),
     "data check": Entry(
         {ARGUMENT: Path("yard"), "dataset": "files", "pairs": 1, "list_bad": Path("bad.txt")},
@@ -226,6 +246,7 @@ ENTRIES = {
         files=("list_bad",),
         changes=(workspace.damage_frame,),
         exit_codes=(0, 1),
+        other={ARGUMENT: Path("pack")},
     ),
     "data pack": Entry(
         {ARGUMENT: Path("yard"), "dataset": "files", "out": OUT},
@@ -233,6 +254,8 @@ ENTRIES = {
         results=("new/out/*/**/*.*",),
         folder="out",
         changes=(workspace.edit_truth,),
+        other={"images": "files"},
+        edited=("new/out/manifest.json",),
     ),
     "study list": LISTING,
     "weights": LISTING,

@@ -1,8 +1,9 @@
-"""Five laws that every command and its Python function obey. A new command needs an entry in entries.py."""
+"""The laws that every command and its Python function obey. A new command needs an entry in entries.py."""
 
 import builtins
 import itertools
 import os
+import re
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +16,8 @@ import pytest
 
 from semraft.cli import stop
 from semraft.cli.main import COMMANDS
+from semraft.storage.checksums import is_text
+from semraft.storage.output_folder import EARLIER, RECORD
 from tests.contract import workspace
 from tests.contract.calls import Call, as_tuple
 from tests.contract.entries import ENTRIES
@@ -54,6 +57,7 @@ def holds_for(calls):
 
 def test_every_command_has_an_entry():
     assert ENTRIES.keys() == COMMANDS.keys()
+    assert {name for name, entry in ENTRIES.items() if entry.results and not entry.other} == {"demo"}
 
 
 @holds_for(CALLS)
@@ -76,7 +80,8 @@ def test_no_output_file_replaces_an_input_or_a_record(call, home):
     before = snapshot()
     protected = {*workspace.files_below(*inputs_of(call.entry)), *workspace.records()}
     for name, path in itertools.product(call.entry.files, sorted(protected)):
-        assert call.send({name: path}).code == 2, (name, path)
+        is_users = path.parts[0] == "yard" and "dataset" not in call.entry.request  # It may be overwritten.
+        assert call.send({name: path} | ({} if is_users else {"overwrite": True})).code == 2, (name, path)
     assert snapshot() == before
 
 
@@ -90,9 +95,69 @@ def test_no_output_folder_replaces_an_input_or_a_record(call, home):
     for folder in sorted(folders):
         call.send({call.entry.folder: folder})
         after = snapshot()
-        assert before.items() - after.items() == set(), folder
+        assert {path for path, _ in before.items() - after.items()} <= {folder / RECORD}, folder
         if after != before:
             home.restore()
+
+
+WRITERS = [call for call in CALLS if call.entry.other and (call.entry.function_writes or not call.in_python)]
+
+
+@holds_for(call for call in WRITERS if str(call) != "train")  # A second run in one folder is a mistake.
+def test_a_repetition_needs_no_option_even_in_a_copy_with_other_line_endings(call, home, expected):
+    home.restore(call.command)
+    for path in (*Path().glob("*.*"), *Path("new/out").glob("*_*.csv")):
+        if is_text(path) and not (home.copies / "inputs" / path).exists() and call.command != "train":
+            path.write_text(path.read_text("utf-8"), "utf-8-sig", newline="\r\n")
+    assert call.send() == expected
+    assert not list(Path().rglob(EARLIER))
+
+
+@holds_for(call for call in WRITERS if call.command not in ("train", "adapt", "study run", "submit"))
+def test_an_edited_output_stays_until_it_is_overwritten(call, home, expected, capfd):
+    """The other commands never write a finished file again."""
+    for pattern in call.entry.edited or call.entry.results:
+        home.restore(call.command)
+        path = min(Path().glob(pattern))
+        edited = path.read_bytes() + b" \n# My note\n"
+        path.write_bytes(edited)
+        capfd.readouterr()
+        code = call.send({"restart": True} if call.command == "predict" else {}, reads_results=False).code
+        assert path.read_bytes() == edited
+        assert code == (0 if call.command == "label" else 2)  # It labels the other frames.
+        assert re.search("changed.*overwrite", capfd.readouterr().err)
+        assert call.send({"overwrite": True}) == expected
+        assert path.read_bytes() != edited
+
+
+@holds_for(WRITERS)
+def test_the_result_of_another_input_stays_until_it_is_overwritten(call, home, expected, capfd):
+    home.restore(call.command)
+    workspace.write_other_inputs()
+    if call.command == "data check":  # An empty list holds nothing to keep.
+        workspace.damage_frame()
+        call.send()
+    before = snapshot()
+    capfd.readouterr()
+    assert call.send(call.entry.other).code == 2
+    assert ("overwrite=True" if call.in_python else "--overwrite") in capfd.readouterr().err
+    assert snapshot() == before
+    replaced = call.send(call.entry.other | {"overwrite": True})
+    home.restore()
+    workspace.write_other_inputs()
+    fresh = call.send(call.entry.other)
+    assert fresh.code in call.entry.exit_codes
+    assert replaced == fresh
+
+
+@holds_for(call for call in WRITERS if call.entry.folder)
+def test_a_refused_replacement_leaves_the_earlier_output_in_place(call, home, expected):
+    home.restore(call.command)
+    workspace.write_other_inputs()
+    before = snapshot()
+    for mistake in call.entry.mistakes:
+        assert call.send(call.entry.other | mistake | {"overwrite": True}).code in (1, 2), mistake
+        assert snapshot().items() ^ before.items() == set(), mistake
 
 
 @holds_for(call for call in CALLS if call.entry.changes)

@@ -49,6 +49,9 @@ class Exportable(semraft.IterativeNetwork):
 ARCHITECTURES = {"difference": Difference, "exportable": Exportable}
 """
 RUN = small_study.RUN
+OTHER_FRAMES = Path("other/frames")
+OTHER_RUN = Path("other/run")
+OTHER_WEIGHTS = Path("other/tiny.pth")
 OWNED_FOLDERS = (RUN, Path("st"), Path("yard"), Path("pack"))
 
 
@@ -66,6 +69,16 @@ def write_inputs():
     assert small_study.run_study() == 0
     config = changed(load_config(RUN / "config.json"), output="", optim={"steps": 2})
     Path("settings.json").write_text(to_json(config), "utf-8")
+
+
+def write_other_inputs():
+    """Write inputs with the names of the usual ones. The frames even begin with the same image."""
+    OTHER_FRAMES.parent.mkdir()
+    first, *others = drive_frames()[:3]
+    write_folder(OTHER_FRAMES, [first, *(255 - frame for frame in others)])
+    shutil.copytree(RUN, OTHER_RUN)
+    replace_text(OTHER_RUN / "config.json", '"seed": 0,\n  "', '"seed": 1,\n  "')
+    write_weights(file=OTHER_WEIGHTS)
 
 
 def files_below(*paths):
@@ -111,10 +124,10 @@ def replace_text(name, old, new):
     Path(name).write_text(text.replace(old, new), "utf-8")
 
 
-def write_weights(seed=1):
+def write_weights(seed=1, file="tiny.pth"):
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
-        torch.save(semraft.raft_tiny().state_dict(), "tiny.pth")
+        torch.save(semraft.raft_tiny().state_dict(), file)
 
 
 def edit_plugin():

@@ -24,7 +24,7 @@ NESTED = {"0.1.0-first": ("fields-RunConfig", "fields-Term")}
 MOVED = {"0.19.0": ("instances",), "0.20.0": ()}
 """The pickles of a release that name a module which has moved."""
 ARCHIVES = [file.name.removesuffix(".tar.xz") for file in sorted(FIXTURES.glob("*.tar.xz"))]
-WITH_PICKLES = [name for name in ARCHIVES if f"{name}-pickles" not in ARCHIVES]
+WITH_PICKLES = [name for name in ARCHIVES if f"{name}-pickles" not in ARCHIVES and "outputs" not in name]
 
 
 def assert_same_content(file, load):

@@ -4,6 +4,7 @@ import dataclasses
 import math
 import os
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +29,9 @@ from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG, has_results
 from semraft.runs.find import own_weights_file, spell_weights
 from semraft.runs.request import output_of, read_base
+from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.paths import PathName, is_same_path, user_path
+from semraft.storage.protected import RUN_ENTRIES
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
@@ -49,6 +52,7 @@ def train(
     max_minutes: float = math.inf,
     extend: int = 0,
     peak: float | None = None,
+    overwrite: bool = False,
     **options: Any,
 ) -> Path:
     """Train one run, as `semraft train` does, and return its folder.
@@ -64,6 +68,7 @@ def train(
         max_minutes: Save a checkpoint and raise `OutOfTime` after this many minutes.
         extend: With `resume`, train this many more steps than planned, in a new learning-rate cycle.
         peak: The highest learning rate of that cycle. Default: the previous peak.
+        overwrite: Start again if `output` holds a run that is not resumed. It is moved to a hidden subfolder.
         options: Fields of `RunConfig` to change. The fields of a group are given as a dict, so
             `optim={"steps": 100}` is `--optim.steps 100`. Loss terms may be strings, as on the command line.
 
@@ -92,6 +97,12 @@ def train(
     if output is None and resume and source is not None and (source / CONFIG).exists():
         output = source
     run = user_path(output) if output else output_of(config)
+    if overwrite:
+        request = partial(
+            train, recipe_or_config, run, plugins=plugins, resume=resume, max_minutes=max_minutes
+        )
+        request = partial(request, extend=extend, peak=peak, **options)
+        return replace_if_asked(request, run, RUN_ENTRIES, overwrite, [source or "", config.model.weights])
     stated_fields = _given_fields(options)
     with use_plugins(plugins):
         if isinstance(recipe_or_config, RunConfig) and "model" not in options:
@@ -192,8 +203,8 @@ def _recorded_config(run: Path, wanted: RunConfig, stated_fields: set[str]) -> R
         if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", stored[name]):
             added_steps = asked[name] - stored[name] if name == "optim.steps" else 0
             extension = f" and extend={added_steps}" if added_steps > 0 else ""
-            raise ValueError(
+            raise OutputExists(
                 f"{run} was started with {name} {stored[name]}, not {asked[name]}: resume it with the same "
-                f"options{extension}, or choose another output"
+                f"options{extension}, choose another output"
             )
     return recorded

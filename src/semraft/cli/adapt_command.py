@@ -18,7 +18,7 @@ from semraft.cli.camera_options import (
     Track,
 )
 from semraft.cli.frame_options import CarShape, Every, FrameRange, ObjectFlags, object_options, video_cut
-from semraft.cli.options import Device, LabelTable
+from semraft.cli.options import Device, LabelTable, StartAgain
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.system.quoting import shell_command
 
@@ -50,6 +50,7 @@ def adapt(
     frames_per_s: FramesPerS = None,
     track: Track = None,
     car_shape: CarShape = True,
+    overwrite: StartAgain = False,
 ) -> None:
     """Fine-tune a network on your drives, without ground truth.
 
@@ -97,6 +98,7 @@ def adapt(
         frames_per_s=frames_per_s,
         track=track,
         car_shape=car_shape,
+        overwrite=overwrite,
     )
     if result.held_out_fl is None or result.synthetic_fl is None:
         print(f"targets: {out / TARGETS}")

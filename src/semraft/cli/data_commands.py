@@ -1,7 +1,6 @@
 """The `semraft data` commands, which synthesize, describe, check and pack datasets."""
 
 import math
-import os
 import sys
 from functools import partial
 from json import dumps
@@ -11,7 +10,7 @@ from typing import Annotated, Literal
 import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
-from semraft.cli.options import DatasetName, Json, LabelTable, Overwrite
+from semraft.cli.options import DatasetName, Json, LabelTable, Overwrite, StartAgain
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split
 from semraft.config.ranges import require
@@ -19,6 +18,7 @@ from semraft.storage.atomic import trial_folder, write_text
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_output_folder
+from semraft.storage.output_tree import VISIBLE, replace_if_asked
 from semraft.storage.paths import STANDARD_OUTPUT
 from semraft.system.notices import warn
 
@@ -38,6 +38,7 @@ def synthesize(
     size: Annotated[tuple[int, int], tyro.conf.arg(metavar="HEIGHT WIDTH")] = (288, 960),
     seed: int = 0,
     frames: int = VIDEO_FRAMES,
+    overwrite: Overwrite = False,
 ) -> None:
     """Generate synthetic driving data with exact ground truth, in the layout of a public dataset, or a video.
 
@@ -55,37 +56,41 @@ def synthesize(
         for flag, value, default in (("--train", train, TRAIN_PAIRS), ("--val", val, VAL_PAIRS)):
             if value != default:
                 warn(f"{flag} has no effect on a video: --frames sets its length")
-        _synthesize_drive(root, frames, size, seed)
+        _synthesize_drive(root, frames, size, seed, overwrite)
         return
     from semraft.data.synthetic.world.export import synthesize as write
 
     if frames != VIDEO_FRAMES:
         warn(f"--frames has no effect with --layout {layout}: --train and --val set the number of pairs")
-    write(root, layout, train=train, val=val, size=size, seed=seed)
+    write(root, layout, train=train, val=val, size=size, seed=seed, overwrite=overwrite)
     print(f"data: {root}")
 
 
-def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int) -> None:
+def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int, overwrite: bool) -> None:
     from semraft.data.synthetic.world.drive import write_video
     from semraft.drive.optics.camera_file import format_camera
     from semraft.video.sequence.writers.overlay import ENCODER_OPTIONS, choose_codec
 
     codec = choose_codec(video)
-    truth = write_video(video, codec, ENCODER_OPTIONS[codec], frames=frames, size=size, seed=seed)
+    output = OutputFile(
+        video, "data", overwrite, Sources.of([repr((frames, size, seed))], video), argument=""
+    )
+    output.check(creates_folder=True)
+    with output.writing():
+        truth = write_video(video, codec, ENCODER_OPTIONS[codec], frames=frames, size=size, seed=seed)
     print(f"video: {video}")
-    _write_unless_taken("camera", video.with_suffix(".camera.yaml"), format_camera(truth.camera))
-    _write_unless_taken("labels", video.with_suffix(".labels.json"), dumps(truth.labels))
+    for name, suffix, text in (
+        ("camera", ".camera.yaml", format_camera(truth.camera)),
+        ("labels", ".labels.json", dumps(truth.labels)),
+    ):
+        beside = output._replace(path=video.with_suffix(suffix), replaces_others=True)
+        if not overwrite and (obstacle := beside.describe_obstacle()):
+            warn(f"{beside.path} {obstacle}, so it stays: --overwrite replaces it by this video's {name}")
+            continue
+        with beside.writing() as path:
+            write_text(path, text)
+        print(f"{name}: {path}")
     print(f"true speed: {truth.speed_m_s:.1f} m/s ({3.6 * truth.speed_m_s:.0f} km/h)")
-
-
-def _write_unless_taken(kind: str, path: Path, text: str) -> None:
-    """Write and name a file that goes with a video. Another file of its name is kept and reported."""
-    if not os.path.lexists(path):
-        write_text(path, text)
-    elif not path.is_file() or path.read_bytes() != text.encode():
-        warn(f"{path} exists and is kept, but does not fit this video: for its {kind}, choose another name")
-        return
-    print(f"{kind}: {path}")
 
 
 def check(
@@ -120,7 +125,9 @@ def check(
     from semraft.system.progress_bar import ProgressBar
 
     where = Path(root) if root else None
-    with recording_opened_files(Path(list_bad).is_file() and not is_built_in(dataset)) as opened:
+    with recording_opened_files(
+        Path(list_bad).is_file() and (overwrite or not is_built_in(dataset))
+    ) as opened:
         flow_dataset = open_dataset(
             dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True
         )
@@ -174,10 +181,11 @@ def describe(
     bits: int | None = None,
     stills: FlagCreatePairsOff[bool] = False,
     consecutive: FlagCreatePairsOff[bool] = False,
+    overwrite: StartAgain = False,
 ) -> None:
     """Describe a folder of your own frames, and write pairs.csv and classes.csv for the `files` dataset.
 
-    Each finding is printed with its certainty and its evidence. Existing tables are never overwritten. Use
+    Each finding is printed with its certainty and its evidence. Tables that you have edited are kept. Use
     the options to state what was not found or was guessed wrongly, or edit the tables. A PATTERN is a
     subfolder, a quoted glob such as '*_occ.png', or the name of a series as it is printed.
 
@@ -235,8 +243,7 @@ def describe(
     if not folder.is_dir():
         raise ValueError(f"{folder} is not a folder: pass the folder that holds the frames")
     require_output_folder(where)
-    description.refuse_tables(where)
-    with trial_folder(where), trial_conversion(where):
+    with description.writing_tables(folder, where, overwrite), trial_folder(where), trial_conversion(where):
         findings = described.describe(folder, stated, where)
         written = description.write(findings, where)
     description.note_coverage(findings, where)
@@ -255,6 +262,7 @@ def pack(
     workers: int = 2,
     damaged: Literal["refuse", "skip"] = "refuse",
     label_table: LabelTable = None,
+    overwrite: StartAgain = False,
 ) -> None:
     """Copy a dataset into a pack, which training reads several times faster.
 
@@ -284,5 +292,8 @@ def pack(
         return flow_dataset
 
     bar = partial(ProgressBar, unit="pair")
-    counts = write(source, root, out, split, images=images, workers=workers, damaged=damaged, progress=bar)
+    request = partial(
+        write, source, root, out, split, images=images, workers=workers, damaged=damaged, progress=bar
+    )
+    counts = replace_if_asked(request, out, VISIBLE, overwrite, [root])
     print(f"pack: {out} ({', '.join(f'{count} {name} pairs' for name, count in counts.items())})")

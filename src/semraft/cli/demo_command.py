@@ -1,6 +1,7 @@
 """The command `semraft demo`."""
 
 import os
+import re
 from contextlib import nullcontext, suppress
 from functools import partial
 from pathlib import Path
@@ -8,10 +9,11 @@ from pathlib import Path
 from semraft.cli import data_commands, fast_imports, study_commands
 from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_drive_scores
 from semraft.cli.demo_helper import working_ahead
-from semraft.cli.options import Device, run_config
+from semraft.cli.options import Device, StartAgain, run_config
 from semraft.config import RunConfig, changed
 from semraft.runs.study_layout import INITIAL, JOBS, RUNS, START, STUDY
 from semraft.storage.output_places import require_output_folder, require_unused
+from semraft.storage.output_tree import replace_if_asked
 from semraft.storage.records import read_json
 from semraft.studies.folder import started_variants
 from semraft.system.engine.bytecode import keeping_bytecode
@@ -33,7 +35,9 @@ OUTPUTS = (DATA, STUDY, JOBS, RUNS, START, INITIAL, "summary.json", REPORT)
 """The files and folders of the demo's study."""
 
 
-def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False) -> int:
+def demo(
+    out: Path = Path("demo"), device: Device = "cpu", details: bool = False, overwrite: StartAgain = False
+) -> int:
     """Predict the flow of a synthetic drive, then train with three losses and write a report.
 
     The training is a part of viper-demo, in fewer steps. The same command resumes it, and nothing is deleted.
@@ -44,21 +48,23 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
     """
     require_output_folder(out)
     with keeping_bytecode():
-        return _run_demo(out, device, details)
+        options = [flag for flag, is_set in (("--details", details), ("--overwrite", overwrite)) if is_set]
+        entries = "|".join(map(re.escape, (*OUTPUTS, DRIVE)))
+        return replace_if_asked(partial(_run_demo, out, device, options), out, entries, overwrite, ())
 
 
-def _run_demo(out: Path, device: str, details: bool) -> int:
+def _run_demo(out: Path, device: str, options: list[str]) -> int:
     is_begun = _stored_pairs(out / DATA) == PAIRS
     if is_begun:
         inform(f"resuming the demo in the folder {out}; to start again, delete it or choose another --out")
     else:
-        require_unused((out / name for name in OUTPUTS), "choose another --out")
+        require_unused(out / name for name in OUTPUTS)
     write_data = partial(
         data_commands.synthesize, out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED
     )
     needs_drive = read_drive_scores(out / DRIVE) is None
     if needs_drive:
-        require_unused([out / DRIVE], "choose another --out")
+        require_unused([out / DRIVE])
         inform(_describe_plan(out.resolve()))
     with working_ahead(write_data, _trial_config(out)) if needs_drive and not is_begun else nullcontext():
         if needs_drive:
@@ -68,7 +74,7 @@ def _run_demo(out: Path, device: str, details: bool) -> int:
     if _stored_pairs(out / DATA) is None:
         write_data()
     arguments = [STUDY_NAME, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
-    code = _run_study([*arguments, *SHORTER, "--only", ",".join(VARIANTS)], details)
+    code = _run_study([*arguments, *SHORTER, "--only", ",".join(VARIANTS), *options])
     if code == 0 and CONTROL not in started_variants(out):
         command = shell_command("semraft", "study", "run", *arguments, *SHORTER)
         print(f"to add the control without labels: {command}")
@@ -92,10 +98,10 @@ def _trial_config(out: Path) -> RunConfig:
     return changed(run_config(config, SHORTER, "demo"), data={"root": str(out / DATA)})
 
 
-def _run_study(arguments: list[str], details: bool) -> int:
+def _run_study(arguments: list[str]) -> int:
     # With one thread per run, the result does not depend on the number of cores.
     os.environ["OMP_NUM_THREADS"] = "1"
-    return study_commands.run([*arguments, "--details"] if details else arguments)
+    return study_commands.run(arguments)
 
 
 def _stored_pairs(folder: Path) -> dict[str, int] | None:

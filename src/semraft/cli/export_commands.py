@@ -1,5 +1,6 @@
 """The commands `convert`, `export`, `submit` and `view`."""
 
+import functools
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -20,6 +21,7 @@ from semraft.cli.options import (
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.config.ranges import require
 from semraft.storage.output_file import OutputFile, open_output
+from semraft.storage.output_tree import VISIBLE, replace_if_asked
 from semraft.system.notices import inform, warn
 
 MIX_FRAC = 0.7
@@ -162,7 +164,7 @@ def submit(
         partial: Accept an incomplete test set, for a trial run. The server rejects such a submission.
     """
     from semraft.export.benchmark_files import identify_benchmark
-    from semraft.export.submission import packing_command, write_submission
+    from semraft.export.submission import folder_of, packing_command, write_submission
     from semraft.inference.loading import choose_network, describe_network
     from semraft.models.kernel_choice import use_kernels
 
@@ -171,17 +173,18 @@ def submit(
         OutputFile(out, "submission", overwrite).check()
     network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
-    call = benchmark, network, root, out, num_updates, start, partial
+    request = functools.partial(
+        write_submission,
+        *(benchmark, network, root, out, num_updates, start, partial),
+        finish=finish,
+        objects=objects,
+        object_options=options,
+        max_side=max_side,
+        car_shape=car_shape,
+        overwrite=overwrite,
+    )
     with use_kernels(kernels):
-        count = write_submission(
-            *call,
-            finish=finish,
-            objects=objects,
-            object_options=options,
-            max_side=max_side,
-            car_shape=car_shape,
-            overwrite=overwrite,
-        )
+        count = replace_if_asked(request, folder_of(out), VISIBLE, overwrite, [root, weights, objects])
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):
         print(f"pack it with the benchmark's program: {packer}")

@@ -26,6 +26,10 @@ Overwrite = Annotated[
     FlagCreatePairsOff[bool],
     arg(help="Replace an existing output, even if you have changed it or it comes from another input."),
 ]
+StartAgain = Annotated[
+    FlagCreatePairsOff[bool],
+    arg(help="Replace an earlier output that is in the way. It is moved to the subfolder .semraft-earlier."),
+]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.", metavar="NAME")]
 LabelTable = Annotated[
     IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")

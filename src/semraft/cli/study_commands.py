@@ -1,5 +1,6 @@
 """The commands `semraft study run`, `semraft study status` and `semraft study list`."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +17,9 @@ from semraft.cli.options import Json, print_table, run_config
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
-from semraft.runs.study_layout import STUDY
+from semraft.runs.study_layout import START, STUDY
+from semraft.storage.output_tree import replace_if_asked
+from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import has_begun_at_random, with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override
@@ -57,7 +60,7 @@ class RunOptions:
     skip_loss_warmup: bool = False
     """Set `measure-after` and `ramp` of every loss term to 0, so that the terms act in a short trial."""
     overwrite: FlagCreatePairsOff[bool] = False
-    """Replace a report that you have changed."""
+    """Replace a report that you have changed, or another study, which is moved to .semraft-earlier."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -70,10 +73,20 @@ def run(arguments: Sequence[str]) -> int:
         registry=plain_metavars(),
     )
     from semraft.studies.experiments.catalog import STUDIES
-    from semraft.studies.plan import resolve_plugins
 
     definition = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{definition.name}")
+    # Any value of an option may name a file that the runs read.
+    read = [options.study, *(value for word in overrides for value in re.split("[=,]", word))]
+    read += [config.model.weights for config in definition.variants.values() if config.model.weights != START]
+    request = partial(_run_definition, definition, folder, options, overrides)
+    return replace_if_asked(request, folder, STUDY_ENTRIES, options.overwrite, read)
+
+
+def _run_definition(definition: Study, folder: Path, options: RunOptions, overrides: list[str]) -> int:
+    from semraft.studies.experiments.catalog import STUDIES
+    from semraft.studies.plan import resolve_plugins
+
     if options.study in STUDIES and started_variants(folder):
         definition = with_begun_variants(definition, folder, options.only)
     compares_iterations = (

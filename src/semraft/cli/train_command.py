@@ -2,9 +2,11 @@
 
 import math
 import os
+import re
 import sys
 import textwrap
 from collections.abc import Callable, Sequence
+from functools import partial
 from json import dumps
 from pathlib import Path
 
@@ -20,6 +22,8 @@ from semraft.plugins.initial_weights import with_recipe_weights
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
 from semraft.runs.study_layout import study_of
+from semraft.storage.output_tree import replace_if_asked
+from semraft.storage.protected import RUN_ENTRIES
 from semraft.system.notices import flag_of
 from semraft.training.records.resuming import extend_run, plan_resumption
 
@@ -54,7 +58,7 @@ def train(arguments: Sequence[str]) -> None:
     if arguments[0] == "--help-all":
         print(train_help("RECIPE", RunConfig(), True))
         return
-    words = [word for word in arguments if word not in ("--validate-only", "--print-config")]
+    words = [word for word in arguments if word not in ("--validate-only", "--print-config", "--overwrite")]
     if not words:
         raise ValueError(f"{arguments[0]} needs a recipe, which `semraft recipes` lists, or --from RUN")
     first, *rest = words
@@ -98,6 +102,15 @@ def train(arguments: Sequence[str]) -> None:
         if is_main and not study_of(run):  # A study compares the options with all of its runs.
             warn_of_unused_options([config])
         resumption = "restart"
+    if "--overwrite" in arguments:
+        request = partial(train, [word for word in arguments if word != "--overwrite"])
+        read = [
+            source if first == "--from" else "",
+            config.model.weights,
+            *re.split("[=,]", config.data.root),
+        ]
+        replace_if_asked(request, run, RUN_ENTRIES, True, read)
+        return
     if first in ("--resume", "--from"):
         with fast_imports():
             from semraft.plugins.records import recorded_plugins, require_parts
@@ -239,6 +252,7 @@ options:
   --peak RATE       The highest rate of that cycle. Default: the previous peak.
   --max-minutes M   Save a checkpoint after M minutes and exit with code 75.
   --stop-after STEP Pause the run after the validation of this step.
+  --overwrite       Replace the run in --out, which moves to a subfolder.
   --print-config    Print the configuration as JSON, without training.
   --validate-only   Score the initial weights, without training.
   --profile         Time the parts of a step, without training. Accepts --json.

@@ -1,9 +1,9 @@
 """The description of a folder, as tables for the `files` dataset and as text for the terminal."""
 
-import hashlib
+import re
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
@@ -15,13 +15,15 @@ from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
 from semraft.data.files.pictures import encode_palette
 from semraft.data.labels.class_table import write_classes
-from semraft.data.labels.converted import CONVERTED, record_masks, record_sources, release_masks
+from semraft.data.labels.converted import CONVERTED, SOURCES, record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
-from semraft.storage.output_places import require_unused
+from semraft.storage.output_folder import OutputFolder
+from semraft.storage.output_inputs import Sources
+from semraft.storage.output_tree import writing_tree
 from semraft.storage.paths import relative_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.spreadsheet import format_csv
@@ -65,12 +67,13 @@ class Description:
     """Whether the folder has flow, but only in a format that must be converted."""
 
 
-def refuse_tables(out: Path) -> None:
-    """Raise a ValueError if a folder has a table of pairs or classes already, so that none is overwritten."""
-    again = f" ({out / CONVERTED} is then written again)" if (out / CONVERTED).exists() else ""
-    require_unused(
-        (out / name for name in (*TABLES, CLASSES_FILE)), f"delete it{again}, or pass --out FOLDER"
-    )
+def writing_tables(folder: Path, out: Path, overwrite: bool) -> AbstractContextManager[None]:
+    """Return the context in which the tables and the masks of a folder replace earlier ones in `out`."""
+    entries = "|".join(map(re.escape, (*TABLES, CLASSES_FILE, CONVERTED)))
+    output = OutputFolder(out, overwrite)
+    # Release 0.20.0 and a killed command leave masks that the record does not list.
+    unproven = [CONVERTED] if (out / SOURCES).exists() and SOURCES.as_posix() not in output.lines else []
+    return writing_tree(output, entries, "tables", Sources.of([folder], out / TABLES[0]), unproven)
 
 
 def write(description: Description, out: Path) -> list[Path]:
@@ -95,14 +98,12 @@ def write(description: Description, out: Path) -> list[Path]:
 
 
 def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
-    release_masks(out)
     record_sources(out, (folder / path for path in sorted(labels.used)))
     rows = (entry for entry in labels.classes.classes if entry.id != IGNORE_LABEL)
     palette = palette_of(
         with_distinct_colors(tuple(NamedClass(row.name, row.color, row.common) for row in rows))
     )
     palette[IGNORE_LABEL] = 255  # The background is black.
-    digests = {}
     for image, convert in with_progress(labels.conversions.items(), "writing masks"):
         path = out / labels.converted_path(image)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -111,8 +112,6 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
         with errors_with_path(path):
             path.unlink(missing_ok=True)
             path.write_bytes(content)
-        digests[labels.converted_path(image).as_posix()] = hashlib.sha256(content).hexdigest()
-    record_masks(out, digests)
 
 
 def note_coverage(description: Description, out: Path) -> None:
@@ -148,14 +147,13 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     columns = {name for row in description.rows for name in row}
     if description.has_unfit_flow:
         yield "resize the frames to the size of the flow, or resize the flow and scale its vectors likewise;"
-        yield f"then delete {out / TABLES[0]} and describe the folder again"
+        yield "then describe the folder again"
         return
     if description.has_unread_flow:
-        tables = " and ".join(str(out / name) for name in (TABLES[0], CLASSES_FILE) if (out / name).exists())
-        yield f"convert the flow as stated above, delete {tables} and describe the folder again"
+        yield "convert the flow as stated above, and describe the folder again"
         return
     if description.has_unusable_labels:
-        yield f"to use the labels, export them as stated above, delete {out / TABLES[0]} and describe again;"
+        yield "to use the labels, export them as stated above, and describe the folder again;"
         yield "to use only the frames, run:"
     if description.classes and description.classes.unsure:
         yield f"name the classes in {out / CLASSES_FILE}, fill in `common` where one fits, then run:"
@@ -165,7 +163,7 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         return
     yield shell_command(*check)
     if any(guess.about == "flow" and guess.sure == "guess" for guess in description.guesses):
-        yield f"delete {out / TABLES[0]}, and state --frames, --flow, --encoding or --flow-scale"
+        yield "describe the folder again with --frames, --flow, --encoding or --flow-scale"
         return
     options = ["--data.root", root, "--data.crop", *(max(side, MIN_CROP_PX) for side in description.crop)]
     if min(description.crop) < MIN_CROP_PX:

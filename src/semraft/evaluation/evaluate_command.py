@@ -107,7 +107,9 @@ def score(
             raise ValueError(f"{option('held_out')} selects training pairs: omit {option('split', split)}")
         required = required_roles_of(sources if held_out else ())
         how = world, shapes, label_table
-        with recording_opened_files(files.exist and not is_built_in(dataset_name)) as opened:
+        with recording_opened_files(
+            files.exist and (files.overwrite or not is_built_in(dataset_name))
+        ) as opened:
             dataset = open_dataset(
                 dataset_name, root, "train" if held_out else split, *how, required=required
             )

@@ -95,7 +95,7 @@ def write_submission(
         objects: "detect", "decoder", or the files of the objects. It implies the finish "rigid".
         max_side: The working resolution, as for `predict`.
         car_shape: Give each near car among the objects the flow of a car's shape.
-        overwrite: Replace another submission.
+        overwrite: Replace an archive that was changed or is another submission.
 
     Raises:
         ValueError: If the test set is incomplete, `out` is of the wrong kind or holds another submission,
@@ -214,9 +214,14 @@ def _check_output(benchmark: Benchmark, out: Path, overwrite: bool) -> Path:
         )
     if is_kitti:
         OutputFile(out, "submission", overwrite).check(creates_folder=True)
-    folder = out.with_suffix(".files") if is_kitti else out
+    folder = folder_of(out)
     require_output_folder(folder)
     return folder
+
+
+def folder_of(out: Path) -> Path:
+    """Return the folder to which the flow files of a submission are written."""
+    return out.with_suffix(".files") if out.suffix == ".zip" else out
 
 
 def _find_warm_starts(benchmark: Benchmark, model: FlowNetwork, wanted: Sequence[Wanted]) -> dict[str, str]:

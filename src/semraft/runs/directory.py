@@ -13,6 +13,7 @@ from semraft.runs.checkpoints import CHECKPOINTS, UNTRAINED, kept_checkpoints
 from semraft.runs.event_file import CURVES, EventFile
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line, write_text
+from semraft.storage.output_tree import OutputExists
 from semraft.storage.records import DamagedFile, read_lines
 from semraft.system.files import remove_file
 from semraft.system.notices import option
@@ -90,18 +91,18 @@ def require_new_run(run: Path, config: str) -> None:
         run_files = [*kept_checkpoints(run), *_records_of(run)]
         if run_files or has_results(run):
             leftover = run_files[0].name if run_files else "scores"
-            raise ValueError(
-                f"{run} holds {leftover}, but no {CONFIG}: restore that file, move the folder, or {elsewhere}"
+            raise OutputExists(
+                f"{run} holds {leftover}, but no {CONFIG}: restore that file, move the folder, {elsewhere}"
             )
     elif has_results(run):
-        raise ValueError(
+        raise OutputExists(
             f"{run} already holds a run: resume it with `{resume}`, also with {option('extend')} for more "
-            f"steps, or {elsewhere}"
+            f"steps, {elsewhere}"
         )
     elif not _holds_config(run / CONFIG, config):
-        raise ValueError(
+        raise OutputExists(
             f"{run} holds a run of another configuration, without a checkpoint: restart that run with "
-            f"`{resume}`, delete it, or {elsewhere}"
+            f"`{resume}`, delete it, {elsewhere}"
         )
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from semraft.storage.atomic import is_device, open_shared
-from semraft.storage.checksums import content_checksum
+from semraft.storage.checksums import content_checksum, is_text
 from semraft.storage.output_folder import (
     AN_INPUT,
     OTHER_INPUT,
@@ -18,7 +18,12 @@ from semraft.storage.output_folder import (
     read_stamp,
 )
 from semraft.storage.output_inputs import FrameDigests, Sources
-from semraft.storage.output_places import require_output_folder, require_writable_folder, suggest_writable
+from semraft.storage.output_places import (
+    FILE_SUFFIXES,
+    require_output_folder,
+    require_writable_folder,
+    suggest_writable,
+)
 from semraft.storage.paths import PathName, absolute_path, is_same_path
 from semraft.storage.protected import describe_protected
 from semraft.storage.shipped import hugging_face
@@ -68,6 +73,10 @@ class OutputFile(NamedTuple):
         for place in (absolute_path(path), path.parent.resolve() / path.name, path.resolve()):
             if description := describe_protected(place):
                 raise folder.final_refusal(path.name, description)
+        # A dataset or a folder of flow has too many files to list them all as inputs.
+        is_data = path.suffix.lower() in FILE_SUFFIXES and not is_text(path)
+        if self.overwrite and is_data and self.kind in ("scores", "list"):
+            raise folder.final_refusal(path.name, "named like an image, flow or weights")
         self._require_replaceable(folder)
 
     def describe_obstacle(self) -> str:

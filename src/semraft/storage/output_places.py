@@ -6,7 +6,8 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 from semraft.storage.output_folder import EARLIER, RECORD
-from semraft.system.notices import option
+from semraft.storage.output_tree import OutputExists
+from semraft.system.notices import option, switch
 
 LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""
@@ -20,11 +21,11 @@ JSON and YAML are not listed, because a script may name its folders after such i
 """
 
 
-def require_unused(paths: Iterable[Path], advice: str) -> None:
-    """Raise a ValueError that ends with `advice` if any of the paths exists, even as a broken link."""
+def require_unused(paths: Iterable[Path]) -> None:
+    """Raise `OutputExists` if any of the paths exists, even as a broken link."""
     for path in paths:
         if os.path.lexists(path):
-            raise ValueError(f"{path} already exists and will not be overwritten: {advice}")
+            raise OutputExists(f"{path} already exists, and may be your own: choose another {option('out')}")
 
 
 def require_empty_folder(folder: Path) -> None:
@@ -32,7 +33,10 @@ def require_empty_folder(folder: Path) -> None:
     if folder.exists() and (
         not folder.is_dir() or set(os.listdir(folder)) - {LOST_AND_FOUND, RECORD, EARLIER}
     ):
-        raise ValueError(f"{folder} is not empty and will not be overwritten: choose a new folder")
+        raise ValueError(
+            f"{folder} is not empty and holds no such output, so even {switch('overwrite')} keeps it: choose "
+            "a new folder"
+        )
     require_output_folder(folder)
 
 

@@ -19,6 +19,9 @@ _OF_RUN = (
     r"|events\.out\.tfevents\.[^/]+|pairs/[^/]+/[^/]+\.npz|validations/step-\d{6,}\.npz|clearml/.+"
     r"|experiments/from-step-.+"
 )
+RUN_ENTRIES = rf"{_OF_RUN}|checkpoints|pairs|validations|clearml|diagnosis\.html"
+"""The names in the folder of a run that belong to the run."""
+STUDY_ENTRIES = r"(study|summary)\.json|report\.html|runs|jobs|initial|start"
 _OF_STUDY = (
     r"(study|summary)\.json|(initial/)?jobs/[^/]+-seed\d+\.(json|log|lock|state|device)"
     r"|jobs/study[^/]*\.(lock|inputs)"
@@ -34,12 +37,12 @@ def is_run(folder: Path) -> bool:
     return is_configured or _has_keys(environment, "semraft", "torch")
 
 
-def is_study(folder: Path) -> bool:
+def _is_study(folder: Path) -> bool:
     """Return whether semraft has started a study in a folder."""
     return _has_keys(folder / "study.json", "variants", "protocol")
 
 
-def is_adaptation(folder: Path) -> bool:
+def _is_adaptation(folder: Path) -> bool:
     """Return whether `semraft adapt` has stored its request in a folder."""
     return _has_keys(folder / "request.json", "drives", "pairs")
 
@@ -56,8 +59,8 @@ def _has_keys(path: Path, *keys: str) -> bool:
 _PROTECTED = (
     ("a checkpoint of a run", is_run, _CHECKPOINT),
     ("a record of a run", is_run, _OF_RUN),
-    ("a record of a run", is_adaptation, r"(request|refinement)\.json"),
-    ("a record of a study", is_study, _OF_STUDY),
+    ("a record of a run", _is_adaptation, r"(request|refinement)\.json"),
+    ("a record of a study", _is_study, _OF_STUDY),
     ("a record of a pack", is_pack, "|".join(map(re.escape, (MANIFEST, UNFINISHED, JOURNAL))) + r"|.+\.pack"),
     ("a record of semraft", Path.is_dir, r"\.semraft(\.json|-.+)"),
     ("a file of the included weights", HERE.samefile, ".+"),

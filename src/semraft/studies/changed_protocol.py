@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from semraft.config import load_config
 from semraft.runs.study_layout import START
+from semraft.storage.output_tree import OutputExists
 from semraft.studies.job import Job
 from semraft.studies.precision import fixes_precision
 from semraft.studies.study import Study, protocol_changes, settings_of
@@ -69,8 +70,8 @@ def require_same_protocol(folder: Path, variants: Sequence[StartedVariant], adde
         remedy += f" (and {option('extend', steps)} to train longer)"
     if set(fields) & set(VALIDATION_DATA):
         remedy += f" (`{shell_command('semraft', 'evaluate', folder)}` scores the runs on other data)"
-    raise ValueError(
-        f"{folder} holds runs with a different protocol ({_list_changes(variants)}): {remedy}, or choose "
+    raise OutputExists(
+        f"{folder} holds runs with a different protocol ({_list_changes(variants)}): {remedy}, choose "
         f"another {option('out')}"
     )
 

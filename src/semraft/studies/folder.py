@@ -14,6 +14,7 @@ from semraft.storage.atomic import write_text
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_unused
+from semraft.storage.output_tree import OutputExists
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
 from semraft.studies.study import OptionalReferences, Study, settings_of, with_seeds
@@ -106,25 +107,23 @@ def require_same_study(folder: Path, study: Study) -> None:
     started = started_runs(folder)
     if not (folder / STUDY).exists():
         if not started:
-            require_unused(
-                [folder / "summary.json", folder / "report.html"], f"choose another {option('out')}"
-            )
+            require_unused([folder / "summary.json", folder / "report.html"])
         return
     old = read_study(folder)  # This also refuses another program's file.
     if not started:
         return
     require_same_protocol(folder, _compare_with_stored(folder, study), sum(stored_extensions(folder)))
     if old["name"] != study.name or old["base"] != study.base:
-        raise ValueError(
+        raise OutputExists(
             f"{folder} holds study {old['name']} with base {old['base']}: choose another {option('out')}"
         )
     jobs = _recorded_jobs(folder)
     gone = [f"variant {job.variant}" for job in jobs if job.variant not in study.variants]
     gone += [f"seed {job.seed}" for job in jobs if job.seed not in study.seeds]
     if gone:
-        raise ValueError(
+        raise OutputExists(
             f"{folder} holds runs of {', '.join(dict.fromkeys(gone))}, which the study no longer has: every "
-            f"run must be reported, so restore them or choose another {option('out')}"
+            f"run must be reported, so restore them, choose another {option('out')}"
         )
 
 

@@ -179,7 +179,7 @@ def test_a_stream_that_is_redirected_to_a_file_is_written_in_place(tmp_path):
 )
 def test_no_command_replaces_a_file_of_the_user(command, content, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    name = {"predict": "a.avi", "calibrate": "a.yaml", "submit": "a.zip"}.get(command[0], "a.pth")
+    name = {"predict": "a.avi", "calibrate": "a.yaml", "submit": "a.zip"}.get(command[0], "a.out")
     Path(name).write_bytes(content)
     assert run([name if word == "OUT" else word for word in command]) == 2
     assert f"{name} may be your own file" in capsys.readouterr().err

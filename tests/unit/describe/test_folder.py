@@ -203,7 +203,7 @@ def test_nothing_is_overwritten(
     table = tmp_path / "own" / "pairs.csv"
     table.write_text("mine\n")
     assert main.run(["data", "describe", str(tmp_path / "own")]) == 2
-    assert "will not be overwritten" in capsys.readouterr().err
+    assert "pairs.csv was changed" in capsys.readouterr().err
     assert table.read_text("utf-8") == "mine\n"
     assert main.run(["data", "describe", str(tmp_path / "own"), "--out", str(tmp_path / "tables")]) == 0
     with (tmp_path / "tables" / "pairs.csv").open() as file:

@@ -39,7 +39,7 @@ def refusal(study, folder):
 
 
 def restoring_options(message):
-    return re.search(r"pass (.*?)(?: \(|, or choose)", message)[1]
+    return re.search(r"pass (.*?)(?: \(|, choose)", message)[1]
 
 
 @pytest.mark.extended

@@ -40,7 +40,10 @@ from semraft.sample import (
 )
 from semraft.sample.classes import StoredClasses
 from semraft.storage.atomic import append_line, write_text
+from semraft.storage.output_file import OutputFile
+from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_empty_folder
+from semraft.storage.output_tree import OutputExists
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, array_files, is_pack
 from semraft.storage.paths import absolute_path, user_path
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
@@ -102,7 +105,7 @@ def pack(
         progress: A wrapper such as tqdm, as in `check_dataset`.
 
     Raises:
-        ValueError: If `out` holds anything but this incomplete pack, or the dataset has no files.
+        ValueError: If `out` holds anything but this pack, or the dataset has no files.
     """
     if workers < 1:
         raise ValueError(f"{option('workers', workers)}: expected at least 1")
@@ -124,12 +127,15 @@ def pack(
     header = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
     if any(dataset.classes for dataset in datasets.values()):
         header["class_ids"] = True
+    stamps = {split: [_stamp(split, pair) for pair in dataset.pairs] for split, dataset in datasets.items()}
+    manifest = OutputFile(out / MANIFEST, "data", inputs=Sources([_digest(repr((header, stamps)))]))
+    if is_pack(out) and manifest.path.exists():
+        _reopen(manifest, header, datasets)
     earlier = _begin(out, header)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
         write = partial(pack_pair, dataset, root=root, out=out, images=images)
-        stamps = [_stamp(split, pair) for pair in dataset.pairs]
-        reusable = _reusable(dict(enumerate(map(earlier.get, stamps))), write, out)
+        reusable = _reusable(dict(enumerate(map(earlier.get, stamps[split]))), write, out)
         entries = []
         pool = ThreadPoolExecutor(workers)  # Decoding and compressing release the GIL.
         try:
@@ -137,7 +143,7 @@ def pack(
             for number, entry in enumerate(progress(results, total=len(dataset))):
                 entries.append(entry)
                 if number not in reusable and not isinstance(entry, Problem):
-                    append_line(out / JOURNAL, JournalLine(stamp=stamps[number], pair=entry))
+                    append_line(out / JOURNAL, JournalLine(stamp=stamps[split][number], pair=entry))
         finally:
             pool.shutdown(cancel_futures=True)
         problems = [*dataset.problems, *(entry for entry in entries if isinstance(entry, Problem))]
@@ -151,7 +157,8 @@ def pack(
             "pairs": [entry for entry in entries if not isinstance(entry, Problem)],
         }
     _remove_outdated(out, (pair for entry in packed.values() for pair in entry["pairs"]))
-    write_text(out / MANIFEST, json.dumps(header | {"splits": packed}))
+    with manifest.writing() as path:
+        write_text(path, json.dumps(header | {"splits": packed}))
     (out / UNFINISHED).unlink(missing_ok=True)
     (out / JOURNAL).unlink(missing_ok=True)
     return {split: len(entry["pairs"]) for split, entry in packed.items()}
@@ -261,18 +268,28 @@ def read_packed_part(
     return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), flow_file.frame
 
 
+def _reopen(manifest: OutputFile, header: dict[str, Any], datasets: dict[str, FlowDataset]) -> None:
+    """Turn a finished pack of the same files into an incomplete one, so that its pairs are verified."""
+    out = manifest.path.parent
+    if obstacle := manifest.describe_obstacle():
+        raise OutputExists(f"{out} is a finished pack, and its {MANIFEST} {obstacle}: choose a new folder")
+    lines = []
+    for split, packed in read_json(manifest.path, dict)["splits"].items():
+        stamps = {pair.id: _stamp(split, pair) for pair in datasets[split].pairs}
+        lines += [JournalLine(stamp=stamps[entry["id"]], pair=entry) for entry in packed["pairs"]]
+    write_text(out / JOURNAL, "".join(f"{json.dumps(line)}\n" for line in lines))
+    write_text(out / UNFINISHED, json.dumps(header))
+    manifest.path.unlink()
+
+
 def _begin(out: Path, begun: dict[str, Any]) -> dict[str, PackedPair]:
     """Create the folder of a new pack, or return the pairs of an incomplete one by their stamps."""
-    if is_pack(out) and (out / MANIFEST).exists():
-        raise ValueError(f"{out} is a finished pack and is not overwritten: choose a new folder")
     if not (out / UNFINISHED).exists():
         require_empty_folder(out)
     elif not (out / JOURNAL).exists():
         inform(f"{out} does not record which pairs it holds, so packing starts again")
     elif read_json(out / UNFINISHED, dict) != begun:
-        raise ValueError(
-            f"{out} is an unfinished pack with different data or options: delete it or use a new folder"
-        )
+        raise OutputExists(f"{out} is an unfinished pack with different data or options: use a new folder")
     out.mkdir(parents=True, exist_ok=True)
     write_text(out / UNFINISHED, json.dumps(begun))
     (out / JOURNAL).touch()

@@ -19,6 +19,7 @@ from semraft.labels.files.file_source import FileSource
 from semraft.labels.pretrained.label_folder import LabelFolder, LabelRequest
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
+from semraft.storage.output_tree import OutputExists
 from semraft.storage.own_code import differing_files
 from semraft.storage.paths import user_path
 from semraft.system.notices import option
@@ -88,7 +89,7 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
 
 def other_request(folder: Path, difference: str) -> ValueError:
     """Return the error for a folder that holds the results of another request."""
-    return ValueError(f"{folder} was started with {difference}: delete it, or choose another {option('out')}")
+    return OutputExists(f"{folder} was started with {difference}: choose another {option('out')}")
 
 
 def open_label_folder(

@@ -13,7 +13,7 @@ import numpy as np
 from PIL import Image, ImageDraw
 
 from semraft.data.files import png
-from semraft.data.labels.converted import EMBEDDED, claim_folder
+from semraft.data.labels.converted import EMBEDDED
 from semraft.data.labels.label_sizes import resize_labels
 from semraft.labels.detections import Detection, scale_of
 from semraft.sample import Labels
@@ -101,7 +101,6 @@ def extract_image(folder: Path, out: Path, file: Path, embedded: str) -> Path | 
         return None
     suffix = next((suffix for start, suffix in _SUFFIXES.items() if content.startswith(start)), ".jpg")
     image = embedded_folder(folder, out) / file.with_suffix(suffix)
-    claim_folder(out)
     (folder / image).parent.mkdir(parents=True, exist_ok=True)
     with errors_with_path(folder / image):
         (folder / image).unlink(missing_ok=True)

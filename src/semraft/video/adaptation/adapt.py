@@ -28,7 +28,9 @@ from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.storage import shipped
 from semraft.storage.output_places import require_output_folder
+from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.paths import PathName, expand_home, user_path
+from semraft.storage.protected import RUN_ENTRIES, is_run
 from semraft.system.files import replace_file
 from semraft.system.full_memory import naming_memory_remedies
 from semraft.system.notices import inform, option, warn
@@ -96,6 +98,7 @@ def adapt(
     frames_per_s: float | None = None,
     track: int | None = None,
     car_shape: bool = True,
+    overwrite: bool = False,
 ) -> Adaptation:
     """Fine-tune a network on drives without ground truth, as `semraft adapt` does.
 
@@ -125,6 +128,7 @@ def adapt(
         frames_per_s: The frame rate of all drives. Default: from the times that each states.
         track: The video track, counted from 0. Default: the main track.
         car_shape: In the targets, give each near car among the objects the flow of a car's shape.
+        overwrite: Start again if `out` holds another run, which is moved to a hidden subfolder.
 
     Raises:
         ValueError: The drives have too few usable pairs, or `out` holds something else.
@@ -156,15 +160,20 @@ def adapt(
     weights = spell_weights(weights) or shipped.DEFAULT
     clips = _open_clips(_as_list(drives), _as_list(objects), options)
     network = load(weights, device=where)
-    _prepare(network, _choose_pairs(clips, run, pairs, options, where), run, options)
-    if steps == 0:
-        return Adaptation(run)
-    config = _configure(network, run / TARGETS, where, steps)
-    # A run's last checkpoint may change later, but the record must name what this run started from.
-    start = str(resolve_checkpoint(Path(weights))) if Path(weights).is_dir() else weights
-    changes = {"model": {"weights": start}, "seed": seed, "device": device}
-    api.train(config, run, resume=True, max_minutes=max_minutes, **changes)  # type: ignore[arg-type]
-    return _judge(run)
+
+    def adapt_in_folder() -> Adaptation:
+        _prepare(network, _choose_pairs(clips, run, pairs, options, where), run, options)
+        if steps == 0:
+            return Adaptation(run)
+        config = _configure(network, run / TARGETS, where, steps)
+        # A run's last checkpoint may change later, but the record must name what this run started from.
+        start = str(resolve_checkpoint(Path(weights))) if Path(weights).is_dir() else weights
+        changes = {"model": {"weights": start}, "seed": seed, "device": device}
+        api.train(config, run, resume=True, max_minutes=max_minutes, **changes)  # type: ignore[arg-type]
+        return _judge(run)
+
+    read = [weights, *_as_list(drives), *_as_list(objects)]
+    return replace_if_asked(adapt_in_folder, run, f"{RUN_ENTRIES}|{TARGETS}", overwrite, read)
 
 
 def _as_list(paths: PathName | Sequence[PathName]) -> list[str]:
@@ -226,7 +235,9 @@ def _prepare(network: FlowNetwork, drives: list[Drive], run: Path, options: JobO
     if (recorded := read_request(root)) is not None:
         require_same(run, recorded, request)
         require_same_objects(run, recorded, drives)
-    elif any(path.name not in (LOCK, TARGETS) or any(path.glob("[!.]*")) for path in run.glob("*")):
+    elif is_run(run):
+        raise OutputExists(f"{run} already holds a run: choose another {option('out')}")
+    elif any(path.name not in (LOCK, TARGETS) or any(path.glob("[!.]*")) for path in run.glob("[!.]*")):
         raise ValueError(f"{run} is not empty: choose another {option('out')}")
     else:
         request["objects"] = describe_objects(drives)

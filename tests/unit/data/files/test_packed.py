@@ -145,8 +145,9 @@ def test_an_interrupted_pack_is_reported_and_resumed(trees: dict[str, Path], tmp
     assert before.items() <= {path: path.stat().st_mtime_ns for path in out.rglob("*.pack")}.items()
     assert not (out / packed.UNFINISHED).exists()
     assert_same(index("virtual-kitti", out)[2], index("virtual-kitti", root)[2])
-    with pytest.raises(ValueError, match="finished pack"):
-        make_pack("virtual-kitti", root, out)
+    manifest = (out / packed.MANIFEST).read_bytes()
+    assert make_pack("virtual-kitti", root, out) == {"train": 3}
+    assert (out / packed.MANIFEST).read_bytes() == manifest
 
 
 def test_a_pack_that_lost_a_file_names_it(packs: dict[str, Path], tmp_path: Path) -> None:

@@ -53,7 +53,7 @@ def test_the_time_to_collision_of_a_static_point_is_its_depth_over_the_speed():
 
 
 @pytest.mark.parametrize("name", ["drive.mp4", "new/drive.avi"])
-def test_the_command_writes_a_video_once(tmp_path, name):
+def test_the_command_replaces_another_video_only_on_request(tmp_path, name):
     command = [
         "data",
         "synthesize",
@@ -67,7 +67,9 @@ def test_the_command_writes_a_video_once(tmp_path, name):
     assert main.run(command) == 0
     with av.open(str(tmp_path / name)) as video:
         assert [(frame.height, frame.width) for frame in video.decode(video=0)] == [(64, 96)] * 3
-    assert main.run(command) != 0
+    assert [
+        main.run([*command, *options]) for options in ([], ["--seed=1"], ["--seed=1", "--overwrite"])
+    ] == [0, 2, 0]
 
 
 def synthesize(video, *options):

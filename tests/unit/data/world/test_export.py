@@ -15,6 +15,7 @@ from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE, PERSON, SIDE
 from semraft.data.synthetic.world.export import ANSWERS
 from semraft.data.synthetic.world.textures import Split
 from semraft.sample import FlowDataset, FlowSample
+from semraft.storage.output_folder import RECORD
 
 SIZE = (96, 176)
 TRAIN, VAL, SEED = 5, 2, 11
@@ -76,7 +77,7 @@ def test_an_empty_folder_is_filled(tmp_path: Path) -> None:
     before = tmp_path.stat().st_ino
     write(tmp_path, "kitti", train=1, val=0)
     assert tmp_path.stat().st_ino == before
-    assert {path.name for path in tmp_path.iterdir()} == {"lost+found", "training", ANSWERS}
+    assert {path.name for path in tmp_path.iterdir()} == {"lost+found", "training", ANSWERS, RECORD}
 
 
 @pytest.mark.parametrize("layout", ["viper", "virtual-kitti", "kitti"])

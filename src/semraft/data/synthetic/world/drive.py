@@ -24,7 +24,6 @@ from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.geometry.camera import STATED, Camera
 from semraft.sample import Flow, Image, Mask
 from semraft.storage.atomic import atomic_write
-from semraft.storage.output_places import require_unused
 
 FRAMES_PER_S, FIELD_OF_VIEW_DEG = 20.0, 75.0
 GOOD_EXPOSURE = Light(brightness=1.25, contrast=1.1, tint=(1.0, 1.0, 1.0), noise=2.0)
@@ -96,9 +95,8 @@ def write_video(
     """Write a drive through town, filmed over the hood, with the given encoder of FFmpeg.
 
     Raises:
-        ValueError: The file exists, there are fewer than 2 frames, or a side is odd or below 64 px.
+        ValueError: There are fewer than 2 frames, or a side is odd or below 64 px.
     """
-    require_unused([path], "choose a new file")
     if frames < 2 or min(size) < 64 or size[0] % 2 or size[1] % 2:
         raise ValueError(
             "a video needs at least 2 frames with even sides of at least 64 px, "

@@ -8,6 +8,7 @@ pairs come from the held-out world, which has different textures.
 import functools
 import json
 import os
+import re
 import shutil
 from collections import defaultdict
 from collections.abc import Callable, Mapping
@@ -27,7 +28,10 @@ from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, trial_folder, write_text
+from semraft.storage.output_folder import OutputFolder
+from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_empty_folder
+from semraft.storage.output_tree import writing_tree
 from semraft.system.files import replace_file
 from semraft.system.progress_bar import ProgressBar
 
@@ -47,6 +51,8 @@ _VARIED_VIRTUAL_KITTI_IDS = {CAR: (12, 12, 13)}
 """Ids that alternate by instance: some cars become vans, and some trucks become buses or VIPER's trains."""
 
 _VIRTUAL_KITTI_SCENES: dict[Split, tuple[int, ...]] = {"train": (1, 6, 18, 20), "val": (2,)}
+_ENTRIES = rf"train|val|training|Scene\d+|{re.escape(ANSWERS)}"
+"""The names that the layouts use in their root."""
 _KITTI_SIZES = ((0, 0), (1, 4), (0, 2), (5, 16), (6, 17))
 """Offsets added to the height and width, which imitate the five image sizes of KITTI."""
 
@@ -60,6 +66,7 @@ def synthesize(
     size: tuple[int, int],
     seed: int,
     progress: bool = True,
+    overwrite: bool = False,
 ) -> dict[str, Any]:
     """Write a dataset of the procedural world, and return the statistics that a correct reader must find.
 
@@ -73,15 +80,18 @@ def synthesize(
     world, and the statistics cover all pairs.
 
     Raises:
-        ValueError: `root` is not empty, no pairs are requested, or the frames are smaller than 64 px.
+        ValueError: `root` holds other data, no pairs are requested, or the frames are smaller than 64 px.
     """
     if train < 0 or val < 0 or train + val == 0:
         raise ValueError(f"train and val must be non-negative and not both 0, got {train} and {val}")
     is_there = root.exists()
-    require_empty_folder(root)
+    output = OutputFolder(root, overwrite, argument="")
+    if not (root / ANSWERS).is_file():
+        require_empty_folder(root)
+    sources = Sources.of([repr((layout, train, val, size, seed))], root)
     name = f"{root.name}.partial-{os.getpid()}"
     partial = root / name if is_there else root.with_name(name)
-    with trial_folder(partial.parent):
+    with writing_tree(output, _ENTRIES, "dataset", sources), trial_folder(partial.parent):
         partial.mkdir()
         try:
             answers = _write_all(partial, layout, train, val, size, seed, progress)

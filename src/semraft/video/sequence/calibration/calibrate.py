@@ -124,7 +124,7 @@ def calibrate(
     if output is not None:
         clips = dict.fromkeys(sequence.clip for sequence in sequences)
         output = output._replace(inputs=FrameDigests.join([clip.digests for clip in clips]))
-        output.check()
+        output.check(mask, options.objects)
     calibration = state_camera(options, sequences[0].shape, sequences[0].file)
     for sequence in sequences:
         _scale_to(calibration, sequence)

@@ -28,6 +28,8 @@ class GrowingTable:
         self._file = file
         self._path = folder.path / file
         self._journal = journal
+        self._checksum = 0
+        self._stamp: tuple[int, ...] = ()
         self._rewind()
 
     def append(self, rows: bytes) -> None:
@@ -65,4 +67,4 @@ class GrowingTable:
             open(os.open(self._journal, os.O_WRONLY | os.O_CREAT, 0o666), "wb") as file,
         ):
             file.write(f"{checksum:08x} {before}".encode())
-        self._checksum: int = checksum
+        self._checksum = checksum

@@ -64,6 +64,10 @@ class JobFolder(OutputFolder):
             is_gone = self._job_of(file) != self.job or not (self.path / file).exists()
             if is_gone or (self.overwrite and self.describe_obstacle(file)):
                 return self.path / file
+        for file, line in self.lines.items() if self.overwrite else ():
+            is_own = file.endswith(SETTINGS) and line.get("frames") == self._digests.sample
+            if is_own and self.describe_obstacle(file):  # All jobs on an input share this file.
+                return self.path / file
         return None if pairs else self.path / RECORD
 
     def require_free(self, files: Iterable[str], done: int = 0) -> None:
