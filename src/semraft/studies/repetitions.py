@@ -132,12 +132,12 @@ class FailedRun:
 
     def _copy_start(self, checkpoint: Path, job: Job, config: RunConfig, rollbacks: list[Rollback]) -> None:
         start = self.stretch.folder / START
+        job.last_checkpoint.parent.mkdir(parents=True, exist_ok=True)
         if not start.exists():
             # The partial sums of the logs have one value per iteration, and a change may vary their number.
             saved = {**load_checkpoint(checkpoint), "window": {}, "pulses": []}
             with atomic_write(start) as file:
                 torch.save(saved, file)
-        job.last_checkpoint.parent.mkdir(parents=True, exist_ok=True)
         link_file(start, job.last_checkpoint)
         shutil.copyfile(self.run / ENVIRONMENT, job.run / ENVIRONMENT)
         remove_file(job.run / ROLLBACKS)

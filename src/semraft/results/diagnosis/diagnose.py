@@ -12,9 +12,8 @@ from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.experiments import Experiments, read_experiments
 from semraft.results.diagnosis.record import (
     Record,
+    evidence_of,
     read_record,
-    read_whole_lines,
-    train_log_from_metrics,
     until_step,
 )
 from semraft.results.diagnosis.rollback import read_rollbacks
@@ -23,11 +22,10 @@ from semraft.results.diagnosis.stretch import find_stretch
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.upsampling_checks import upsampling_notes
 from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
-from semraft.results.diagnosis.zero_flow import zero_flow_curves
-from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
+from semraft.runs.directory import HEALTH, PULSE, VERDICT
 from semraft.runs.evidence import find_halt
 from semraft.runs.outcome import explain
-from semraft.runs.schema import MetricsLine, VerdictFile
+from semraft.runs.schema import VerdictFile
 from semraft.storage.atomic import json_ready
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
@@ -39,7 +37,6 @@ class Diagnosis:
 
     run: Path
     record: Record
-    """The run's record. If pulse.jsonl is missing, the training errors of metrics.jsonl replace it."""
     verdict: Verdict
     experiments: Experiments | None
     """None if the run has no failure to repeat."""
@@ -107,8 +104,8 @@ class Diagnosis:
             "command": self.command,
             "against": self.against and dataclasses.asdict(self.against),
             "zero_flow": [
-                {"set": name, "metric": metric, "error": float(errors[-1]), "zero_flow": float(floors[-1])}
-                for name, metric, _, errors, floors in zero_flow_curves(self.record)
+                {"set": name, "error": curve.errors[-1], "zero_flow": curve.zero_flow}
+                for name, curve in evidence_of(self.record).curves.items()
             ],
             "notes": self.notes,
         }
@@ -117,13 +114,13 @@ class Diagnosis:
 
 def diagnose(run: Path, against: Path | None = None, step: int | None = None) -> Diagnosis:
     """Diagnose a run from its files, optionally `against` a sound run, or as it was after a `step`."""
-    record, lacks = _read(run)
+    record = read_record(run)
     halt = None
     if step is not None:
         record = until_step(record, step)
     elif (run / VERDICT).is_file():  # Only this file records that the training was stopped.
         halt = find_halt(read_json(run / VERDICT, VerdictFile), {})
-    other = _read(against)[0] if against else None
+    other = read_record(against) if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None
     verdict = judge(record, halt=halt)
     stretch = find_stretch(run, record, verdict) if step is None else None
@@ -139,38 +136,21 @@ def diagnose(run: Path, against: Path | None = None, step: int | None = None) ->
             *rollbacks,
             *describe_untested_terms(record.config.loss.terms, record.last_step),
             *validation_notes(run),
-            *lacks,
-            *_learning_notes(record, verdict),
+            *_describe_limits(record),
             *upsampling_notes(record),
         ),
     )
 
 
-def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
-    """Yield the caveats that apply to a verdict without symptoms."""
-    if verdict.state != "healthy":
-        return
-    if record.lacks_ground_truth and not record.config.model.has_frozen_flow:
-        yield "the training batches have no ground-truth flow, so only the loss terms train the network"
-
-
-def _read(run: Path) -> tuple[Record, list[str]]:
-    """Read a run's logs, and list the missing ones. Fall back to metrics.jsonl if pulse.jsonl is missing."""
-    record = read_record(run)
-    lacks = []
+def _describe_limits(record: Record) -> Iterator[str]:
+    """Yield what the run's records cannot show."""
     if not len(record.pulse.steps):
-        lines = [line for line in read_whole_lines(run / METRICS, MetricsLine) if line["split"] == "train"]
-        record = dataclasses.replace(record, pulse=train_log_from_metrics(lines))
-        lacks.append(
-            f"no {PULSE}: the diagnosis uses the {len(lines)} training lines of {METRICS}, and cannot check "
-            "the batches, the learning rate or the optimizer"
-        )
+        yield f"no {PULSE}: the batches, the learning rate and the optimizer cannot be checked"
     if record.config.model.has_frozen_flow:
-        lacks.append("the flow is frozen, so only the heads, the data and the optimizer are checked")
+        yield "the flow is frozen, so only the heads, the data and the optimizer are checked"
     elif not len(record.health.steps):
-        lacks.append(
-            f"no {HEALTH}: the gradients of the loss terms and the size of the updates cannot be checked"
-        )
+        yield f"no {HEALTH}: the gradients of the loss terms and the size of the updates cannot be checked"
+    if record.lacks_ground_truth and not record.config.model.has_frozen_flow:
+        yield "the training batches have no ground-truth flow, so only loss terms can train the network"
     if not record.validation:
-        lacks.append("the run has not been validated")
-    return record, lacks
+        yield "the run has not been validated"

@@ -21,6 +21,7 @@ from semraft.runs.study_layout import RUNS
 
 LEFT_FRAC = 0.2
 """A change has undone a failure if at most this fraction of the rise is left."""
+HOLDING_RATE = "A lower rate holds the error, but the run hardly learns at that rate, which hides any fault."
 
 
 class Repetition(NamedTuple):
@@ -88,7 +89,7 @@ def judge_repetitions(
     pending = [change for change in single if change not in finished]
     ordered = sorted(results, key=lambda result: result.error)
     if UNCHANGED not in finished:
-        return Experiments(stretch, pending, ordered, _conclude((), "", False, pending) if results else "")
+        return Experiments(stretch, pending, ordered, _describe_pending(pending) if results else "")
     unchanged = results[finished.index(UNCHANGED)]
     failed = unchanged.error
     best, limit = _find_levels(stretch, unchanged, results)
@@ -113,8 +114,12 @@ def judge_repetitions(
     judged = [result._replace(cures=result in cures or result in hiding) for result in ordered]
     judged.sort(key=lambda result: not result.cures)
     causes = list(dict.fromkeys(change.cause for change in changes))
-    cause = causes[0] if len(causes) == 1 and not pending else ""
-    return Experiments(stretch, pending, judged, _conclude(changes, cause, bool(hiding), pending), cause)
+    if pending:
+        return Experiments(stretch, pending, judged, _describe_pending(pending))
+    if hiding:
+        return Experiments(stretch, (), judged, f"Only a lower rate cures the run. {HOLDING_RATE}")
+    cause = causes[0] if len(causes) == 1 else ""
+    return Experiments(stretch, (), judged, _conclude(changes, cause, bool(holding and not learning)), cause)
 
 
 def _find_levels(
@@ -144,18 +149,18 @@ def _fails_again(stretch: Stretch, best: float, error: float) -> bool:
     return error >= min((best + stretch.failed) / 2, (1 + SUDDEN_RISE) * best)
 
 
-def _conclude(cures: Sequence[Change], cause: str, is_hidden: bool, pending: Sequence[Change]) -> str:
-    listed = "; ".join(change.text for change in cures)
-    if pending:
-        remaining = "; ".join(change.text for change in pending)
-        return f"The experiments are unfinished. These remain: {remaining}."
+def _describe_pending(pending: Sequence[Change]) -> str:
+    return f"The experiments are unfinished. These remain: {'; '.join(change.text for change in pending)}."
+
+
+def _conclude(cures: Sequence[Change], cause: str, only_holds: bool) -> str:
+    """State the result. `only_holds` is whether a lower rate keeps the error without letting it fall."""
+    sentences = ["No change cures the run."]
     if cause:
-        return f"The run is cured {cures[0].text}, and by no other change. The cause is {cause}."
-    if cures:
-        return f"Several changes cure the run, so none of them is the only cause: {listed}."
-    if is_hidden:
-        return (
-            "Only a lower learning rate keeps the error at its best level. The run hardly learns at that "
-            "rate, which may therefore just hide another fault."
-        )
-    return "No change cures the run."
+        sentences = [f"The run is cured {cures[0].text}, so the cause is {cause}."]
+    elif cures:
+        listed = "; ".join(change.text for change in cures)
+        sentences = [f"Several changes cure the run, so none of them is the only cause: {listed}."]
+    if only_holds:
+        sentences.append(HOLDING_RATE)
+    return " ".join(sentences)

@@ -9,7 +9,6 @@ from semraft.metrics import COVERED_F1, MIOU
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.validation_symptoms import lasting_since
-from semraft.results.diagnosis.zero_flow import fair_steps
 from semraft.runs.scores import HEAD_TITLES, head_texts
 
 FALLEN_FRAC = 0.15
@@ -35,7 +34,7 @@ def head_worsening(record: Record) -> Iterator[Finding]:
 def head_collapse(record: Record) -> Iterator[Finding]:
     """Detect a decoder that finds only one class, or an occlusion head that finds no covered pixels."""
     for split, all_validations in record.validation.items():
-        validations = all_validations.where(all_validations.steps >= fair_steps(record))
+        validations = all_validations.where(all_validations.steps >= record.fair_step)
         failures = {
             f"the F1 of covered pixels is below {FOUND_PCT:g}%": validations.get(COVERED_F1) < FOUND_PCT
         }

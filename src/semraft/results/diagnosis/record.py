@@ -12,7 +12,7 @@ from jaxtyping import Bool, Float64, Int64
 
 from semraft.config import RunConfig, load_config
 from semraft.runs.directory import CONFIG, ENVIRONMENT, FIXED_PAIRS, HEALTH, METRICS, PULSE
-from semraft.runs.evidence import Rows, collect_evidence
+from semraft.runs.evidence import Rows, collect_evidence, find_fair_step
 from semraft.runs.outcome import Evidence, Halt
 from semraft.runs.schema import Environment, MetricsLine, StepLine
 from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
@@ -85,14 +85,20 @@ class Record:
 
     @property
     def last_step(self) -> int:
-        """The last step for which statistics were recorded."""
-        return max((int(part.steps[-1]) for part in (self.pulse, self.health) if len(part.steps)), default=0)
+        """The last step for which statistics or scores were recorded."""
+        parts = (self.pulse, self.health, *self.validation.values())
+        return max((int(part.steps[-1]) for part in parts if len(part.steps)), default=0)
 
     @property
     def is_finished(self) -> bool:
         """Whether the run has completed its last step, and the validation of that step."""
         scored = [int(part.steps[-1]) for part in self.validation.values() if len(part.steps)]
         return max(scored, default=self.last_step) >= self.config.optim.steps
+
+    @property
+    def fair_step(self) -> int:
+        """The step from which the run is expected to beat zero flow."""
+        return find_fair_step(self.config.optim.cycles[0].end, self.config.optim.warm_up_frac)
 
     @property
     def lacks_ground_truth(self) -> bool:
@@ -179,11 +185,6 @@ def lines_with_truth(pulse: Series) -> Series:
     return pulse.where(~(pulse.get("trusted_frac") < MIN_TRUTH_FRAC))
 
 
-def has_lengths(pulse: Series) -> bool:
-    """Return whether the flow's lengths were recorded. Without pulse.jsonl, they are placeholders of 1."""
-    return bool((pulse.get("length_px") != 1).any())
-
-
 def with_truth(pulse: Series, *names: str) -> tuple[np.ndarray, ...]:
     """Apply `Series.finite` to the lines with ground truth."""
     return lines_with_truth(pulse).finite(*names)
@@ -250,25 +251,6 @@ def series(lines: Iterable[Line]) -> Series:
     names = dict.fromkeys(name for line in lines for name in line if name not in ("step", "split"))
     values = {name: np.array([_number(line, name) for line in lines]) for name in names}
     return Series(steps=np.array([line["step"] for line in lines], np.int64), values=values)
-
-
-TAKEN = {
-    "epe": "epe_px",
-    "epe_iter_000": "first_epe_px",
-    "total_loss": "total_loss",
-    "gradient_norm": "gradient_norm",
-}
-"""The name in pulse.jsonl for each training metric of metrics.jsonl."""
-
-
-def train_log_from_metrics(lines: Iterable[Line]) -> Series:
-    """Convert the training lines of metrics.jsonl into a substitute for a missing pulse.jsonl."""
-    unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches was not recorded.
-    return series(
-        {"step": line["step"], **unknown} | {new: line[old] for old, new in TAKEN.items() if old in line}
-        for line in lines
-        if "epe" in line
-    )
 
 
 def _number(line: Line, name: str) -> float:

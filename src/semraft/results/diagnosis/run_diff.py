@@ -1,7 +1,7 @@
-"""Comparison of a run with a sound run: settings, statistics, and the step at which errors diverge."""
+"""Comparison of a run with a sound run: their settings, and the step at which errors diverge."""
 
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,24 +11,19 @@ from numpy.lib.stride_tricks import sliding_window_view
 from scipy.special import stdtr
 
 from semraft.config import RunConfig, TermConfig, flat, term_text
-from semraft.results.diagnosis.record import Record, Series, Values
-from semraft.results.diagnosis.symptoms import FALSE_ALARM, MIN_LINES, first, relative_error
+from semraft.results.diagnosis.record import Record, Values
+from semraft.results.diagnosis.symptoms import FALSE_ALARM, first, relative_error
 
-NOT_COMPARED = ("recipe", "output", "altered", "device", "tracker", "saved_pairs")
-"""Names, paths and injected faults are not compared, because a diagnosis relies on symptoms only."""
+NOT_COMPARED = ("recipe", "output", "device", "tracker", "saved_pairs")
+"""Names and places are not compared."""
+MIN_LINES = 15
+"""Number of log lines over which the errors of two runs are compared."""
 SAME_BATCH = 1e-4
 """Maximum relative difference between the mean ground-truth motions of two identical batches."""
 PARTED_FRAC = 0.05
 """Minimum relative difference at which two errors count as diverged."""
-APART_FRAC = 0.2
-"""Minimum relative difference of a gradient statistic, which is measured on a single batch."""
 OF_DATA = ("true_length_px", "trusted_frac", "between_classes_frac")
 """Statistics that depend only on the batch, so they are equal in runs that see the same batches."""
-FACTORS = ("rate_ratio", "optimizer_steps_missing", "clipped_ratio_max", "weight_")
-"""Statistics that the configuration determines, so any difference counts."""
-
-OF_STEPS = ("share_pct_", "moved_", "shrinkage_", "gradient_norm_", "floor_")
-"""The statistics from health.jsonl that are compared."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -38,16 +33,6 @@ class Parting:
     step: int
     p: float
     rise_frac: float
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Difference:
-    """A statistic that differs between the two runs from a given step on."""
-
-    quantity: str
-    step: int
-    own: float
-    other: float
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -62,8 +47,6 @@ class Comparison:
     other_batches_from: int | None
     """The first step at which the runs saw different batches, or None if all batches were the same."""
     parted: Parting | None
-    earlier: tuple[Difference, ...]
-    """The differences that appeared no later than the divergence of the errors, in order of their steps."""
 
 
 def compare_records(record: Record, other: Record, name: str) -> Comparison:
@@ -76,17 +59,12 @@ def compare_records(record: Record, other: Record, name: str) -> Comparison:
         differs = np.abs(values - other_values) > SAME_BATCH * np.maximum(np.abs(other_values), SAME_BATCH)
         differing_steps += steps[differs].tolist()
     other_batches = min(differing_steps, default=None) if any(counts) else 1
-    parted = parting(record, other, paired=other_batches is None)
-    until = parted.step if parted else record.last_step
     return Comparison(
         name=name,
         settings=settings(record.config, other.config),
         shared_lines=max(counts),
         other_batches_from=other_batches,
-        parted=parted,
-        earlier=tuple(
-            sorted(_earlier(record, other, until, other_batches), key=lambda difference: difference.step)
-        ),
+        parted=parting(record, other, paired=other_batches is None),
     )
 
 
@@ -145,44 +123,6 @@ def student_p(windows: Float64[np.ndarray, "N W"]) -> Values:
     count = windows.shape[1]
     error = np.maximum(windows.std(axis=1, ddof=1) / count**0.5, 1e-12)
     return np.asarray(stdtr(count - 1, -windows.mean(axis=1) / error))
-
-
-def _earlier(record: Record, other: Record, until: int, other_batches: int | None) -> Iterator[Difference]:
-    """Yield the statistics that differ at a step up to `until`.
-
-    For statistics of the settings and the data, any difference counts. Gradient statistics must differ by
-    APART_FRAC, and are compared only at steps at which both runs saw the same batch.
-    """
-    if other_batches != 1:
-        seen = [name for name in record.pulse.values if name in OF_DATA or name.endswith("_samples")]
-        for name in seen:
-            yield from _first(record.pulse, other.pulse, name, until, SAME_BATCH)
-        shared = until if other_batches is None else min(until, other_batches - 1)
-        for name in record.health.values:
-            if name.startswith(OF_STEPS):
-                yield from _first(record.health, other.health, name, shared, APART_FRAC)
-    for name in record.pulse.values:
-        if name.startswith(FACTORS):
-            yield from _first(record.pulse, other.pulse, name, until, SAME_BATCH)
-
-
-def _first(
-    series: Series, other_series: Series, name: str, until: int, apart_frac: float
-) -> Iterator[Difference]:
-    """Yield the first difference of a statistic. A term that the other run lacks has weight 0 there."""
-    other_curve = other_series.known(name)
-    if name.startswith("weight_") and name not in other_series.values:
-        other_curve = series.steps, 0.0 * series.steps
-    steps, values, other_values = _shared(series.known(name), other_curve)
-    scale = np.maximum(np.maximum(np.abs(values), np.abs(other_values)), 1e-9)
-    place = first((np.abs(values - other_values) > apart_frac * scale) & (steps <= until))
-    if place is not None:
-        yield Difference(
-            quantity=name,
-            step=int(steps[place]),
-            own=float(values[place]),
-            other=float(other_values[place]),
-        )
 
 
 def _shared(

@@ -7,7 +7,6 @@ from typing import NamedTuple
 from semraft.results.diagnosis.record import Record, evidence_of
 from semraft.results.diagnosis.rollback import read_rollbacks, sound_checkpoints
 from semraft.results.diagnosis.verdict import Verdict
-from semraft.results.diagnosis.zero_flow import fair_steps
 from semraft.runs.checkpoints import BEST
 from semraft.runs.course import CLEAR_RISE, LARGE_RISE, LASTING_RISE, NOISE, Curve
 from semraft.runs.outcome import TRAINING, Outcome
@@ -62,7 +61,7 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     # The stretch ends at the second validation that shows the failure clearly.
     clear = min((1 + LARGE_RISE) * best, curve.errors[-1]) if errors and best < math.inf else 0
     shown = [step for step, error in errors.items() if step >= onset and error >= clear]
-    least_end = max(start + MIN_STEPS, 0 if best < math.inf else fair_steps(record))
+    least_end = max(start + MIN_STEPS, 0 if best < math.inf else record.fair_step)
     end = min((step for step in shown[1:] if step >= least_end), default=0)
     if not end:
         end = _find_last_end(record, verdict, max(errors, default=0))

@@ -78,27 +78,6 @@ def spike(record: Record) -> Iterator[Finding]:
         yield Finding("spike", int(steps[place + SPIKE_LINES]), evidence)
 
 
-LEARNT_FRAC = 0.8
-MIN_LINES = 15
-"""Number of log lines over which the errors of the batches are compared."""
-
-
-def learnt_at(record: Record) -> float:
-    """Return the step at which the training error first falls below LEARNT_FRAC of the zero-flow error.
-
-    The result is 0 for a run from pretrained weights, and infinity if the error has not fallen that far.
-    Before this step, it is normal that later iterations do not improve the flow.
-    """
-    if record.config.model.weights:
-        return 0.0
-    steps, epe_px, true_px = with_truth(record.pulse, "first_epe_px", "true_length_px")
-    if len(steps) < MIN_LINES:
-        return np.inf
-    sums = (sliding_window_view(values, MIN_LINES).sum(axis=1) for values in (epe_px, LEARNT_FRAC * true_px))
-    place = first(np.less(*sums))
-    return np.inf if place is None else float(steps[place])
-
-
 def relative_error(record: Record) -> tuple[np.ndarray, Values]:
     """Return the steps and the training EPE divided by the mean ground-truth flow length.
 

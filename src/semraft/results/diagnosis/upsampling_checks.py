@@ -8,7 +8,8 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.results.diagnosis.invariants import Check
 from semraft.results.diagnosis.record import Record, Values
-from semraft.results.diagnosis.symptoms import MIN_LINES, Finding
+from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.update_size import oversized_updates
 from semraft.results.diagnosis.upsampling import (
     MEAN_LOGIT,
     REMEDY,
@@ -19,10 +20,11 @@ from semraft.results.diagnosis.upsampling import (
     find_rise,
     find_saturation,
 )
-from semraft.results.diagnosis.zero_flow import fair_steps, oversized_updates
 
 HALF_SOFTMAX = "half-softmax"
 UNSCALED_MASK = "unscaled-mask"
+MIN_LEVELS = 15
+"""Number of levels without a runaway from which the check is conclusive."""
 LEVEL_LINES = 5
 """Number of log lines whose median is a level, because the logits vary between batches."""
 
@@ -68,7 +70,7 @@ def upsampling_collapse(record: Record) -> Check | None:
         return Check("the upsampling's softmax runs in float32")
     if (rise := find_rise(curve)) is None:
         return Check(
-            f"{_describe_mean(curve)}, without a runaway", is_conclusive=len(curve.steps) >= MIN_LINES
+            f"{_describe_mean(curve)}, without a runaway", is_conclusive=len(curve.steps) >= MIN_LEVELS
         )
     weights = f"its weights have not collapsed (the largest averages {curve.top_weight[-1]:.2f})"
     if (saturation := find_saturation(curve)) is not None:
@@ -104,7 +106,7 @@ def upsampling_notes(record: Record) -> Iterator[str]:
         return
     if find_rise(curve) is not None and not may_round(record):
         yield f"{_describe_mean(curve)}, although no setting of the run rounds its softmax"
-    if curve.is_flat and record.last_step >= fair_steps(record):
+    if curve.is_flat and record.last_step >= record.fair_step:
         yield (
             f"the upsampling is flat (its largest weight averages {curve.top_weight[-1]:.2f}): the mask head "
             "has not learned, so the flow consists of blocks"

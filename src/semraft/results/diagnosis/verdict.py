@@ -10,14 +10,13 @@ from typing import Any, Literal
 
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
-from semraft.results.diagnosis.outcome_symptoms import divergence, validation_symptoms
 from semraft.results.diagnosis.record import Record, by_cycle, evidence_of
 from semraft.results.diagnosis.symptoms import Finding, non_finite, spike
 from semraft.results.diagnosis.term_symptoms import DEAD, DOMINANT, conflict, dead_term, pulling_term
+from semraft.results.diagnosis.update_size import oversized_updates
 from semraft.results.diagnosis.upsampling import COLLAPSE, RISING, SATURATED
 from semraft.results.diagnosis.upsampling_checks import read_curve, saturated_upsampling
-from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
-from semraft.results.diagnosis.zero_flow import oversized_updates
+from semraft.results.diagnosis.validation_symptoms import divergence, validation_symptoms, worse_than_start
 from semraft.runs.directory import ENVIRONMENT, VERDICT
 from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import Evidence, Halt, Outcome, find_outcome
@@ -102,7 +101,7 @@ def judge(record: Record, stopped: bool = False, halt: Halt | None = None) -> Ve
 
 
 def _find_symptoms(record: Record, evidence: Evidence, outcome: Outcome) -> list[Finding]:
-    of_scores = HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS
+    of_scores = HEAD_SYMPTOMS if record.config.model.has_frozen_flow else (worse_than_start,)
     detectors = (non_finite, spike, conflict, dead_term, *of_scores)
     findings = [symptom for cycle in by_cycle(record) for detect in detectors for symptom in detect(cycle)]
     # These read the whole run, because an extension can beat zero flow after the first cycle.
@@ -136,9 +135,7 @@ def _find_violations(record: Record, symptoms: Sequence[Finding]) -> tuple[list[
 
 def _find_lasting_rise(record: Record) -> Finding | None:
     """Judge only the present cycle, because a rollback must not undo the result of an earlier one."""
-    validated = [int(part.steps[-1]) for part in record.validation.values() if len(part.steps)]
-    last_step = max([record.last_step, *validated])
-    cycle = [cycle for cycle in by_cycle(record) if cycle.begin < max(last_step, 1)][-1]
+    cycle = [cycle for cycle in by_cycle(record) if cycle.begin < max(record.last_step, 1)][-1]
     outcome = find_outcome(evidence_of(cycle))
     if outcome.rise is None or not outcome.rise.is_lasting:
         return None

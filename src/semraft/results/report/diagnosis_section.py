@@ -13,9 +13,8 @@ from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import Diagnosis
 from semraft.results.diagnosis.experiments import Experiments
 from semraft.results.diagnosis.head_symptoms import describe_head_scores
-from semraft.results.diagnosis.record import Record, Series, has_lengths, lines_with_truth, read_whole_lines
-from semraft.results.diagnosis.run_diff import Comparison
-from semraft.results.diagnosis.symptoms import MIN_LINES
+from semraft.results.diagnosis.record import Record, Series, lines_with_truth, read_whole_lines
+from semraft.results.diagnosis.run_diff import MIN_LINES, Comparison
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.results.report.figures import (
@@ -32,7 +31,6 @@ from semraft.runs.directory import METRICS
 from semraft.runs.outcome import explain
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
-from semraft.system.notices import limit_lines
 from semraft.system.quoting import shell_command
 
 OWN, THIRD = 0, 2
@@ -40,8 +38,6 @@ OWN, THIRD = 0, 2
 LENGTHS, ERRORS = ("length_px", "true_length_px"), ("epe_px", "first_epe_px")
 """Pairs of statistics from pulse.jsonl that are plotted as ratios."""
 NOTHING = Series(steps=np.empty(0, np.int64), values={})
-MAX_DIFFERENCES = 8
-"""Maximum number of differing statistics that are listed."""
 
 
 def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
@@ -172,11 +168,6 @@ def beside(against: Comparison) -> Iterator[str]:
         yield "there are too few common steps to test whether this run's error is higher"
     else:
         yield "this run's error is not significantly higher"
-    differences = [
-        f"{change.quantity} since step {change.step}: {change.own:.3g} here, {change.other:.3g} there"
-        for change in against.earlier
-    ]
-    yield from limit_lines(differences, MAX_DIFFERENCES)
 
 
 def _block(title: str, lines: Sequence[str]) -> str:
@@ -227,12 +218,11 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     verdict = diagnosis.verdict
     quantity = next((CAUSES[cause.name].quantity.format(term=cause.term) for cause in verdict.causes), "")
     supervised = [lines_with_truth(part) for part in pulses]
-    known = [part if has_lengths(part) else NOTHING for part in pulses]
     wanted = [
         (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
         ("error on the fixed training pairs", "epe", "", _by_run(names, fixed_pairs, EPE)),
         ("training error", "epe", "", _by_run(names, supervised, "epe_px")),
-        ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, known, *LENGTHS)),
+        ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, pulses, *LENGTHS)),
         ("error of the last / first iteration", "", "below 1 is better", _by_run(names, pulses, *ERRORS)),
         ("fraction of the gradient", "", "percent", _of_health(record.health, "share_pct_")),
         ("update norm / weight norm", "", "", _of_health(record.health, "moved_")),

@@ -87,29 +87,10 @@ def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
     assert {a["href"].removeprefix("#") for tag, a in page.tags if tag == "a"} <= ids
 
 
-def test_a_run_without_pulse_is_judged_by_its_metrics(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """Older runs have no pulse.jsonl."""
-    lines = [
-        {
-            "step": step,
-            "split": "train",
-            "epe": 1.0 if step < 60 else 7.0,
-            "flow_loss": 2.0,
-            "total_loss": 2.0,
-        }
-        for step in range(1, 101)
-    ]
-    found = diagnose(write_run(tmp_path / "old", metrics=[*lines, *HEALTHY]))
-    assert {"spike": 60}.items() <= {
-        symptom.name: symptom.first_step for symptom in found.verdict.symptoms
-    }.items()
-    assert abs(found.verdict.first_step - 60) <= 2
+def test_a_run_without_pulse_is_judged_by_its_validations(tmp_path: Path) -> None:
+    found = diagnose(write_run(tmp_path / "old", metrics=validation([2.0, 1.8, 1.7, 4.0, 5.0, 5.0])))
+    assert (found.outcome, found.record.last_step, found.checks["swapped-flow"]) == ("suspected", 120, None)
     assert "no pulse.jsonl" in found.notes[0]
-    assert found.checks["swapped-flow"] is None
-    assert main.run(["diagnose", str(tmp_path / "old")]) == 0
-    assert re.search("! no pulse.jsonl.* 100 .*lines", capsys.readouterr().out)
 
 
 def test_a_rollback_is_reported_first(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

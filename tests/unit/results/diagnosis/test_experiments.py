@@ -133,11 +133,11 @@ def test_changes_that_do_not_apply_are_skipped(tmp_path):
 @pytest.mark.parametrize(
     ("errors", "cures", "cause", "said"),
     [
-        pytest.param({TERM: 1.9, RATE: 2.05}, [TERM], "semantic-v1", "The cause", id="a rate that hides"),
-        pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "The cause", id="a hiding rate is best"),
-        pytest.param({RATE: 1.7}, [RATE], "rate", "The cause", id="a rate that learns"),
-        pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "The cause", id="in steps"),
-        pytest.param({RATE: 2.0, LOWER: 2.01}, [RATE, LOWER], "", "may therefore", id="only a rate holds"),
+        pytest.param({TERM: 1.9, RATE: 2.05}, [TERM], "semantic-v1", "the cause is", id="a rate that hides"),
+        pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "the cause is", id="a hiding rate is best"),
+        pytest.param({RATE: 1.7}, [RATE], "rate", "the cause is", id="a rate that learns"),
+        pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "the cause is", id="in steps"),
+        pytest.param({RATE: 2.0, LOWER: 2.01}, [RATE, LOWER], "", "hides any fault", id="only a rate holds"),
         pytest.param({TERM: 1.9, RATE: 1.7}, [RATE, TERM], "", "Several", id="several"),
         pytest.param({}, [], "", "No change", id="none"),
         pytest.param({"unchanged": 2.1, TERM: 1.5}, [], "", "not failed again", id="not again"),

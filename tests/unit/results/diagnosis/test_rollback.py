@@ -24,7 +24,7 @@ def wrong(first_step: int, term: str = "", name: str = "term-too-heavy") -> Find
         (("swapped-flow",), 181, None),
         (("swapped-flow", "learning-rate"), 100_000, "learning-rate"),
         (("worse-than-start", "spike", "worsening"), 100, None),
-        (("refinements-undone", "term-too-heavy"), 100, "term-too-heavy"),
+        (("spike", "term-dominant"), 100, "term-dominant"),
         ((), 100, None),
     ],
 )

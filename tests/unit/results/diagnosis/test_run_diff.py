@@ -43,30 +43,11 @@ def test_other_batches_are_noticed_and_not_compared_in_pairs(tmp_path: Path) -> 
     other = record_of(tmp_path / "other", pulses=lines, healths=health(moved=3, share_pct=40))
     found = compare_records(other, good, "good")
     assert found.other_batches_from == 1
-    assert found.earlier == ()
     spoiled = record_of(
         tmp_path / "spoiled", pulses=set_from(pulse(), between_classes_frac=0.2), healths=health(moved=3)
     )
     found = compare_records(spoiled, good, "good")
     assert found.other_batches_from == ONSET
-    assert [(one.quantity, one.step) for one in found.earlier] == [("between_classes_frac", ONSET)]
-
-
-def test_what_differed_before_is_listed_and_what_came_after_is_not(tmp_path: Path) -> None:
-    good = record_of(tmp_path / "good", pulses=pulse(noise=1), healths=health())
-    lines = set_from(pulse(WORSE, noise=2), onset=51, rate_ratio=3.0, weight_late=1.0)
-    lines = set_from(set_from(lines, onset=100, weight_later=1.0), onset=41, clipped_ratio_max=2.0)
-    healths = set_from(health(moved=4, onset=100), onset=30, loss_scale=0.5, share_pct_matching=4.4)
-    bad = record_of(tmp_path / "bad", pulses=lines, healths=healths)
-    names = [one.quantity for one in compare_records(bad, good, "good").earlier]
-    assert names == ["clipped_ratio_max", "rate_ratio", "weight_late"]
-    assert compare_records(bad, bad, "itself").earlier == ()
-    weighed = set_from(pulse(WORSE, noise=2), onset=51, **{"weight_semantic-v1": 20.0})
-    unasked = record_of(tmp_path / "unasked", pulses=weighed)
-    earlier = compare_records(unasked, good, "good").earlier
-    assert [(one.quantity, one.step, one.own) for one in earlier] == [("weight_semantic-v1", 51, 20.0)]
-    idle = set_from(pulse(WORSE, noise=2), onset=1, weight_census=0.0)
-    assert compare_records(record_of(tmp_path / "idle", pulses=idle), good, "good").earlier == ()
 
 
 def times(lines: Iterable[Line], factor: float, *names: str, since: int = 1) -> list[Line]:
@@ -116,6 +97,7 @@ def test_settings_that_differ_are_written_as_one_types_them() -> None:
         optim=OptimConfig(steps=120, learning_rate=1e-3),
     )
     assert settings(CONFIG, other) == {
+        "altered": ("none", "learning-rate@3"),
         "loss.terms": ("matching:0.5", "matching:0.5 census:share=0.2"),
         "optim.learning_rate": ("0.002", "0.001"),
     }

@@ -8,7 +8,7 @@ import pytest
 from semraft.cli import main
 from semraft.config import changed
 from semraft.results.diagnosis.diagnose import diagnose
-from semraft.results.diagnosis.zero_flow import largest_update
+from semraft.results.diagnosis.update_size import largest_update
 from semraft.system.quoting import shell_command
 from tests.unit.results.diagnosis.made_runs import (
     CONFIG,
