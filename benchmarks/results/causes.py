@@ -96,7 +96,7 @@ def examine(run: Path) -> Diagnosis:
     """Train the missing experiments of a run, and return its diagnosis."""
     if (diagnosis := diagnose(run)).command:
         with redirect_stderr(io.StringIO()):
-            train_repetitions([FailedRun(diagnosis, {})], train_here)
+            train_repetitions(FailedRun(diagnosis, {}), train_here)
     return diagnose(run)
 
 

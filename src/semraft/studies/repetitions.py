@@ -6,8 +6,8 @@ a term or lowers the rate as a rollback does, and keeps the schedule of the whol
 
 import os
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ from semraft.config import RunConfig, changed, to_json
 from semraft.config.resumable import with_settings
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins
-from semraft.results.diagnosis.changes import Change
+from semraft.results.diagnosis.changes import UNCHANGED, Change
 from semraft.results.diagnosis.diagnose import Diagnosis, diagnose
 from semraft.results.diagnosis.experiments import read_experiments
 from semraft.results.diagnosis.rollback import Rollback, apply_rollbacks, read_rollbacks
@@ -48,7 +48,7 @@ from semraft.training.state import load_checkpoint
 
 
 class FailedRun:
-    """A run with a failure to repeat, and the jobs that this command has made for it."""
+    """A run with a failure to repeat, and the settings that its repetitions share."""
 
     def __init__(self, diagnosis: Diagnosis, settings: Mapping[str, Any]) -> None:
         assert diagnosis.experiments is not None
@@ -63,7 +63,6 @@ class FailedRun:
             tracker="tensorboard",
             saved_pairs=0,
         )
-        self.tried: set[str] = set()
 
     def pending(self) -> Sequence[Change]:
         """Return the changes whose results are missing."""
@@ -83,23 +82,21 @@ class FailedRun:
     def describe_cost(self) -> str:
         """State the steps that remain, and their time at the run's own speed."""
         start, end = self.stretch.start, self.stretch.end
-        count = len(self.pending())
-        steps = sum(end - max(start, last_step(self._job_of(change))) for change in self.pending())
+        changes = self.pending()
+        count = len(changes)
+        steps = sum(max(0, end - max(start, last_step(self._job_of(change)))) for change in changes)
         text = f"{self.run}: repeating steps {start + 1} to {end} in {count} runs takes {steps} steps"
         if (times := read_times(self.run)) and self.record.last_step:
             seconds = sum(times["seconds"].values()) * steps / self.record.last_step
             text += f", or about {format_total({'all': seconds})} of one device"
         return f"{text}. If no change cures the run, a few more runs follow."
 
-    def make_jobs(self) -> Iterator[Job]:
-        """Prepare the pending repetitions that this command has not tried yet."""
-        for change in self.pending():
-            if change.name not in self.tried:
-                self.tried.add(change.name)
-                job = self._job_of(change)
-                if not job.config.exists():
-                    self._prepare(job, change)
-                yield job
+    def make_job(self, change: Change) -> Job:
+        """Return the job of a repetition, and write its files unless an earlier command has."""
+        job = self._job_of(change)
+        if not job.config.exists():
+            self._prepare(job, change)
+        return job
 
     def _job_of(self, change: Change) -> Job:
         (job,) = jobs_of(self.as_study(), self.stretch.folder)
@@ -148,16 +145,12 @@ class FailedRun:
 
 def choose_runs(runs: Sequence[Path]) -> list[Diagnosis]:
     """Return the runs that have failed. Of a study's variant, return only one."""
-    failed: dict[object, list[Diagnosis]] = {}
+    failed: dict[Path, list[Diagnosis]] = {}
     for run in runs:
         with suppress(DamagedFile):  # The diagnosis that follows the experiments reports the file.
             if (diagnosis := diagnose(run)).experiments:
-                variant = (
-                    (study, absolute_path(run).name.rpartition("-seed")[0])
-                    if (study := study_of(run))
-                    else run
-                )
-                failed.setdefault(variant, []).append(diagnosis)
+                variant = absolute_path(run).name.rpartition("-seed")[0]
+                failed.setdefault(study / variant if (study := study_of(run)) else run, []).append(diagnosis)
 
     def effort(diagnosis: Diagnosis) -> tuple[bool, bool, int]:
         assert diagnosis.experiments is not None
@@ -176,59 +169,55 @@ def run_experiments(folders: Sequence[Path], settings: Mapping[str, Any], jobs: 
         ray: The address of a Ray cluster that shares the runs' folders.
     """
     require_valid_options(jobs, ray, ())
-    diagnoses = choose_runs(folders)
-    if not diagnoses:
+    failed = [FailedRun(diagnosis, settings) for diagnosis in choose_runs(folders)]
+    if not failed:
         inform("there is nothing to repeat, because the flow of no run has failed")
-    runs = [
-        FailedRun(diagnosis, settings)
-        for diagnosis in diagnoses
-        if diagnosis.experiments and diagnosis.experiments.pending
-    ]
-    if not runs:
-        return True
-    for run in runs:
-        inform(run.describe_cost())
+    runs = [run for run in failed if run.pending()]
     for run in runs:
         if not os.access(run.run, os.W_OK):
             raise ValueError(f"{run.run} is read-only, so it cannot hold its experiments: examine a copy")
         require_parts(run.config, recorded_plugins(run.run))
         require_hardware(run.as_study(), ray, ())
-    cache_bytecode()
-    study = runs[0].as_study(sum(len(run.pending()) for run in runs))
-    with ExitStack() as held:
-        for run in runs:
-            held.enter_context(lock_study(run.stretch.folder, ()))
-        train_repetitions(runs, held.enter_context(engine(study, jobs=jobs, ray=ray, launcher=())()))
+    for run in runs:
+        inform(run.describe_cost())
+    for run in runs:
+        cache_bytecode()
+        open_engine = engine(run.as_study(len(run.pending())), jobs=jobs, ray=ray, launcher=())
+        # Leaving the engine stops the repetitions that a result has made needless.
+        with lock_study(run.stretch.folder, ()), open_engine() as submit:
+            train_repetitions(run, submit)
     return not any(run.pending() for run in runs)
 
 
-def train_repetitions(runs: Sequence[FailedRun], submit: Submit) -> None:
-    """Train the pending repetitions, and then those that their results call for."""
-    while owners := {job: run for run in runs for job in run.make_jobs()}:
-        _watch(owners, submit)
+def train_repetitions(run: FailedRun, submit: Submit) -> None:
+    """Train the pending repetitions of a run, and then those that their results call for."""
+    tried: list[Change] = []
+    while changes := [change for change in run.pending() if change not in tried]:
+        tried += changes
+        _watch(run, [run.make_job(change) for change in changes], submit)
 
 
-def _watch(owners: Mapping[Job, FailedRun], submit: Submit) -> None:
+def _watch(run: FailedRun, jobs: Sequence[Job], submit: Submit) -> None:
     """Show the progress of jobs until none is needed any more, and report those that could not be trained."""
+    start = run.stretch.start
+    ended: set[Job] = set()
 
     def count_steps() -> int:
-        steps = ((job.steps if job in ended else last_step(job), run) for job, run in owners.items())
-        return sum(max(0, step - run.stretch.start) for step, run in steps)
+        return sum(max(0, (job.steps if job in ended else last_step(job)) - start) for job in jobs)
 
-    ended: set[Job] = set()
-    needed = set(owners)
-    queue = JobQueue(list(owners), submit)
-    total = sum(job.steps - run.stretch.start for job, run in owners.items())
-    with ProgressBar(total=total, initial=count_steps(), unit="step", desc="experiments") as bar:
-        while needed:
-            errors = queue.advance(WATCH_S)
-            ended.update(errors)
-            if errors:
-                pending = {run: {change.name for change in run.pending()} for run in set(owners.values())}
-                needed = {job for job in needed if job.variant in pending[owners[job]]}
-            # A loss that is not finite also ends a job with an error, but it is a result.
+    needed = set(jobs)
+    queue = JobQueue(jobs, submit)
+    total = len(jobs) * (run.stretch.end - start)
+    with ProgressBar(total=total, initial=count_steps(), unit="step", desc=run.run.name) as bar:
+        while needed - ended:
+            if errors := queue.advance(WATCH_S):
+                ended.update(errors)
+                # A loss that is not finite also ends a job with an error, but it is a result.
+                pending = {change.name for change in run.pending()}
+                needed = {job for job in needed if job.variant in pending}
             for job in needed & errors.keys():
                 warn(f"{job.run} could not be trained: {errors[job]}")
-            needed -= ended
-            bar.set_postfix_str(f"{len(ended)} of {len(owners)} runs done", refresh=False)
+                if job.variant == UNCHANGED.name:  # No other result can be judged without it.
+                    return
+            bar.set_postfix_str(f"{len(ended)} of {len(jobs)} runs done", refresh=False)
             bar.update(count_steps() - bar.n)

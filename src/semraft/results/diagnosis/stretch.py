@@ -8,8 +8,9 @@ from semraft.results.diagnosis.record import Record, evidence_of
 from semraft.results.diagnosis.rollback import read_rollbacks, sound_checkpoints
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import BEST
-from semraft.runs.course import CLEAR_RISE, LARGE_RISE, LASTING_RISE, NOISE, Curve
-from semraft.runs.outcome import TRAINING, Outcome
+from semraft.runs.course import CLEAR_RISE, LARGE_RISE, LASTING_RISE, NEAR_ZERO_FLOW, NOISE, Curve
+from semraft.runs.evidence import MIN_MOTION_PX
+from semraft.runs.outcome import TRAINING, Evidence, Outcome
 from semraft.runs.scores import best_score, read_scores
 
 EXPERIMENTS = "experiments"
@@ -38,33 +39,32 @@ class Stretch(NamedTuple):
 
 def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     """Return the stretch in which the flow of a run has failed, or None if it has not."""
-    outcome = verdict.outcome
     evidence = evidence_of(record)
     if record.config.model.has_frozen_flow or not _has_failed(verdict, evidence.is_trial):
         return None
-    split = _choose_curve(outcome)
+    halt_step = _find_halt_step(record, verdict)
+    split, onset = _choose_curve(verdict.outcome, evidence, has_halted=halt_step is not None)
+    first_step = onset or halt_step
+    if first_step is None:
+        return None
     curve = evidence.curves.get(split, Curve((), ()))
     errors = dict(zip(curve.steps, curve.errors, strict=True))
-    course = outcome.courses.get(split)
-    onset = course and (course.onset or course.lost_step)
-    onset = onset or outcome.first_step or 1
-
-    earlier = {step: error for step, error in errors.items() if step < onset}
-    best = min(earlier.values(), default=math.inf)
+    earlier = {step: error for step, error in errors.items() if step < first_step}
     sound_step = max(earlier, default=0)
-    if best >= curve.zero_flow and not record.config.model.weights:
+    best = min(earlier.values(), default=math.inf) if onset else earlier.get(sound_step, math.inf)
+    has_only_lost = onset and verdict.outcome.courses[split].onset is None
+    if best >= curve.zero_flow and (has_only_lost or not record.config.model.weights):
         best = math.inf
         sound_step = 0
     checkpoints = _find_checkpoints(run, sound_step)
     start = max(checkpoints, default=0)
 
     # The stretch ends at the second validation that shows the failure clearly.
-    clear = min((1 + LARGE_RISE) * best, curve.errors[-1]) if errors and best < math.inf else 0
-    shown = [step for step, error in errors.items() if step >= onset and error >= clear]
+    clear = min((1 + LARGE_RISE) * best, curve.errors[-1]) if best < math.inf else 0
+    shown = [step for step, error in errors.items() if onset and step >= onset and error >= clear]
     least_end = max(start + MIN_STEPS, 0 if best < math.inf else record.fair_step)
-    end = min((step for step in shown[1:] if step >= least_end), default=0)
-    if not end:
-        end = _find_last_end(record, verdict, max(errors, default=0))
+    last_end = _find_next_validation(record) if halt_step else curve.steps[-1]
+    end = min((step for step in shown[1:] if step >= least_end), default=last_end)
     failed = errors.get(end, math.inf)
     return Stretch(_folder_of(run, start), start, end, checkpoints.get(start), split, best, failed)
 
@@ -78,32 +78,47 @@ def _has_failed(verdict: Verdict, is_trial: bool) -> bool:
     validation = next((course for name, course in outcome.courses.items() if name != TRAINING), None)
     if not (training and validation and validation.rise):
         return False
-    has_only_lost = validation.last > (1 + CLEAR_RISE) * validation.start
-    return bool(training.rise) or (has_only_lost and training.last > (1 - NOISE) * training.start)
+    if outcome.grave_splits and training.last > (1 + NOISE) * training.best:
+        return True
+    return (
+        validation.last > (1 + CLEAR_RISE) * validation.start and training.last > (1 - NOISE) * training.start
+    )
 
 
-def _choose_curve(outcome: Outcome) -> str:
-    """Return the first validation set that shows the failure best, or without any the training pairs."""
-    courses = {
-        name: course for name, course in outcome.courses.items() if name != TRAINING
-    } or outcome.courses
+def _find_halt_step(record: Record, verdict: Verdict) -> int | None:
+    """Return the first step of the fault that has ended the training, if one has."""
+    if not_finite := verdict.symptoms_named("non-finite"):
+        return not_finite[0].first_step
+    return (verdict.first_step or record.last_step) if verdict.outcome.kind == "stopped" else None
+
+
+def _choose_curve(outcome: Outcome, evidence: Evidence, has_halted: bool) -> tuple[str, int | None]:
+    """Return the first validation set that shows the failure best, and the step from which it does."""
+    courses = outcome.courses
+    has_learned = any(courses[name].lost_step is None for name in evidence.validations or courses)
+
+    def find_onset(name: str) -> int | None:
+        course = courses[name]
+        if course.onset is not None and (name in outcome.worsened or not has_halted):
+            return course.onset
+        # A set that hardly moves, or the only one that a run has never learned, shows no failure.
+        zero_flow = evidence.curves[name].zero_flow
+        has_failed = course.best < NEAR_ZERO_FLOW * zero_flow or not has_learned
+        return course.lost_step if has_failed and zero_flow >= MIN_MOTION_PX else None
 
     def clarity(name: str) -> tuple[bool, ...]:
         course = courses[name]
-        has_risen = course.onset is not None
-        return has_risen and course.last > (1 + LASTING_RISE) * course.best, has_risen, bool(course.lost_step)
+        has_risen = course.last > (1 + LASTING_RISE) * course.best
+        return find_onset(name) is not None, name != TRAINING, has_risen and find_onset(name) is not None
 
-    return max(courses, key=clarity, default="")
+    split = max(courses, key=clarity, default="")
+    return split, find_onset(split) if split else None
 
 
-def _find_last_end(record: Record, verdict: Verdict, validated_step: int) -> int:
-    """Return the last validated step, or the step that a halted run would have validated next."""
-    config = record.config
-    has_halted = verdict.outcome.kind == "stopped" or verdict.symptoms_named("non-finite")
-    if validated_step and not has_halted:
-        return validated_step
-    upcoming = (record.last_step // config.validate_every + 1) * config.validate_every
-    return min(upcoming, config.optim.steps)
+def _find_next_validation(record: Record) -> int:
+    """Return the step that a halted run would have validated next."""
+    every = record.config.validate_every
+    return min((record.last_step // every + 1) * every, record.config.optim.steps)
 
 
 def _folder_of(run: Path, start: int) -> Path:

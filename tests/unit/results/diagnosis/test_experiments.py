@@ -97,6 +97,32 @@ def test_a_loss_that_was_not_finite_is_repeated_up_to_the_next_validation(tmp_pa
     assert (cures_of(experiments), experiments.results[-1].to_json()["epe"]) == ([TERM], math.inf)
 
 
+def add_set(run, errors, zero_flow):
+    lines = [
+        {"step": EVERY * number, "split": "other", "epe": epe, "zero_flow_epe": zero_flow}
+        for number, epe in enumerate(errors)
+    ]
+    metrics = run / "metrics.jsonl"
+    metrics.write_text("".join(f"{json.dumps(line)}\n" for line in lines) + metrics.read_text("utf-8"))
+
+
+@pytest.mark.parametrize(
+    ("errors", "zero_flow"),
+    [
+        pytest.param([0.3] * 11, 0.1, id="static"),
+        pytest.param([5.0] * 11, 4.0, id="never learned"),
+        pytest.param([2.0 + 0.1 * number for number in range(11)], 9.0, id="drifting"),
+    ],
+)
+def test_a_set_that_does_not_suit_the_run_is_no_failure_and_does_not_date_one(tmp_path, errors, zero_flow):
+    sound = write(tmp_path / "sound", SOUND)
+    halted = write(tmp_path / "halted", SOUND, pulses=[{"step": 52_345, "flow_loss": None}])
+    for run in (sound, halted):
+        add_set(run, errors, zero_flow)
+    assert diagnose(sound).experiments is None
+    assert diagnose(halted).experiments.stretch[1:3] == (50_000, 55_000)
+
+
 def test_a_run_that_never_learned_is_repeated_from_its_start_and_must_beat_zero_flow(tmp_path):
     scratch = changed(TUNED, model={"weights": ""})
     run = write(tmp_path / "run", (9.0, 14.0, 20.0, 20.0), scratch, first_step=EVERY)
@@ -109,6 +135,8 @@ def test_a_run_that_never_learned_is_repeated_from_its_start_and_must_beat_zero_
     [
         pytest.param(SOUND, SOUND, False, id="sound"),
         pytest.param((2.0, 2.5, 3.0, 3.5), (2.0, 1.0, 0.5, 0.3), False, id="overfitting"),
+        pytest.param((2.0, 1.5, 1.4, 1.6), (2.0, 1.5, 1.4, 1.6), False, id="wavering"),
+        pytest.param((2.0, 1.5, 1.4, 1.9), (2.0, 1.5, 1.4, 1.55), True, id="late and mild in training"),
         pytest.param((2.0, 2.0, 2.24, 2.26), (2.0, 2.0, 2.0, 2.05), True, id="mildly worse than the start"),
     ],
 )
@@ -134,7 +162,7 @@ def test_changes_that_do_not_apply_are_skipped(tmp_path):
     ("errors", "cures", "cause", "said"),
     [
         pytest.param({TERM: 1.9, RATE: 2.05}, [TERM], "semantic-v1", "the cause is", id="a rate that hides"),
-        pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "the cause is", id="a hiding rate is best"),
+        pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "the cause is", id="hiding is best"),
         pytest.param({RATE: 1.7}, [RATE], "rate", "the cause is", id="a rate that learns"),
         pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "the cause is", id="in steps"),
         pytest.param({RATE: 2.0, LOWER: 2.01}, [RATE, LOWER], "", "hides any fault", id="only a rate holds"),
