@@ -12,7 +12,7 @@ from semraft.config.term import parse_term
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare, finished_runs, summarize_study
 from semraft.results.diagnosis.diagnose import diagnose
-from semraft.results.report.short_summary import short_summary
+from semraft.results.report.text_forms import short_summary
 from semraft.system.notices import warn
 from tests.e2e.small_study import STUDY, enter, run_study, write_inputs
 from tests.manual import TOY

@@ -69,19 +69,19 @@ def read_csv(text: str) -> Form:
     return form
 
 
-def _read_grids(text: str, grids: Iterable[tuple[str, list[list[str]]]], bold: str | None) -> Form:
+def _read_grids(text: str, grids: Iterable[tuple[str, list[list[str]]]], bold: str) -> Form:
     """Read tables with the columns of Markdown. A row with a further cell is marked."""
     form = Form(plain(text))
     for title, rows in grids:
         split = re.match(r"[\w-]+", title)[0]
-        for name, *cells in rows:
+        for name, *cells in rows if split not in ("Scores", "The") else ():
             if "differences" in title:
                 form.differences[split, name, cells[0]] = Difference(
                     in_px(cells[2]), cells[5], any(cells[6:])
                 )
             else:
                 epe = in_px(re.search(r"[\d.]+|-", cells[2])[0])
-                form.means[split, name] = Mean(epe, any(cells[3:]), bold and bold in cells[2])
+                form.means[split, name] = Mean(epe, any(cells[3:]), bold in cells[2])
     return form
 
 
@@ -99,26 +99,15 @@ def read_latex(text: str) -> Form:
         text = text.replace(code, symbol)
     grids = [
         (title, [[cell.strip(" \\") for cell in line.split("&")] for line in table.splitlines()])
-        for title, table in re.findall(r"(?s)\\noindent\n([^\n]*)\n.*?\\hline.*?\\hline\n(.*?)\\hline", text)
+        for title, table in re.findall(r"(?s)\\caption\{([^\n]*)\n.*?\\hline.*?\\hline\n(.*?)\\hline", text)
     ]
     return _read_grids(text, grids, "textbf")
 
 
-def read_evaluation(text: str) -> Form:
-    tables = re.findall(r"(?m)^(.*)\nvariant .*\n((?:\w.*\n)+)", text)
-    grids = [(title, [re.split(r"  +", line) for line in table.splitlines()]) for title, table in tables]
-    return _read_grids(text, grids, None)
-
-
 def read_terminal(text: str) -> Form:
-    form = Form(plain(text))
-    for split, table in re.findall(r"(?m)^([\w-]+), \d+ pairs.*\n +seed.*\n((?:\w.*\n)+)", text):
-        for name, _, _, epe, *mark in (re.split(r"  +", line) for line in table.splitlines()):
-            form.means[split, name] = Mean(in_px(epe.rstrip("*")), bool(mark), "*" in epe)
-    for split, table in re.findall(r"(?m)^([\w-]+) +against .*\n((?:.+\n)+)", text):
-        for name, other, size, rest, verdict in re.findall(r"(\S+) +(\S+) +(\S+ %)(.*)\n  (.*)", table):
-            form.differences[split, name, other] = Difference(size, verdict, "\N{DAGGER}" in rest)
-    return form
+    tables = re.findall(r"(?m)^(?<=\n\n)(.*)\nvariant .*\n((?:\w.*\n)+)", f"\n\n{text}")
+    grids = [(title, [re.split(r"  +", line) for line in table.splitlines()]) for title, table in tables]
+    return _read_grids(text, grids, "*")
 
 
 def read_short_summary(text: str) -> Form:

@@ -18,8 +18,7 @@ from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.study_selection import select_runs
 from semraft.results.analysis.summary import summarize_study
 from semraft.results.report.report import write_page
-from semraft.results.report.short_summary import short_summary
-from semraft.results.report.terminal import final_table
+from semraft.results.report.text_forms import full_text, short_summary
 from semraft.runs.study_layout import START
 from semraft.studies.experiments.catalog import STUDIES
 from tests.manual import GUIDE, commands_in_table
@@ -213,10 +212,10 @@ def check_outcome(drawn, folder, rng):
     write_page(runs, numbers, folder / "report.html", scored_starts(folder), select_runs(folder).unfinished)
     page = (folder / "report.html").read_text("utf-8")
     summary = json.loads((folder / "summary.json").read_text("utf-8"))
-    short = short_summary(runs, numbers)
+    short = short_summary(numbers)
     print(drawn.accidents, short, sep="\n")
     answer = summary["verdict"]["headline"]
-    for shown in (short, final_table(runs, numbers), re.search(r'<p class="answer.*', page)[0]):
+    for shown in (short, full_text(numbers), re.search(r'<p class="answer.*', page)[0]):
         assert answer in plain(shown)
     check_changes(check_breaks(answer, drawn, summary), drawn, summary)
     check_labels(answer, drawn, summary)

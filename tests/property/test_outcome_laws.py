@@ -25,9 +25,7 @@ from semraft.results.analysis.summary import (
 )
 from semraft.results.report import report
 from semraft.results.report.page import render_html
-from semraft.results.report.short_summary import short_summary
-from semraft.results.report.table_files import TABLE_FORMATS
-from semraft.results.report.terminal import final_table
+from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
 from semraft.runs.find import find_compared_runs
 from semraft.runs.outcome import AMBIGUITY
 from semraft.studies import scoring
@@ -81,7 +79,7 @@ def lacks_runs(study: DrawnStudy, *variants: str) -> bool:
 def check_form(study: DrawnStudy, form: Form, numbers) -> None:
     """Check one form against the drawn runs, and against the records that it displays."""
     check_named_runs(study, form.text)
-    for sentence in (*answer_lines(numbers), *warning_texts((), numbers)):
+    for sentence in (*answer_lines(numbers), *warning_texts(numbers)):
         assert plain(sentence) in form.text
     in_percent = any(shown.size.endswith("%") for shown in form.differences.values())
     records = read_forms.read_json(numbers, "", in_percent)
@@ -106,7 +104,7 @@ def check_comparisons(study: DrawnStudy, numbers) -> None:
     """Check that whole variants are compared with their references, the base and their controls."""
     compared = read_forms.read_json(numbers, "").differences
     if not all(split["comparable"] for split in numbers["splits"].values()):
-        assert any("not comparable" in text for text in warning_texts((), numbers))
+        assert any("not comparable" in text for text in warning_texts(numbers))
         assert not any(mean["best_in"] for mean in numbers["means"])
         return
     whole = {name for name in study.levels if all(run.is_whole for run in study.runs_of(name))}
@@ -147,8 +145,8 @@ def check_kinds(study: DrawnStudy, numbers) -> None:
 def check_report(study: DrawnStudy, runs, numbers) -> None:
     forms = [
         read_forms.read_json(numbers, numbers["verdict"]["headline"]),
-        read_forms.read_terminal(final_table(runs, numbers)),
-        read_forms.read_short_summary(short_summary(runs, numbers)),
+        read_forms.read_terminal(full_text(numbers)),
+        read_forms.read_short_summary(short_summary(numbers)),
         read_forms.read_csv(TABLE_FORMATS[".csv"](numbers)),
         read_forms.read_markdown(TABLE_FORMATS[".md"](numbers)),
         read_forms.read_latex(TABLE_FORMATS[".tex"](numbers)),
@@ -175,7 +173,7 @@ def check_evaluation(study: DrawnStudy, folder, summary) -> None:
     compared = scoring.ComparedRuns({}, chosen, *compare_on("other", chosen, scores))
     stored = json.loads(json.dumps(compared.to_json(), allow_nan=False))
     form = read_forms.read_json(stored, stored["answer"])
-    for shown in (form, read_forms.read_evaluation(compared.table())):
+    for shown in (form, read_forms.read_terminal(compared.table())):
         check_form(study, shown, compared.numbers)
     check_credit(study, compared.numbers)
     assert stored["broken"] == summary["broken"]

@@ -53,11 +53,12 @@ def report(
     step: int | None = None,
     overwrite: Overwrite = False,
 ) -> None:
-    """Compare runs and write a self-contained HTML report, or a table of their scores.
+    """Compare runs and write a self-contained HTML report, tables of their scores, or a figure.
 
     Args:
         runs: Run directories, folders of runs, or one study. The first run's variant is the base.
-        out: The file to write: a page (.html), or a table (.csv, .md or .tex). Default: report.html.
+        out: The file to write: a page (.html), tables (.csv, .md or .tex), or a figure of the curves (.pdf,
+            .svg or .png). Default: report.html.
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
             still shown.
         metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.

@@ -39,7 +39,7 @@ def read_evidence(run: Path) -> Evidence:
     return collect_evidence(read_settings(run / CONFIG), logged, read_fixed_pairs(run), halt)
 
 
-def read_fixed_pairs(run: Path) -> Rows:
+def read_fixed_pairs(run: Path) -> dict[int, dict[str, float]]:
     """Read the scores on a run's fixed training pairs. A run without that file has none."""
     return _group_by_step(read_lines(run / FIXED_PAIRS, StepLine).records)
 
@@ -69,15 +69,14 @@ def collect_evidence(
     logged: Mapping[str, Rows],
     fixed_pairs: Rows,
     halt: Halt | None,
-    until_step: float = math.inf,
 ) -> Evidence:
-    """Return the evidence up to a step, given a run's configuration with dotted keys."""
+    """Return the evidence, given a run's configuration with dotted keys."""
     if "flow" in config.get("model.freeze", ()):
         return Evidence(halt=halt)
     scored = {split: rows for split, rows in logged.items() if split != "train"}
-    curves = {split: curve for split, rows in scored.items() if (curve := _curve_of(rows, until_step))}
+    curves = {split: curve for split, rows in scored.items() if (curve := _curve_of(rows))}
     validations = {split: curve for split, curve in curves.items() if not split.endswith(TRAIN_SUFFIX)}
-    training = _curve_of(_on_same_pairs(fixed_pairs), until_step)
+    training = _curve_of(_on_same_pairs(fixed_pairs))
     validated = [step for curve in curves.values() for step in curve.steps if step]
     # A run that began with an earlier release lacks the scores of its first validations.
     if training is None or training.steps[0] > min(validated, default=math.inf):
@@ -131,14 +130,14 @@ def _on_same_pairs(rows: Rows) -> Rows:
     }
 
 
-def _curve_of(rows: Rows, until_step: float) -> Curve | None:
+def _curve_of(rows: Rows) -> Curve | None:
     metric = PHOTOMETRIC if any(PHOTOMETRIC in row for row in rows.values()) else EPE
     errors = {}
     zero_flow = math.nan
     for step, row in rows.items():
         # An error is also undefined if a set has no pixels to score.
         has_pixels = row.get("valid", 1) > 0 or row.get("non_finite", 0) > 0
-        if step <= until_step and metric in row and (math.isfinite(row[metric]) or has_pixels):
+        if metric in row and (math.isfinite(row[metric]) or has_pixels):
             errors[step] = row[metric] if math.isfinite(row[metric]) else math.inf
             zero_flow = row.get(zero_flow_name(metric), math.nan)
     return Curve(list(errors), list(errors.values()), zero_flow) if errors else None

@@ -67,7 +67,7 @@ class ComparedRuns(NamedTuple):
         means = score_grids(table._replace(rows=[*table.rows, *others]))
         blocks = [grid.to_text() for grid in (*means, *difference_grids(self.numbers, table.split))]
         lines = remarks_on_runs(self.evaluations, names)
-        lines += [f"! {text}" for text in warning_texts(self.runs, self.numbers)]
+        lines += [f"! {text}" for text in warning_texts(self.numbers)]
         lines.append(wrap_each(answer_lines(self.numbers), "Answer: "))
         return "\n\n".join([*blocks, "\n".join(lines)])
 

@@ -14,6 +14,7 @@ EXTRAS = {
     "ray": ["ray>=2.40"],
     "spring": ["h5py>=3.11"],
     "export": ["onnx>=1.18", "onnxruntime>=1.22", "onnxscript>=0.5"],
+    "figures": ["matplotlib>=3.8"],
     "labels": ["transformers>=5.18"],
 }
 """The requirements of each extra, as in pyproject.toml, which is not installed with the package."""

@@ -44,20 +44,17 @@ class Caveat(NamedTuple):
 
 def store_caveats(runs: Sequence[Run], numbers: Summary, *further: Caveat) -> None:
     """Write the caveats into a summary whose other entries are complete."""
-    numbers.pop("warnings", None)
     described = _by_severity([*caveats(runs, numbers), *further])
     numbers["warnings"] = [{"level": level, "text": text} for level, text in described]
 
 
-def warning_texts(runs: Sequence[Run], numbers: Summary) -> list[str]:
+def warning_texts(numbers: Summary) -> list[str]:
     """Return the caveats that every form shows. Only the page and summary.json also have the notes."""
-    return [caveat.text for caveat in caveats(runs, numbers) if caveat.level != "note"]
+    return [caveat["text"] for caveat in numbers["warnings"] if caveat["level"] != "note"]
 
 
 def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
-    if numbers and "warnings" in numbers:
-        return [Caveat(**entry) for entry in numbers["warnings"]]
     all_caveats = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
     all_caveats += [Caveat("stop", text) for text in describe_versions(runs).values()]
     all_caveats += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)

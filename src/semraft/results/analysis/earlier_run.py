@@ -42,7 +42,10 @@ def without_later_records(run: Run, step: int) -> Run:
     }
     skipped = [entry for entry in run.skipped if entry.get("step", 0) <= step]
     verdict = run.verdict and _verdict_at(run, step)
-    return replace(run, logged=logged, skipped=skipped, verdict=verdict, _end_step=step)
+    fixed_pairs = {at: row for at, row in run.fixed_pairs.items() if at <= step}
+    return replace(
+        run, logged=logged, fixed_pairs=fixed_pairs, skipped=skipped, verdict=verdict, _end_step=step
+    )
 
 
 def _without_later_plugins(run: Run, step: int) -> Run:

@@ -11,7 +11,7 @@ from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.runs.directory import PULSE
-from semraft.runs.evidence import collect_evidence, find_halt, read_fixed_pairs
+from semraft.runs.evidence import collect_evidence, find_halt
 from semraft.runs.outcome import BROKEN, DOUBTFUL, Outcome, explain, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.storage.records import DamagedFile
@@ -23,9 +23,8 @@ FLAWS = {(False, False): "missing", (False, True): "unfinished", (True, False): 
 
 def judge_run(run: Run) -> Outcome:
     """Return the outcome of a run, as far as it is loaded."""
-    step = run._end_step or math.inf
     halt = find_halt(run.verdict, run.logged.get("train", {}))
-    return find_outcome(collect_evidence(run.config, run.logged, read_fixed_pairs(run.path), halt, step))
+    return find_outcome(collect_evidence(run.config, run.logged, run.fixed_pairs, halt))
 
 
 def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:

@@ -7,7 +7,7 @@ paired_effects.py.
 import math
 import zipfile
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,7 @@ from semraft.metrics import OBJECTS, metric_name, split_metric_name
 from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
-from semraft.runs.evidence import ZERO_FLOW_TOLERANCE, group_by_split
+from semraft.runs.evidence import ZERO_FLOW_TOLERANCE, group_by_split, read_fixed_pairs
 from semraft.runs.pair_scores import read_pair_scores
 from semraft.runs.schema import (
     PAIR_LAYOUT,
@@ -74,6 +74,8 @@ class Run:
     """The outcomes of this run and of the other planned runs of its variant. A comparison sets them."""
     _end_step: int | None = None
     """The step after which the run's records have been left out, if any."""
+    fixed_pairs: dict[int, dict[str, float]] = field(default_factory=dict)
+    """The scores on the fixed training pairs, by step."""
 
     @property
     def name(self) -> str:
@@ -183,6 +185,7 @@ def load_without_pairs(path: Path) -> Run:
         config=dict(config),
         environment=dict(read_json(path / ENVIRONMENT, Environment)),
         logged=logged,
+        fixed_pairs=read_fixed_pairs(path),
         per_sample={},
         scenes={},
         verdict=dict(read_json(path / VERDICT, VerdictFile)) if (path / VERDICT).is_file() else {},

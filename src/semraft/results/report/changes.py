@@ -14,6 +14,7 @@ from semraft.results.analysis.records import (
     Summary,
 )
 from semraft.results.analysis.variants import quoted
+from semraft.system.notices import option
 
 
 class ChangeTable(NamedTuple):
@@ -63,7 +64,7 @@ def describe_controls(numbers: Summary) -> list[str]:
     described = [test for test in numbers["controls"] if "control_does" in test]
     sentences = [f"The control {quoted(test['against'])} {test['control_does']}." for test in described]
     untested = [
-        f"To train the control {quoted(control)}, repeat `semraft study run` with `--only {control}`."
+        f"To train the control {quoted(control)}, run the study again with {option('only', control)}."
         for result in numbers["verdict"]["results"]
         if (control := result["untested_control"]) and result["better_in"]
     ]

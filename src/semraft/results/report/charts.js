@@ -2,6 +2,7 @@
 
 const HEIGHT = 190;
 const SMOOTH_OVER = 0.08; // Half the width of the moving average, as a fraction of a curve's points.
+const MIN_DRAG_PX = 8;
 const FADED = 0.08;
 const DASHES = [[], [6, 4], [2, 4]]; // There are seven colors, so further variants are dashed and then dotted.
 const WHOLE_STEPS = [1, 2, 5].flatMap((factor) => [...Array(9).keys()].map((n) => factor * 10 ** n)).sort((a, b) => a - b);
@@ -112,6 +113,24 @@ class Chart {
     addEventListener("scroll", () => this.tip.hidden || this.readOut(this.plot));
     figure.addEventListener("blur", () => this.point(null));
     figure.addEventListener("keydown", (event) => this.key(event));
+    this.followTouch();
+  }
+
+  // uPlot listens only to the mouse. A vertical swipe scrolls the page, which cancels the pointer.
+  followTouch() {
+    const { plot } = this;
+    let start = null;
+    const xOf = (event) => Math.min(Math.max(event.clientX - plot.over.getBoundingClientRect().left, 0), plot.over.clientWidth);
+    const select = (left, right) => plot.setSelect({ left, width: right - left, top: 0, height: plot.over.clientHeight }, false);
+    const listen = (type, act) =>
+      plot.over.addEventListener(type, (event) => event.pointerType === "touch" && act(...[start, xOf(event)].sort((a, b) => a - b), event));
+    listen("pointerdown", (left, right, event) => (start = xOf(event)));
+    listen("pointermove", select);
+    listen("pointercancel", () => select(0, 0));
+    listen("pointerup", (left, right) => {
+      select(0, 0);
+      if (right - left >= MIN_DRAG_PX) plot.setScale("x", { min: plot.posToVal(left, "x"), max: plot.posToVal(right, "x") });
+    });
   }
 
   height() {
@@ -156,7 +175,7 @@ class Chart {
         { ...axis, size: 24, gap: 4, space: 60, grid: { show: false }, incrs: WHOLE_STEPS, values: labels, ...timed },
         { ...axis, size: 46, gap: 6, space: 28, grid, values: labels, ...logarithmic },
       ],
-      cursor: { y: false, points: { show: false }, drag: { x: true, y: false, dist: 8 } },
+      cursor: { y: false, points: { show: false }, drag: { x: true, y: false, dist: MIN_DRAG_PX } },
       hooks: {
         setCursor: [(plot) => this.readOut(plot)],
         setScale: [refreshTools],
@@ -256,11 +275,12 @@ class Chart {
     const at = this.plot.cursor.idx ?? null;
     const moves = { ArrowRight: at === null ? first : at + 1, ArrowLeft: at === null ? last : at - 1 };
     if (event.key in moves) this.point(Math.min(last, Math.max(first, moves[event.key])));
-    else if (event.key === "+") {
+    else if (["+", "-", "Escape"].includes(event.key)) {
       const [center, quarter] = [at === null ? (min + max) / 2 : steps[at], (max - min) / 4];
-      this.plot.setScale("x", { min: Math.max(min, center - quarter), max: Math.min(max, center + quarter) });
-    } else if (event.key === "-" || event.key === "Escape") this.reset();
-    else return;
+      const closer = { min: Math.max(min, center - quarter), max: Math.min(max, center + quarter) };
+      this.plot.batch(() => (event.key === "+" ? this.plot.setScale("x", closer) : this.reset()));
+      this.point(at); // The cursor would keep its pixel, and thus move to another step.
+    } else return;
     event.preventDefault();
   }
 }

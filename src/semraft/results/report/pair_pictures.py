@@ -1,6 +1,6 @@
 """Render saved validation pairs: the frames, the ground truth, and each variant's flow and error.
 
-The EPE that is shown for a pair is the value that its run logged.
+The scores that are shown for a pair are the values that its run logged.
 """
 
 import base64
@@ -22,7 +22,7 @@ from semraft.results.analysis.initial import NAME, initial_of
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, SavedPair, load_pair
-from semraft.results.analysis.variants import format_value, lower_is_better, variants
+from semraft.results.analysis.variants import lower_is_better, variants
 from semraft.results.report.figures import INITIAL_COLOR
 from semraft.results.report.hover_data import HoverData, make_hover_data
 
@@ -127,7 +127,7 @@ def pair_pictures(
     for pair in sorted(chosen, key=lambda pair: -gains.get(pair, -math.inf)):
         loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in chosen[pair]]
         alike = [entry for entry in loaded if entry[-1].shows_same(loaded[0][-1])]
-        drawn = _pair_pictures(pair[0], alike, numbers["against"], scores.get(pair))
+        drawn = _pair_pictures(pair[0], alike, numbers["against"], scores.get(pair), metric)
         drawn_labels = {run.label for run in drawn.runs} if drawn.has_truth else set()
         yield drawn._replace(
             ranking=" against ".join(reversed(labels)) if gains else "",
@@ -264,7 +264,7 @@ def change_colors(fraction: Float32[np.ndarray, "H W"]) -> UInt8[np.ndarray, "H 
 
 
 def _pair_pictures(
-    split: str, saved: Sequence[Shown], against: dict[str, str], scores: dict[str, Any] | None
+    split: str, saved: Sequence[Shown], against: dict[str, str], scores: dict[str, Any] | None, metric: str
 ) -> PairPictures:
     first, _, _, shown = saved[0]
     flow_px, error_px = flow_scale_px(shown), error_scale_px([pair for *_, pair in saved])
@@ -292,8 +292,8 @@ def _pair_pictures(
                 encode_photo("Flow", flow_picture(pair.flow, np.ones_like(pair.valid), flow_px), apart)
             )
         if has_truth:
-            epe = format_value("epe", run.per_sample.get((split, pair.id), {}).get("epe", math.nan))
-            pictures.append(encode_photo("Error", error_picture(pair, error_px), f"EPE {epe} px"))
+            detail = _describe_scores(run.per_sample.get((split, pair.id), {}), metric)
+            pictures.append(encode_photo("Error", error_picture(pair, error_px), detail))
         if base:
             pictures.append(encode_photo(AGAINST, error_picture(pair, change_px, base), "blue is better"))
         pictures += mask_pictures(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
@@ -316,6 +316,12 @@ def _pair_pictures(
         has_truth=has_truth,
         is_still=shown.is_still,
     )
+
+
+def _describe_scores(scores: Mapping[str, float], metric: str) -> str:
+    """Give a pair's score in the metric that ranks the pairs, followed by its overall EPE."""
+    labels = {metric: metric_label(metric), "epe": "EPE" if metric == "epe" else "overall EPE"}
+    return ", ".join(f"{labels[name]} {with_unit(name, scores.get(name, math.nan))}" for name in labels)
 
 
 def encode_photo(caption: str, image: UInt8[np.ndarray, "H W 3"], detail: str = "") -> Picture:

@@ -13,7 +13,6 @@ import numpy as np
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.ops.color import color_wheel_legend
 from semraft.results.analysis.answer import answer_lines
-from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.comparability import FINGERPRINTS
 from semraft.results.analysis.conclusion import (
     OUTCOMES,
@@ -51,11 +50,11 @@ from semraft.results.report.pair_pictures import (
     pair_pictures,
     shown_runs,
 )
-from semraft.results.report.short_summary import short_summary
+from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotlib, write_figure
+from semraft.results.report.score_grids import curve_grid
 from semraft.results.report.step_section import step_histories
-from semraft.results.report.table_files import TABLE_FORMATS
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
-from semraft.results.report.terminal import final_table
+from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
 from semraft.results.report.text_layout import unbroken
 from semraft.results.report.time_shares import time_rows
 from semraft.results.report.upsampling_chart import logit_chart
@@ -95,14 +94,15 @@ def write_report(
     details: bool = True,
     served_from: Path | None = None,
 ) -> str:
-    """Write the page or the table that compares runs, and return the text version of the report.
+    """Write the page, the tables or the figure that compares runs, and return the report as text.
 
     The report of a study covers its finished runs, and its page rewrites summary.json. Other runs are
     compared with the variant of the first run. In a folder, variants with `base` in their name come first.
 
     Args:
         paths: Run directories, folders of runs, or the directory of one study.
-        out: The file to write. The suffixes .csv, .md and .tex give tables, and .html gives the page.
+        out: The file to write. The suffixes .csv, .md and .tex give tables, .pdf, .svg and .png give the
+            figure, and .html gives the page.
         without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
         metric: The deciding metric of runs that are not a study. Default: `epe`, or the main score of the
             heads if the flow is frozen.
@@ -118,10 +118,15 @@ def write_report(
     """
     if not paths:
         raise ValueError("a report needs at least one run directory")
-    format_table = TABLE_FORMATS.get(out.suffix.lower())
-    if format_table is None and out.suffix.lower() not in PAGE_SUFFIXES:
-        suffixes = list_words(list(TABLE_FORMATS), "or")
-        raise ValueError(f"{option('out', out)}: a report ends in .html for the page, or in {suffixes}")
+    suffix = out.suffix.lower()
+    if suffix not in (*PAGE_SUFFIXES, *TABLE_FORMATS, *FIGURE_FORMATS):
+        of_tables, of_figures = (list_words([*formats], "or") for formats in (TABLE_FORMATS, FIGURE_FORMATS))
+        raise ValueError(
+            f"{option('out', out)}: a report ends in .html for the page, in {of_tables} for tables, or in "
+            f"{of_figures} for a figure"
+        )
+    if suffix in FIGURE_FORMATS:
+        require_matplotlib(out)
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
         if metric:
             raise ValueError(
@@ -129,7 +134,7 @@ def write_report(
                 f"by another metric, pass the folder {paths[0] / RUNS}"
             )
         selection = select_runs(paths[0], step)
-        runs, numbers = summarize_selection(paths[0], selection, store=format_table is None and step is None)
+        runs, numbers = summarize_selection(paths[0], selection, suffix in PAGE_SUFFIXES and step is None)
         scored, unfinished = selection.scored, selection.unfinished
     else:
         unfinished = []
@@ -143,14 +148,16 @@ def write_report(
         base = next(iter(variants(runs)))
         numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)
-    if format_table:
+    out.parent.mkdir(parents=True, exist_ok=True)
+    if suffix in TABLE_FORMATS:
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
-        out.parent.mkdir(parents=True, exist_ok=True)
-        write_text(out, format_table(numbers))
+        write_text(out, TABLE_FORMATS[suffix](numbers))
+    elif suffix in FIGURE_FORMATS:
+        write_figure(variants([*runs, *unfinished]), tables(numbers), scored, out)
     else:
         write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from)
-    return final_table(runs, numbers) if details else short_summary(runs, numbers)
+    return full_text(numbers) if details else short_summary(numbers)
 
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
@@ -230,7 +237,7 @@ def write_page(
         ],
         "map_remarks": {(e["split"], e["variant"]): e.get("remark") for e in numbers["comparisons"]},
         "extremes": list(_extreme_pairs(numbers)),
-        "caveats": caveats(runs, numbers),
+        "caveats": numbers["warnings"],
         "training": list(_training_charts(plotted, marks)),
         "validation": [
             (table.split, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
@@ -243,6 +250,7 @@ def write_page(
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
         "health": health,
+        "curves": curve_grid(numbers),
         "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],
         "answer": answer_lines(numbers),
         "highlight": choose_highlight(runs, numbers["against"]),

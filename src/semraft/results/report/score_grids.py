@@ -1,90 +1,87 @@
-"""Lay out the means and the differences of a summary as cells of text, for the terminal and for papers."""
+"""Arrange the means, the differences and the curves of a summary as grids of text."""
 
+import math
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
 
+from semraft.metrics import MIOU
 from semraft.results.analysis.answer import Entry
-from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change
+from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change, format_interval, list_words
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.changes import change_tables, count_seeds, tested_changes
+from semraft.results.report.changes import change_tables, count_seeds, stated_changes, tested_changes
+from semraft.results.report.grid import BEST, Grid
 from semraft.results.report.tables import Row, Table
-from semraft.results.report.text_layout import WIDTH, align, footnotes, with_marks
+from semraft.runs.scores import EPE, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
 """What follows the name of a metric in a heading."""
-GAP = 2
-"""The number of characters between two columns."""
+MEANS = "mean ± standard deviation over seeds"
 
 
-class Grid(NamedTuple):
-    """A table of plain text. Its first `key_columns` identify a row."""
+def paper_metrics(table: Table) -> list[str]:
+    """Return the metrics that the table and the figure for a paper show of a validation set."""
+    of_flow = (EPE, "fl") if EPE in table.metrics else (PHOTOMETRIC,)
+    return [metric for metric in (*of_flow, MIOU) if metric in table.metrics]
 
-    title: str
-    heading: list[str]
-    rows: list[list[str]]
-    key_columns: int
-    name_columns: int = 1
-    """The number of leading columns that hold names, and are aligned to the left."""
-    best: frozenset[tuple[int, int]] = frozenset()
-    """The row and the column of each best mean."""
-    remarks: Sequence[str] = ()
-    """For each row, the runs behind it that broke or are missing."""
 
-    def marked(self) -> "Grid":
-        """Append a column that marks the rows with a remark."""
-        heading, *rows = with_marks([self.heading, *self.rows], ["", *self.remarks])
-        return self._replace(heading=heading, rows=rows)
+def paper_label(metric: str) -> str:
+    """Return the name and the unit of a metric that stands without its regions."""
+    return _heading(metric).removeprefix("overall ")
 
-    def split(self, width: int) -> list["Grid"]:
-        """Divide the columns among grids that are at most `width` characters wide, if the keys leave room."""
-        widths = [GAP + max(map(len, column)) for column in zip(self.heading, *self.rows, strict=True)]
-        keys = list(range(self.key_columns))
-        groups: list[list[int]] = []
-        for column in range(self.key_columns, len(widths)):
-            if not groups or sum(widths[at] for at in (*groups[-1], column)) > width:
-                groups.append(list(keys))
-            groups[-1].append(column)
-        return [self._select(columns) for columns in groups] or [self]
 
-    def to_text(self) -> str:
-        """Format the grid for the terminal."""
-        blocks = []
-        for part in map(Grid.marked, self.split(WIDTH - GAP * any(self.remarks))):
-            lines = [part.heading, *part.rows]
-            widths = [max(len(line[at]) for line in lines) for at in range(self.name_columns)]
-            blocks.append(align([[*map(str.ljust, line, widths), *line[len(widths) :]] for line in lines]))
-        return "\n".join([self.title, "\n\n".join(blocks), *footnotes(self.remarks)])
+def variant_grid(tables: Sequence[Table]) -> Grid:
+    """Return the table for a paper, with one row for each variant and the main metrics of every set."""
+    columns = [(table, metric) for table in tables for metric in paper_metrics(table)]
+    by_variant: dict[str, dict[str, Row]] = {}
+    for table in tables:
+        for row in table.variant_rows:
+            by_variant.setdefault(row.variant, {})[table.split] = row
+    steps = sorted({row.step for table in tables for row in table.variant_rows if not row.is_initial})
+    sets = list_words([_describe_set(table) for table in tables])
+    return Grid(
+        title=f"Scores on {sets} at step {list_words(list(map(str, steps)), 'or')}: {MEANS}. The best mean "
+        "is marked, whether or not the difference is significant.",
+        heading=["variant", "seeds", *(f"{table.split}\n{paper_label(metric)}" for table, metric in columns)],
+        rows=[
+            [
+                variant,
+                str(max(len(row.seeds) for row in rows.values()) or "-"),
+                *(
+                    _mean(rows[table.split], metric) if table.split in rows else "-"
+                    for table, metric in columns
+                ),
+            ]
+            for variant, rows in by_variant.items()
+        ],
+        key_columns=2,
+        remarks=[_join_remarks(rows) for rows in by_variant.values()],
+    )
 
-    def _select(self, columns: Sequence[int]) -> "Grid":
-        return self._replace(
-            heading=[self.heading[at] for at in columns],
-            rows=[[row[at] for at in columns] for row in self.rows],
-            best=frozenset((row, columns.index(at)) for row, at in self.best if at in columns),
-        )
+
+def _join_remarks(rows: dict[str, Row]) -> str:
+    """Return a variant's remark, which names the set if the sets have different ones."""
+    if len(remarks := {row.remark for row in rows.values()}) == 1:
+        return remarks.pop()
+    return "; ".join(f"on {split}, {row.remark}" for split, row in rows.items() if row.remark)
+
+
+def _describe_set(table: Table) -> str:
+    notes = [counted(table.pairs, "pair")] if table.pairs else []
+    notes += [] if table.comparable else ["the runs are not comparable"]
+    return f"{table.split} ({', '.join(notes)})" if notes else table.split
 
 
 def score_grids(table: Table) -> Iterator[Grid]:
     """Yield each variant's means and standard deviations over seeds, for the flow and for the heads."""
-    title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
-    if not table.comparable:
-        title += " (the runs are not comparable)"
     keys = ["variant", "seeds", "step"]
     for metrics, every_row in table.parts():
         rows = [row for row in every_row if row.is_variant]
-        has_spread = any(row.spread for row in rows)
         yield Grid(
-            title=f"{title}: mean ± standard deviation over seeds" if has_spread else title,
+            title=_describe_set(table) + f": {MEANS}" * any(row.spread for row in rows),
             heading=[*keys, *map(_heading, metrics)],
             rows=[[*_keys_of(row), *(_mean(row, metric) for metric in metrics)] for row in rows],
             key_columns=len(keys),
-            best=frozenset(
-                (number, column)
-                for number, row in enumerate(rows)
-                for column, metric in enumerate(metrics, len(keys))
-                if metric in row.best
-            ),
             remarks=[row.remark for row in rows],
         )
 
@@ -101,7 +98,46 @@ def _keys_of(row: Row) -> list[str]:
 
 def _mean(row: Row, metric: str) -> str:
     spread = f" ± {format_value(metric, row.spread[metric])}" if metric in row.spread else ""
-    return row.text(metric) + spread
+    return BEST * (metric in row.best) + row.text(metric) + spread
+
+
+def curve_grid(numbers: Summary) -> Grid:
+    """Return the values of each curve, from which the outcomes of the runs follow."""
+    rows = [
+        [
+            *(outcome["run"], outcome["kind"], name),
+            *(_format_error(error) for error in (curve["start"], curve["best"], curve["last"])),
+            *(str(curve["best_step"]), str(curve["onset"] or "-"), _format_error(curve["zero_flow_ratio"])),
+        ]
+        for outcome in numbers["run_outcomes"]
+        for name, curve in outcome["curves"].items()
+    ]
+    heading = ["run", "outcome", "curve", "start", "best", "last", "best at", "rise from", "last / zero flow"]
+    return Grid("The error on each curve", heading, rows, key_columns=3, name_columns=3)
+
+
+def _format_error(error: float | None) -> str:
+    return format_value(EPE, math.nan if error is None else error)
+
+
+def change_grid(title: str, entries: Sequence[Entry], with_intervals: bool) -> Grid:
+    """Return the relative changes on one validation set, each with its verdict."""
+    metrics = list(dict.fromkeys(change["metric"] for entry in entries for change in stated_changes(entry)))
+    rows = []
+    for entry in entries:
+        texts = {change["metric"]: _relative(change, with_intervals) for change in stated_changes(entry)}
+        rows.append([entry["variant"], entry["against"], *(texts.get(name, "-") for name in metrics)])
+    heading = [f"on {title}", "against", *map(metric_label, metrics)]
+    return Grid("", heading, rows, 2, len(heading), [entry.get("remark", "") for entry in entries])
+
+
+def _relative(change: Change, with_interval: bool) -> str:
+    words = [format_change(change, change["difference"]).rjust(len("+10.0 %"))]
+    if with_interval and change["interval"]:
+        words.append(f"({format_interval(change).replace(' %', '')})")
+    if change["reason"] != "not-significant":
+        words.append(verdict_of(change))
+    return " ".join(words)
 
 
 def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:

@@ -1,12 +1,9 @@
 """Wrap sentences and align tables for the terminal."""
 
 import textwrap
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 WIDTH = 110
-
-MARK = "\N{DAGGER}"
-"""Ends a row that rests on broken or missing runs, where a table has no room for its remark."""
 
 _NO_BREAK = "\N{NO-BREAK SPACE}"
 
@@ -18,19 +15,6 @@ def align(cells: Sequence[Sequence[str]], to_left: bool = False) -> str:
     return "\n".join(
         "  ".join([line[0].ljust(widths[0]), *map(justify, line[1:], widths[1:])]).rstrip() for line in cells
     )
-
-
-def footnotes(remarks: Iterable[str]) -> list[str]:
-    """Return a line for each distinct clause in the remarks of a table's rows."""
-    clauses = dict.fromkeys(clause for remark in remarks if remark for clause in remark.split("; "))
-    return [f"{MARK} {clause}" for clause in clauses]
-
-
-def with_marks(cells: Sequence[Sequence[str]], remarks: Sequence[str]) -> list[list[str]]:
-    """Append a column that marks the rows with a remark, if there are any."""
-    if not any(remarks):
-        return [list(row) for row in cells]
-    return [[*row, MARK if remark else ""] for row, remark in zip(cells, remarks, strict=True)]
 
 
 def unbroken(text: str) -> str:

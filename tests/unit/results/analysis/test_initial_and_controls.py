@@ -38,7 +38,7 @@ def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
         assert '"census" is better than "base"' in shown
         assert '"census" is worse than the initial weights' in shown
     assert [entry["state"] for entry in summary["initial"]["changes"]] == ["worse", "worse"]
-    assert "initial weights - 0 1.500*" in text
+    assert "initial weights - 0 *1.500" in text
     for section in ("results", "differences", "pairs", "map", "curves"):
         assert "initial weights" in page.partition(f'<section id="{section}"')[2].partition("</section>")[0]
     assert len(find_runs(tmp_path)) == 6

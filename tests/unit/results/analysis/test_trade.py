@@ -14,7 +14,7 @@ from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report.report import write_page
 from semraft.results.report.tables import tables
-from semraft.results.report.terminal import final_table
+from semraft.results.report.text_forms import full_text
 from semraft.results.report.trade_plot import trade_plots
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
 
@@ -69,11 +69,15 @@ def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_
     numbers = compare(runs, {}, "base")
     write_page(runs, numbers, tmp_path / "report.html")
     page = html.unescape(re.sub(r"<[^>]+>", " ", (tmp_path / "report.html").read_text(encoding="utf-8")))
-    change = r" %, interval \S+ % to \S+ %"
-    for text in (page, final_table(runs, numbers)):
+    interval = r"\S+ to \S+"
+    rows = {
+        page: rf"\+10\.0 %, interval \S+ % to \S+ % -20\.0 %, interval \S+ % to \S+ % ▲▼ {TRADE}",
+        full_text(numbers): rf"3 \S+ \+10\.0 % {interval} worse .* 3 \S+ -20\.0 % {interval} better",
+    }
+    for text, row in rows.items():
         text = " ".join(text.replace("\N{MINUS SIGN}", "-").split())
         for reference, words in (("base", '"base"'), ("control", 'its control "control"')):
-            assert re.search(rf"objects {reference} \+10\.0{change} -20\.0{change} (▲▼ )?{TRADE}", text)
+            assert re.search(f"objects {reference} {row}", text)
             assert f"{words} on people and vehicles by 20.0 % but worse on all pixels by 10.0 %" in text
     assert re.search(r"most favorable step, \d+, .objects. is better .* but worse on all pixels", page)
 
@@ -134,7 +138,7 @@ def test_old_runs_get_the_region_only_beside_a_new_run_or_if_it_decides(equal_ru
     runs = old()
     numbers = compare(runs, {}, "base")
     assert result_of(numbers)["not_measured"] == ["epe_objects"]
-    assert "people and vehicles is not measured" in " ".join(final_table(runs, numbers).split())
+    assert "people and vehicles is not measured" in " ".join(full_text(numbers).split())
     assert not list(trade_plots(tables(numbers), "base"))
     assert result_of(compare(old(), {}, "base", metric="epe_objects"))["metric"] == "epe_objects"
     mixed = old()[:3] + planted(equal_runs[3:], objects=(1.1, 0.8))

@@ -16,7 +16,8 @@ from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare
 from semraft.results.report import report
 from semraft.results.report.pair_pictures import data_uri
-from semraft.results.report.report import final_table, write_report
+from semraft.results.report.report import write_report
+from semraft.results.report.text_forms import full_text
 from semraft.system import IS_WINDOWS
 from tests.unit.results.analysis.fake_runs import (
     SPLIT,
@@ -245,19 +246,19 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     runs = make_four(tmp_path)
     text = write_report(runs, tmp_path / "report.html")
     loaded = [load_run(run) for run in runs]
-    assert text == final_table(loaded, compare(loaded, {}, "world-base"))
+    assert text == full_text(compare(loaded, {}, "world-base"))
     lines = text.splitlines()
     assert lines[0] == 'Question: Is "world-semantic-v1" better than "world-base"?'
     assert lines[1].startswith("Setup:")
-    title = next(index for index, line in enumerate(lines) if line.startswith("world-val, 2 pairs (* "))
-    columns, base, variant = (line.split() for line in lines[title + 1 : title + 4])
-    assert " ".join(columns) == "seed step epe epe_image_mean epe_moving 1px 3px 5px fl wauc"
-    assert base[:6] == ["world-base", "mean", "of", "2", "400", "2.500"]
-    assert variant[5] == "1.875*"
-    assert "overall EPE is 1.875 px" in " ".join(" ".join(lines[:title]).split())
+    title = next(index for index, line in enumerate(lines) if line.startswith("world-val (2 pairs)"))
+    columns, base, variant = (re.split("  +", line) for line in lines[title + 1 : title + 4])
+    assert columns[:4] == ["variant", "seeds", "step", "overall EPE (px)"]
+    assert base[:4] == ["world-base", "2", "400", "2.500 ± 0.707"]
+    assert variant[3].startswith("*1.875 ±")
+    assert "overall EPE is 1.875 px" in " ".join(text.split())
     assert any(re.match("! Every run: .*kitti: no root", line) for line in lines)
     cut = load_run(make_run(tmp_path / "cut", steps=(100,), validated=()))
-    text = final_table([cut], compare([cut], {}, "world-base"))
+    text = full_text(compare([cut], {}, "world-base"))
     assert re.search(r"No validation.*\n\n! cut: stopped", text)
 
 

@@ -10,7 +10,7 @@ from semraft.results.analysis import records
 from semraft.results.analysis.answer import table_rows
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report.report import write_page
-from semraft.results.report.short_summary import short_summary
+from semraft.results.report.text_forms import short_summary
 from semraft.results.report.text_layout import WIDTH
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
 from tests.unit.results.analysis.page import Page
@@ -49,7 +49,7 @@ def test_any_result_gives_plain_sentences_and_a_short_table(equal_runs, seed):
     assert max(sentence.count(";") for sentence in answer.split(". ")) <= 2
     assert "(" not in answer
     assert all(row["text"] in answer for row in table_rows(numbers) if row["better_in"] or row["worse_in"])
-    text = short_summary(runs, numbers)
+    text = short_summary(numbers)
     assert answer in " ".join(text.split())
     assert max(map(len, text.splitlines())) <= WIDTH
     assert "! Every run: not validated on kitti" in text
@@ -61,7 +61,7 @@ def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equa
     numbers = compare(runs, {}, "base", metric="fl")
     assert 'finds it better than "base" on car pixels by 20.0 %' in numbers["verdict"]["headline"]
     for reference in ("base", "cars-no-labels"):
-        assert re.search(rf"\ncars +{reference} .*20\.0 % \(.*\) better\n", short_summary(runs, numbers))
+        assert re.search(rf"\ncars +{reference} .*20\.0 % \(.*\) better\n", short_summary(numbers))
     write_page(runs, numbers, tmp_path / "report.html")
     page = Page((tmp_path / "report.html").read_text("utf-8"))
     assert page.text.count("EPE on car pixels5.025 → 4.020 px") == 2
@@ -74,14 +74,14 @@ def test_a_control_is_described_by_what_it_does(equal_runs):
     of_v1, of_cars = (test["control_does"] for test in numbers["controls"])
     assert "one class" in of_v1
     assert "largest errors" in of_cars
-    assert "largest errors" in " ".join(short_summary(equal_runs, numbers).split())
+    assert "largest errors" in " ".join(short_summary(numbers).split())
 
 
 def test_a_metric_that_is_not_available_is_not_called_deciding(equal_runs):
     numbers = compare(equal_runs, {}, "base", metric="epe_forklift")
     assert "deciding metric" not in numbers["setup"]
     assert "overall EPE decides" in numbers["setup"]
-    assert re.search(r"\n! .*forklift.*not available", short_summary(equal_runs, numbers))
+    assert re.search(r"\n! .*forklift.*not available", short_summary(numbers))
 
 
 def test_the_records_declare_the_keys_of_a_summary(equal_runs):

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from semraft.cli import main
+from semraft.results.analysis.summary import summarize_study
 from semraft.results.analysis.variants import format_value
 from semraft.results.report.report import write_report
 from tests.patience import PATIENCE_S
@@ -68,6 +69,35 @@ def test_a_papers_table_has_the_best_mean_and_the_comparison_with_the_control(
     assert re.search(difference, text)
 
 
+def with_two_sets(folder: Path, **scores: float) -> Path:
+    """Write a study of two variants and two seeds whose runs were also validated on kitti."""
+    study = make_study(folder, {"base": [0, 0.1], "temporal-consistency": [-0.5, -0.3]})
+    for path in study.glob("runs/*/metrics.jsonl"):
+        lines = [json.loads(line) for line in path.read_text("utf-8").splitlines()]
+        lines += [line | {"split": "kitti", "fl": 12.5} for line in lines if line["split"] == SPLIT]
+        more = scores if "temporal" in path.parent.name else {}
+        path.write_text("".join(json.dumps(line | more) + "\n" for line in lines), "utf-8")
+    return study
+
+
+@pytest.mark.parametrize("scores", [{}, {"miou_pct": 41.0}])
+def test_the_first_table_has_the_main_scores_of_every_set(tmp_path, scores):
+    study = with_two_sets(tmp_path, **scores)
+    lines = written(study, tmp_path / "t.md").splitlines()
+    caption, heading, base, variant = (lines[at].strip("| ").split(" | ") for at in (0, 2, 4, 5))
+    metrics = ["EPE (px)", "Fl (%)", *["mIoU (%)"] * len(scores)]
+    assert all(word in caption[0] for word in (SPLIT, "kitti", "step 400", "standard deviation"))
+    assert heading[2:] == [f"{split} {metric}" for split in (SPLIT, "kitti") for metric in metrics]
+    means = {mean["variant"]: mean["metrics"]["epe"] for mean in summarize_study(study)[1]["means"]}
+    assert base[2].startswith(f"{means['base']:.3f} ± ")
+    assert variant[2].startswith(f"**{means['temporal-consistency']:.3f} ± ")
+    assert (base[-1], variant[-1]) == (("-", "41.00 ± 0.00") if scores else ("**12.50 ± 0.00**",) * 2)
+    latex = written(study, tmp_path / "t.tex")
+    first = latex.partition(r"\end{table}")[0]
+    assert [first.count(word) for word in (r"\caption{", "EPE (px)", "mIoU")] == [1, 2, 2 * len(scores)]
+    assert latex.count(r"\caption{") == latex.count(r"\begin{tabular}")
+
+
 def test_names_stay_text(tmp_path):
     runs = odd_runs(tmp_path)
     rows = list(csv.DictReader(written(runs, tmp_path / "t.csv").splitlines()))
@@ -84,7 +114,8 @@ def test_the_latex_table_compiles_without_packages(tmp_path):
     written(odd_runs(tmp_path), tmp_path / "odd.tex")
     written(plant(tmp_path, 2.5, base=0, v1=-0.3, control=-0.1), tmp_path / "scores.tex")
     written(with_one_survivor(tmp_path / "broken"), tmp_path / "broken.tex")
-    for name in ("odd", "scores", "broken"):
+    written(with_two_sets(tmp_path / "wide", miou_pct=41.0), tmp_path / "wide.tex")
+    for name in ("odd", "scores", "broken", "wide"):
         paper = rf"\documentclass{{article}}\begin{{document}}\input{{{name}}}\end{{document}}"
         (tmp_path / "paper.tex").write_text(paper, "utf-8")
         command = ["pdflatex", "-interaction=nonstopmode", "-halt-on-error", "paper.tex"]
@@ -94,7 +125,7 @@ def test_the_latex_table_compiles_without_packages(tmp_path):
         assert name == "odd" or b"Overfull" not in log
 
 
-@pytest.mark.parametrize(("name", "code"), [("scores.pdf", 2), ("page.HTM", 0), ("page", 0)])
+@pytest.mark.parametrize(("name", "code"), [("scores.xlsx", 2), ("page.HTM", 0), ("page", 0)])
 def test_the_page_is_not_written_under_the_suffix_of_another_format(tmp_path, capsys, name, code):
     run = make_run(tmp_path / "run")
     assert main.run(["report", str(run), "--out", str(tmp_path / name)]) == code

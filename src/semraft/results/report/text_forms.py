@@ -1,0 +1,124 @@
+"""The text forms of a report: the short and the full text of the terminal, Markdown and LaTeX."""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
+
+from semraft.metrics import split_metric_name
+from semraft.results.analysis.answer import Entry, answer_lines, select_rows, table_rows
+from semraft.results.analysis.caveats import warning_texts
+from semraft.results.analysis.metric_names import MEANINGS, metric_label
+from semraft.results.analysis.records import Summary
+from semraft.results.analysis.variants import quoted
+from semraft.results.report.cards import verdict_cards
+from semraft.results.report.changes import describe_controls
+from semraft.results.report.csv_table import format_csv_table
+from semraft.results.report.grid import Grid, escape_latex, escape_markdown
+from semraft.results.report.score_grids import (
+    change_grid,
+    curve_grid,
+    difference_grids,
+    score_grids,
+    variant_grid,
+)
+from semraft.results.report.tables import describe_heads, tables
+from semraft.results.report.text_layout import WIDTH, wrap, wrap_each
+
+LATEX_OPENING = "% Include this file with \\input, or copy its tables. They need no package.\n"
+MAX_FLOATS = 18
+"""The number of tables that every LaTeX can hold back for later pages."""
+
+
+def short_summary(numbers: Summary) -> str:
+    """Return the text that fits on one screen: the question, the answer, the changes and any warning."""
+    lines = [wrap(numbers["question"], "Question: "), wrap_each(answer_lines(numbers), "Answer:   ")]
+    lines.append(wrap_each(list(describe_heads(tables(numbers))), "Heads:    "))
+    lines.append(wrap(numbers.get("note", ""), "Note:     "))
+    if shown := select_rows(table_rows(numbers)):
+        grids = _change_grids(numbers, shown, with_intervals=True)
+        with_intervals = all(len(grid.split(WIDTH)) == 1 for grid in grids)
+        lines += [f"\n{grid.to_text()}" for grid in _change_grids(numbers, shown, with_intervals)]
+        lines.append("\n" + wrap(" ".join(_explain_changes(numbers, shown, with_intervals))))
+    lines += [wrap(text, "! ") for text in warning_texts(numbers)]
+    return "\n".join(filter(None, lines))
+
+
+def _change_grids(numbers: Summary, entries: Sequence[Entry], with_intervals: bool) -> list[Grid]:
+    return [
+        change_grid(numbers["split_titles"].get(split, split), list(group), with_intervals)
+        for split, group in groupby(entries, key=itemgetter("split"))
+    ]
+
+
+def _explain_changes(numbers: Summary, shown: Sequence[Entry], with_intervals: bool) -> Iterator[str]:
+    is_tested = any(change["interval"] for entry in shown for change in entry["changes"])
+    yield f"The changes are relative{', with confidence intervals' if is_tested and with_intervals else ''}."
+    if is_tested:
+        yield 'Only those marked "better" or "worse" are significant.'
+    yield from _explain_metrics([split_metric_name(shown[0]["metric"])[0]])
+    yield from describe_controls(numbers)
+
+
+def _explain_metrics(metrics: Sequence[str]) -> list[str]:
+    known = (metric for metric in dict.fromkeys(metrics) if metric in MEANINGS)
+    return [f"{metric_label(metric).removeprefix('overall ')}: {MEANINGS[metric]}." for metric in known]
+
+
+def full_text(numbers: Summary) -> str:
+    """Return the question and the setup, all tables, the details of each comparison, and the answer."""
+    starts = [change["text"] for change in numbers["initial"]["changes"]]
+    opening = [wrap(numbers["question"], "Question: "), wrap(numbers["setup"], "Setup:    ")]
+    blocks = ["\n".join(filter(None, [*opening, wrap_each(starts, "Start:    ")]))]
+    blocks += [grid.to_text() for grid in (*_grids(numbers), curve_grid(numbers)) if grid.rows]
+    score_tables = tables(numbers)
+    legend = " ".join(_explain_metrics([metric for table in score_tables for metric in table.key_metrics]))
+    blocks.append(wrap(legend, "Columns:  ") if score_tables else "No validation yet.")
+    for result, _, remarks in verdict_cards(numbers):
+        title = f"{quoted(result['variant'])} against {quoted(result['against'])} on {result['split']}"
+        blocks.append(wrap(f"{title}: {result['outcome']}. {result['differs']} {remarks}"))
+    blocks.append("\n".join(f"! {text}" for text in warning_texts(numbers)))
+    blocks.append(wrap_each(list(describe_heads(score_tables)), "Heads:    "))
+    blocks.append(wrap_each(list(filter(None, [*answer_lines(numbers), numbers.get("note")])), "Answer:   "))
+    return "\n\n".join(filter(None, blocks))
+
+
+def _grids(numbers: Summary) -> Iterator[Grid]:
+    """Yield the table for a paper, and then all scores and differences of each validation set."""
+    if score_tables := tables(numbers):
+        yield variant_grid(score_tables)
+    for table in score_tables:
+        yield from score_grids(table)
+        yield from difference_grids(numbers, table.split)
+
+
+def _closing_paragraphs(numbers: Summary) -> list[str]:
+    """Return what follows the tables: the answer, the changes from the initial weights and the warnings."""
+    first, *rest = answer_lines(numbers)
+    starts = [change["text"] for change in numbers["initial"]["changes"]]
+    warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
+    return [f"Answer: {first}", *rest, *(text for text in starts if text not in (first, *rest)), *warnings]
+
+
+def format_markdown(numbers: Summary) -> str:
+    """Return the tables and the answer as Markdown."""
+    paragraphs = [f"{escape_markdown(text)}\n" for text in _closing_paragraphs(numbers)]
+    return "\n".join([*(grid.to_markdown() for grid in _grids(numbers)), *paragraphs])
+
+
+def format_latex(numbers: Summary) -> str:
+    """Return the tables and the answer as LaTeX."""
+    floats = [table for grid in _grids(numbers) for table in grid.to_latex()]
+    floats = [table + "\\clearpage\n" * (n % MAX_FLOATS == 0) for n, table in enumerate(floats, 1)]
+    paragraphs = [
+        rf"{{\footnotesize\raggedright\noindent {escape_latex(text)}\par}}\smallskip" + "\n"
+        for text in _closing_paragraphs(numbers)
+    ]
+    return "\n".join([LATEX_OPENING, *floats, *paragraphs])
+
+
+TABLE_FORMATS: dict[str, Callable[[Summary], str]] = {
+    ".csv": format_csv_table,
+    ".md": format_markdown,
+    ".tex": format_latex,
+}
+"""The function that formats a summary, by the suffix of the file."""

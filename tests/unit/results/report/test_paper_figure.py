@@ -1,0 +1,108 @@
+"""`report --out` saves the curves of the variants as a figure."""
+
+import json
+import sys
+from xml.etree import ElementTree
+
+import numpy as np
+import pytest
+
+from semraft.cli import main
+from semraft.results.report.report import write_report
+from tests.unit.results.analysis.fake_runs import SPLIT, make_run, make_study
+from tests.unit.results.analysis.fake_studies import plant
+
+Figure = pytest.importorskip("matplotlib.figure").Figure
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture
+def figures(monkeypatch):
+    saved = []
+    save = Figure.savefig
+    monkeypatch.setattr(
+        Figure, "savefig", lambda self, *args, **kw: (saved.append(self), save(self, *args, **kw))
+    )
+    return saved
+
+
+def panels_of(figure):
+    return {(axes.get_title(), axes.get_ylabel()): axes for axes in figure.axes}
+
+
+def logged(study, variant, split, metric):
+    """Return a metric by seed and step."""
+    logs = [
+        path.read_text("utf-8").splitlines()
+        for path in sorted(study.glob(f"runs/{variant}-seed*/metrics.jsonl"))
+    ]
+    return np.array(
+        [[line[metric] for line in map(json.loads, log) if line["split"] == split] for log in logs]
+    )
+
+
+@pytest.mark.parametrize(("suffix", "start"), [("pdf", b"%PDF"), ("svg", b"<?xml"), ("PNG", b"\x89PNG")])
+def test_the_same_command_gives_the_same_figure(tmp_path, suffix, start):
+    study = make_study(tmp_path, {"base": [0], "other": [-0.5]})
+    out = tmp_path / f"curves.{suffix}"
+    contents = []
+    for _ in range(2):
+        assert main.run(["report", str(study), "--out", str(out)]) == 0
+        contents.append(out.read_bytes())
+    assert contents[0].startswith(start)
+    assert contents[0] == contents[1]
+    assert not (study / "summary.json").exists()
+
+
+def test_each_panel_has_the_mean_and_the_spread_of_the_seeds(tmp_path, figures):
+    study = make_study(tmp_path, {"base": [0, 0.2, 0.1], "v1": [-0.5, -0.1, -0.3]})
+    write_report([study], tmp_path / "curves.svg")
+    panels = panels_of(figures[0])
+    sources = {
+        (SPLIT, "EPE (px)"): (SPLIT, "epe"),
+        (SPLIT, "Fl (%)"): (SPLIT, "fl"),
+        ("training batches", "EPE (px)"): ("train", "epe"),
+    }
+    assert list(panels) == list(sources)
+    for name, axes in panels.items():
+        for variant, line, band in zip(("base", "v1"), axes.lines, axes.collections, strict=True):
+            values = logged(study, variant, *sources[name])
+            mean, spread = values.mean(axis=0), values.std(axis=0, ddof=1)
+            assert line.get_ydata() == pytest.approx(mean)
+            assert band.get_paths()[0].vertices[:, 1].max() == pytest.approx((mean + spread).max())
+
+
+def test_curves_begin_at_the_initial_weights_and_show_an_unfinished_seed(tmp_path, figures):
+    study = plant(tmp_path, 2.5, base=0, v1=-0.3)
+    log = study / "runs/v1-seed2/metrics.jsonl"
+    log.write_text(log.read_text("utf-8").replace('"step": 400', '"step": 250'), "utf-8")
+    write_report([study], tmp_path / "curves.svg")
+    lines = panels_of(figures[0])[SPLIT, "EPE (px)"].lines
+    assert [(line.get_linestyle(), line.get_xdata()[-1]) for line in lines] == [
+        ("-", 400),
+        (":", 250),
+        ("-", 400),
+    ]
+    assert {tuple(line.get_xydata()[0]) for line in lines} == {(0, 2.5)}
+    labels = [text.get_text() for text in figures[0].legends[0].get_texts()]
+    assert labels == ["base (3 seeds)", "v1 (2 seeds)", "failed or unfinished seed"]
+
+
+def test_names_stay_text(tmp_path):
+    names = ("base", "_a$b^$c", "<b>&")
+    for number, name in enumerate(names):
+        make_run(tmp_path / "runs" / f"run{number}", recipe=name)
+    write_report([tmp_path / "runs"], tmp_path / "curves.svg")
+    texts = set(ElementTree.parse(tmp_path / "curves.svg").getroot().itertext())
+    assert {f"{name} (1 seed)" for name in names} <= texts
+
+
+def test_a_missing_extra_or_curve_is_named(tmp_path, capsys, monkeypatch):
+    run = make_run(tmp_path / "run", steps=(), validated=())
+    command = ["report", str(run), "--out", str(tmp_path / "curves.pdf")]
+    assert main.run(command) == 2
+    assert "no run has logged" in capsys.readouterr().err
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
+    assert main.run(command) == 2
+    assert "matplotlib>=" in capsys.readouterr().err
+    assert not (tmp_path / "curves.pdf").exists()
