@@ -44,6 +44,8 @@ class WrittenFile(TypedDict, total=False):
     """The revision of the method that has predicted it."""
     job: str
     pair: int
+    problem: str
+    """Why a video has failed. Such a line stands for no file."""
     labeled: tuple[str, str]
     """The request of `semraft label` that has written it."""
 

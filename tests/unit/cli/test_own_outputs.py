@@ -53,6 +53,8 @@ def check_own_output(command, name, monkeypatch):
     Path(name).write_bytes(changed)
     assert run(arguments) == 2
     assert Path(name).read_bytes() == changed
+    assert run([*arguments, "--overwrite"]) == run(arguments) == 0
+    assert b"My note" not in Path(name).read_bytes()
 
 
 @pytest.mark.parametrize(
@@ -114,6 +116,15 @@ def test_an_output_follows_its_input_and_no_other(command, suffix, name, monkeyp
     assert run([*command.format(renamed).split(), name]) == 0
 
 
+@pytest.mark.parametrize(("option", "name"), [("--json", "scores.json"), ("--per-sample", "rows.csv")])
+def test_a_changed_digit_and_the_scores_of_another_method_are_kept(option, name, capsys):
+    assert run([*EVALUATE.split(), option, name]) == 0
+    check_refusal(f"{EVALUATE.replace('zero', 'dis')} {option}", name, capsys)
+    Path(name).write_bytes(edited := Path(name).read_bytes().replace(b"0.0", b"0.5", 1))
+    assert run([*EVALUATE.split(), option, name]) == 2
+    assert Path(name).read_bytes() == edited
+
+
 def test_scores_on_another_dataset_are_kept(capsys):
     assert run([*EVALUATE.split(), "--json", "scores.json"]) == 0
     check_refusal(f"{EVALUATE.replace('world', 'shapes')} --json", "scores.json", capsys)
@@ -126,7 +137,7 @@ def write_run(name, seed):
     make_run(Path(name), config=make_config(seed=seed))
 
 
-@pytest.mark.parametrize("name", ["page.html", "scores.md"])
+@pytest.mark.parametrize("name", ["page.html", "scores.md", "scores.csv"])
 def test_a_named_report_follows_its_runs_and_no_others(name, capsys):
     write_run("mine/base-seed0", 0)
     write_run("other/base-seed1", 1)

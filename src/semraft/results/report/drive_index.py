@@ -15,8 +15,14 @@ from semraft.config.formats import FORMATS
 from semraft.results.report.drive_log import printable
 from semraft.results.report.figures import format_clock
 from semraft.results.report.page import read_head, render_html
+from semraft.storage.output_folder import OutputFolder
 
 INDEX = "index.html"
+PAGE_ENDING = FORMATS["report"].ending
+TABLES = {kind.ending: name for name, kind in FORMATS.items() if kind.is_table and name != "report"}
+"""The format of a drive's table, by the ending of its file."""
+FAILURE = "failure"
+"""The kind of the lines in a folder's record that hold why a video has no page."""
 SPARK_WIDTH = 120
 SPARK_HEIGHT = 24
 
@@ -39,13 +45,15 @@ class DriveSummary(msgspec.Struct, frozen=True):
 
 class _Entry(NamedTuple):
     link: str
+    name: str
     summary: DriveSummary
     spark: str
+    tables: list[tuple[str, str]]
 
 
 def read_summary(page: Path) -> DriveSummary | None:
     """Return the summary in the page of a drive, or None for any other file."""
-    if not page.name.endswith(FORMATS["report"].ending):
+    if not page.name.endswith(PAGE_ENDING):
         return None
     try:
         match = re.search(r'<meta name="semraft-drive" content="([^"]*)">', read_head(page))
@@ -59,20 +67,61 @@ def find_drives(folder: Path, files: Iterable[Path]) -> dict[Path, DriveSummary]
     return {file.relative_to(folder): summary for file in files if (summary := read_summary(file))}
 
 
+def find_tables(page: Path) -> dict[Path, str]:
+    """Return the format of each table that lies beside the page of a drive."""
+    name = page.name.removesuffix(PAGE_ENDING)
+    tables = {page.with_name(name + ending): kind for ending, kind in TABLES.items()}
+    return {table: kind for table, kind in tables.items() if name != page.name and table.is_file()}
+
+
+def record_failure(out: Path, name: str, problem: str) -> None:
+    """Record why a video has failed. An empty `problem` withdraws an earlier one."""
+    file = f"{name}.{FAILURE}"
+    folder = OutputFolder(out, wanted=[file])
+    if problem or file in folder.lines:
+        out.mkdir(parents=True, exist_ok=True)
+        folder.add({"file": file, "kind": FAILURE, "problem": printable(problem)})
+
+
+def read_failures(out: Path) -> list[str]:
+    """Return the reason for each video whose latest job in a folder has failed."""
+    lines = OutputFolder(out, wanted=[FAILURE]).lines.values()
+    return sorted(problem for line in lines if (problem := line.get("problem")))
+
+
+def address_of(path: Path) -> str:
+    """Return the relative address of a relative path."""
+    return quote(os.fsencode(path.as_posix()))
+
+
 def render_index(
-    drives: dict[Path, DriveSummary], problems: Sequence[str] = (), links: Sequence[tuple[str, str]] = ()
+    folder: Path,
+    drives: dict[Path, DriveSummary],
+    problems: Sequence[str] = (),
+    links: Sequence[tuple[str, str]] = (),
+    videos: Sequence[tuple[str, str]] = (),
 ) -> str:
-    """Return the index page.
+    """Return the index page of a folder.
 
     Args:
         drives: The result of `find_drives`.
         problems: The lines about videos that failed.
         links: The address and the text of further links.
+        videos: The address and the name of each video to show.
     """
     summaries = drives.values()
     top_km_h = max((speed or 0 for summary in summaries for speed in summary.speeds_km_h), default=0)
     entries = [
-        _Entry(quote(os.fsencode(page.as_posix())), drives[page], _spark(drives[page].speeds_km_h, top_km_h))
+        _Entry(
+            address_of(page),
+            page.as_posix().removesuffix(PAGE_ENDING),
+            drives[page],
+            _spark(drives[page].speeds_km_h, top_km_h),
+            [
+                (address_of(table.relative_to(folder)), kind)
+                for table, kind in find_tables(folder / page).items()
+            ],
+        )
         for page in sorted(sorted(drives), key=natural_order)
     ]
     values = {
@@ -80,12 +129,13 @@ def render_index(
         "entries": entries,
         "duration_s": round(math.fsum(summary.duration_s or 0 for summary in summaries), 2),
         "distance_m": round(math.fsum(summary.distance_m or 0 for summary in summaries), 1),
-        "problems": [printable(line) for line in problems],
+        "problems": problems,
+        "videos": videos,
         "links": links,
         "clock": format_clock,
         "spark_size": (SPARK_WIDTH, SPARK_HEIGHT),
     }
-    return render_html("drive_index.html.jinja", values, ["drive.css"])
+    return printable(render_html("drive_index.html.jinja", values, ["drive.css", "gallery.css"]))
 
 
 def natural_order(path: Path) -> list[str | int]:

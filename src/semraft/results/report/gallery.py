@@ -2,18 +2,17 @@
 
 import html
 import math
-import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import Literal
-from urllib.parse import quote
 
 import cv2
 import numpy as np
 
+from semraft.config.formats import FORMATS
 from semraft.ops.color import color_wheel_legend, flow_to_color
-from semraft.results.report.drive_index import natural_order
+from semraft.results.report.drive_index import TABLES, address_of, natural_order
 from semraft.results.report.drive_log import printable
 from semraft.results.report.page import render_html
 from semraft.results.report.pair_pictures import data_uri
@@ -23,6 +22,8 @@ VIDEOS = {".mp4": "video/mp4", ".webm": "video/webm"}
 MEDIA_TYPES = PICTURES | VIDEOS
 FLOWS = (".flo", ".flo5", ".pfm")
 """Suffixes of flow files. A PNG file holds flow if `_png_encoding` recognizes it."""
+SAME_FLOW = tuple(FORMATS[name].ending for name in ("color", "flo", "kitti"))
+"""The endings of the files that show one pair's flow. The first has the colors of the whole video."""
 
 FILES_PER_PAGE = 500
 """A page shows at most this many files of each kind."""
@@ -33,13 +34,35 @@ def is_shown(path: Path) -> bool:
     return path.suffix.lower() in (*MEDIA_TYPES, *FLOWS)
 
 
-def gallery_page(folder: Path, files: Sequence[Path], number: int, links: Sequence[tuple[str, str]]) -> str:
-    """Return a page of a folder's files, counted from 1. `links` holds the address and text of each link."""
-    kinds: dict[str, list[tuple[str, str]]] = {"Flow": [], "Images": [], "Videos": []}
+def is_table(path: Path) -> bool:
+    """Return whether a file is named like a table of a drive."""
+    return path.name.endswith(tuple(TABLES))
+
+
+def list_gallery(folder: Path, files: Mapping[Path, int]) -> dict[str, list[tuple[str, str]]]:
+    """Return the address and the name of each file to show, by its kind. `files` holds their times."""
+    kinds: dict[str, list[tuple[str, str]]] = {"Videos": [], "Tables": [], "Flow": [], "Images": []}
     for path in sorted(sorted(files), key=natural_order):
-        kind = "Videos" if path.suffix.lower() in VIDEOS else "Flow" if is_flow(path) else "Images"
-        name = path.relative_to(folder).as_posix()
-        kinds[kind].append((f"/{quote(os.fsencode(name))}", name))
+        ending = next((ending for ending in SAME_FLOW if path.name.endswith(ending)), None)
+        preferred = SAME_FLOW[: SAME_FLOW.index(ending)] if ending else ()
+        if any(path.with_name(path.name.removesuffix(ending or "") + other) in files for other in preferred):
+            continue
+        if path.suffix.lower() in VIDEOS:
+            kind = "Videos"
+        elif is_table(path):
+            kind = "Tables"
+        else:
+            kind = "Flow" if ending == SAME_FLOW[0] or is_flow(path) else "Images"
+        name = path.relative_to(folder)
+        # The time changes the page when a job replaces a file, so that an open page reloads.
+        kinds[kind].append((f"/{address_of(name)}?{files[path]:x}", name.as_posix()))
+    return kinds
+
+
+def gallery_page(
+    folder: Path, kinds: Mapping[str, list[tuple[str, str]]], number: int, links: Sequence[tuple[str, str]]
+) -> str:
+    """Return a page of `list_gallery`, counted from 1. `links` holds the address and text of each link."""
     count = math.ceil(max(map(len, kinds.values())) / FILES_PER_PAGE)
     number = max(min(number, count), 1)
     shown = slice((number - 1) * FILES_PER_PAGE, number * FILES_PER_PAGE)

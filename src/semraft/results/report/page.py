@@ -27,7 +27,7 @@ DIAGNOSIS = "diagnosis.html"
 """The name of the page of `semraft diagnose` in a run's directory."""
 HEAD_BYTES = 32_768
 """A page's title and a drive's summary lie within this many bytes from its start."""
-_HOME_LINK = Markup('<nav><a href="/">Back to the main page</a></nav>')
+HOME_LINK = ("/", "Back to the main page")
 _HERE = Path(__file__).parent
 # One environment serves all pages, so that each template is compiled once.
 _TEMPLATES = jinja2.Environment(
@@ -66,18 +66,21 @@ def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] =
 
 def render_message(title: str, message: str, links_home: bool = False) -> str:
     """Render a page that has only a title and a message."""
-    values = {"title": title, "message": message, "home": _HOME_LINK if links_home else ""}
+    values = {"title": title, "message": message, "home": _render_links([HOME_LINK]) if links_home else ""}
     return printable(render_html("message.html.jinja", values))
 
 
-def make_live(page: str, version: str, links_home: bool) -> str:
-    """Let a rendered page load its server's images and videos, and update itself (see live.js)."""
+def make_live(page: str, version: str, links: Sequence[tuple[str, str]]) -> str:
+    """Let a rendered page load its server's images and videos, and update itself (see live.js).
+
+    `links` holds the address and the text of each link that the page gets at its top.
+    """
     script = (_HERE / "live.js").read_text(encoding="utf-8")
     page = page.replace("img-src data:;", "img-src data: 'self'; media-src 'self'; connect-src 'self';", 1)
     page = page.replace("script-src ", f"script-src 'sha256-{_hash(script)}' ", 1)
     page = page.replace("</head>", '<link rel="icon" href="data:,"></head>', 1)  # The server has no icon.
-    if links_home:
-        page = re.sub(r"<body[^>]*>", rf"\g<0>{_HOME_LINK}", page, count=1)
+    if links:
+        page = re.sub(r"<body[^>]*>", lambda body: f"{body[0]}{_render_links(links)}", page, count=1)
     start, end_tag, end = page.rpartition("</body>")
     return f'{start}<script data-version="{version}">{script}</script>{end_tag}{end}'
 
@@ -91,6 +94,11 @@ def read_head(page: Path) -> str:
 def is_page(path: Path) -> bool:
     """Return whether a file is a page that semraft has written."""
     return path.suffix.lower() in (".html", ".htm") and "<title>semraft: " in read_head(path)
+
+
+def _render_links(links: Sequence[tuple[str, str]]) -> Markup:
+    anchors = (Markup('<a href="{}">{}</a>').format(address, printable(text)) for address, text in links)
+    return Markup("<nav>{}</nav>").format(Markup().join(anchors))
 
 
 def _hash(script: str) -> str:

@@ -21,13 +21,28 @@ from semraft.results.analysis.summary import SUMMARY, finished_runs
 from semraft.results.analysis.variants import variants
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report import diagnosis_section
-from semraft.results.report.drive_index import find_drives, render_index
-from semraft.results.report.gallery import MEDIA_TYPES, draw_flow, gallery_page, is_flow, is_shown
-from semraft.results.report.page import DIAGNOSIS, is_page, make_live, render_message
+from semraft.results.report.drive_index import (
+    address_of,
+    find_drives,
+    find_tables,
+    read_failures,
+    render_index,
+)
+from semraft.results.report.gallery import (
+    MEDIA_TYPES,
+    draw_flow,
+    gallery_page,
+    is_flow,
+    is_shown,
+    is_table,
+    list_gallery,
+)
+from semraft.results.report.page import DIAGNOSIS, HOME_LINK, is_page, make_live, render_message
 from semraft.results.report.report import write_report
 from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
 from semraft.runs.study_layout import RUNS, STUDY
+from semraft.storage.output_folder import RECORD
 from semraft.system.connections import MAY_REUSE_ADDRESS
 from semraft.system.notices import option
 
@@ -38,6 +53,8 @@ LIVE_REPORT = "/report"
 """The address of the current report, for a folder that has both runs and images."""
 FILES = "/files"
 """The address of the flow files, images and videos, for a folder whose main page lists its drives."""
+INDEX_VIDEOS = 2
+"""The number of videos above the list of drives. Each takes a screen on a phone."""
 
 
 def make_server(folder: Path, port: int) -> WSGIServer:
@@ -85,6 +102,7 @@ class Pages:
         self.lock = Lock()
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        environ.pop("wsgi.file_wrapper", None)  # It cannot seek, so Werkzeug would read up to each range.
         try:
             response = self._respond(Request(environ))
         except HTTPException as error:
@@ -98,21 +116,27 @@ class Pages:
             raise Forbidden("The viewer answers only at 127.0.0.1 and localhost.")
         try:
             address = os.fsdecode(request.environ["PATH_INFO"].encode("latin-1"))
-            if file := self.file(address):
+            file = self.file(address)
+            if file is not None and not is_page(file):
                 return _send(file, request)
-            if address not in (HOME, REPORT, LIVE_REPORT, FILES) and not self._diagnosed_run(address):
+            stored = None if file is None else file.read_text("utf-8", errors="replace")
+            is_rendered = address in (HOME, REPORT, LIVE_REPORT, FILES) or self._diagnosed_run(address)
+            if not (stored or is_rendered):
                 raise NotFound("This folder has no such page.")
         except (OSError, ValueError) as error:  # The address is not a valid name, or the file is unreadable.
             raise NotFound("This folder has no such page.") from error
-        page = self.current(address, request.args.get("page", 1, type=int))
+        page = stored or self.current(address, request.args.get("page", 1, type=int))
+        links = [] if address == HOME else [HOME_LINK]
+        for table in find_tables(file) if file else ():
+            links.append((f"/{address_of(table.relative_to(self.folder))}", table.name))
         version = hashlib.sha256(page.encode()).hexdigest()
-        response = Response(make_live(page, version, links_home=address != HOME), mimetype="text/html")
+        response = Response(make_live(page, version, links), mimetype="text/html")
         response.set_etag(version)
         response.cache_control.no_cache = True
         return response
 
     def file(self, address: str) -> Path | None:
-        """Return the flow file, image, video, summary or stored page at an address, if there is one."""
+        """Return the flow file, image, video, table, summary or stored page at an address, or None."""
         path = self._resolve(address)
         if path is None or not path.is_file():
             return None
@@ -120,7 +144,7 @@ class Pages:
         if path.name == DIAGNOSIS and logs.is_file() and logs.stat().st_mtime > path.stat().st_mtime:
             return None  # The run has trained on, so this page could contradict the report.
         is_summary = path.name == SUMMARY and path.with_name(STUDY).is_file()
-        return path if is_shown(path) or is_summary or is_page(path) else None
+        return path if is_shown(path) or is_table(path) or is_summary or is_page(path) else None
 
     def _resolve(self, address: str) -> Path | None:
         """Return the path of an address, or None if it lies outside the folder, even through a link."""
@@ -146,13 +170,18 @@ class Pages:
             return self.cache[address, number]
 
     def _stamps(self) -> dict[Path, tuple[int, int]]:
-        """Return the time and the size of each file, except the summary that a report writes."""
+        """Return the time and the size of each file, except the summary that a report writes.
+
+        Hidden folders are left out, because they hold replaced results and the working files of jobs.
+        """
         stamps = {}
-        for path in self.folder.rglob("*"):
-            with suppress(OSError):  # A training run may rename a temporary file at any time.
-                if path.name != SUMMARY and path.is_file():
-                    status = path.stat()
-                    stamps[path] = status.st_mtime_ns, status.st_size
+        for parent, folders, names in os.walk(self.folder):
+            folders[:] = [name for name in folders if not name.startswith(".")]
+            for name in names:
+                with suppress(OSError):  # A training run may rename a temporary file at any time.
+                    if name == RECORD or not (name == SUMMARY or name.startswith(".")):
+                        status = os.stat(path := Path(parent, name))
+                        stamps[path] = status.st_mtime_ns, status.st_size
         return stamps
 
     def _render(self, address: str, number: int) -> str:
@@ -167,15 +196,23 @@ class Pages:
             return render_message(self.folder.name, str(error))
 
     def _main(self, address: str, number: int) -> str:
-        paths = [path.relative_to(self.folder) for path in self.written_for]
-        files = [self.folder / path for path in paths if is_shown(path) and self._resolve(path.as_posix())]
+        files = {
+            path: time_ns
+            for path, (time_ns, _) in self.written_for.items()
+            if (is_shown(path) or is_table(path)) and self._resolve(path.relative_to(self.folder).as_posix())
+        }
+        kinds = list_gallery(self.folder, files)
         links = [(LIVE_REPORT, "Report of the runs in this folder")] if _has_runs(self.folder) else []
-        # Hidden folders hold the results that a job has replaced.
-        visible = (self.folder / path for path in paths if "/." not in f"/{path.as_posix()}")
-        if address != FILES and (drives := find_drives(self.folder, visible)):
-            gallery = [(FILES, "Flow files, images and videos")] if files else []
-            return render_index(drives, links=gallery + links)
-        return self._report() if links and not files else gallery_page(self.folder, files, number, links)
+        if address != FILES:
+            drives = find_drives(self.folder, self.written_for)
+            records = (path for path in self.written_for if path.name == RECORD)
+            problems = [problem for record in records for problem in read_failures(record.parent)]
+            if drives or problems:
+                gallery = [(FILES, "All videos, tables, flow files and images")] if files else []
+                return render_index(
+                    self.folder, drives, problems, gallery + links, kinds["Videos"][:INDEX_VIDEOS]
+                )
+        return self._report() if links and not files else gallery_page(self.folder, kinds, number, links)
 
     def _report(self) -> str:
         folder = self.folder
@@ -191,7 +228,7 @@ def _send(file: Path, request: Request) -> Response:
     if is_flow(file):
         image, media_type = draw_flow(file)
         return Response(image, mimetype=media_type)
-    media_type = (MEDIA_TYPES | {".json": "application/json"}).get(file.suffix.lower(), "text/html")
+    media_type = (MEDIA_TYPES | {".json": "application/json"}).get(file.suffix.lower(), "text/plain")
     # By default, the name and the tag are made from the path, which may not be valid in a header.
     return send_file(file, request.environ, media_type, download_name="", etag=str(file.stat().st_mtime_ns))
 

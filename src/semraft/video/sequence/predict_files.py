@@ -18,7 +18,7 @@ from semraft.inference.identity.networks import identify_network
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
-from semraft.results.report.drive_index import INDEX, find_drives, render_index
+from semraft.results.report.drive_index import INDEX, find_drives, read_failures, record_failure, render_index
 from semraft.storage.atomic import write_text
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_folder import OutputFolder
@@ -242,7 +242,6 @@ def run_jobs(
     remove_ended_journals(options.home)
     numbers = {recording.name: number for number, recording in enumerate(recordings)}
     workspaces = []
-    problems = []
     with (
         PairBar({recording.name: recording.pairs for recording in recordings}) as bar,
         closing(predict_all(method, recordings, bar)) as results,
@@ -253,16 +252,17 @@ def run_jobs(
             else:
                 bar.close()
             workspaces.append(result.workspace)
-            if not result.written:
-                problems += result.found.left_out[:1]
+            if options.out is not None and "report" in options.formats:
+                has_failed = len(recordings) > 1 and not result.written
+                record_failure(
+                    options.out, result.name, "".join(result.found.left_out[:1]) if has_failed else ""
+                )
             yield result._replace(number=numbers.get(result.name, 0))
     if options.out is None:  # Without an output folder, nothing but the overlays remains.
         for workspace in filter(None, workspaces):
             remove_workspace(workspace)
     elif "report" in options.formats:
-        _write_index(
-            OutputFolder(options.out, options.overwrite), sorted(problems), is_needed=len(recordings) > 1
-        )
+        _write_index(OutputFolder(options.out, options.overwrite), is_needed=len(recordings) > 1)
 
 
 def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
@@ -274,7 +274,7 @@ def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
         overlay.check(*inputs, creates_folder=is_created)
 
 
-def _write_index(folder: OutputFolder, problems: Sequence[str], is_needed: bool) -> None:
+def _write_index(folder: OutputFolder, is_needed: bool) -> None:
     """List the pages of all calls that have written to a folder, if there are several."""
     out = folder.path
     ending = FORMATS["report"].ending
@@ -284,6 +284,6 @@ def _write_index(folder: OutputFolder, problems: Sequence[str], is_needed: bool)
     if not folder.overwrite and (obstacle := folder.describe_obstacle(INDEX)):
         warn(f"{out / INDEX} {obstacle}, so it stays: {switch('overwrite')} replaces it")
         return
-    write_text(folder.claim(INDEX), render_index(drives, problems))
+    write_text(folder.claim(INDEX), render_index(out, drives, read_failures(out)))
     folder.confirm(INDEX)
     inform(f"index: {out / INDEX}")

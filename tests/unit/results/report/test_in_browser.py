@@ -180,6 +180,24 @@ def test_the_viewer_updates_only_after_a_change_and_keeps_the_state(browser, tmp
             assert page.evaluate(state) == before
 
 
+def test_a_stored_page_keeps_its_zoom_updates_and_links_home(browser, tmp_path):
+    study = make_noisy_study(tmp_path)
+    stored = study / "report.html"
+    write_report([study], stored)
+    zooms = "() => charts.map((chart) => chart.zoom()).filter(Boolean)"
+    with serving(study) as site:
+        for page in opened(browser, f"{site}/report.html", has_fake_clock=True):
+            page.locator("#curves .chart").nth(1).press("+")
+            (zoom,) = page.evaluate(zooms)
+            stored.write_text(stored.read_text("utf-8").replace("</h1>", " (new)</h1>"), "utf-8")
+            with page.expect_event("load"):
+                page.clock.run_for(POLL_MS)
+            expect(page.locator("h1")).to_contain_text("(new)")
+            assert page.evaluate(zooms) == [zoom]
+            page.get_by_role("link", name="main page").click()
+            expect(page).to_have_url(f"{site}/")
+
+
 @pytest.mark.parametrize("width", [1280, 390])
 def test_health_lists_a_stopped_run_and_links_to_its_diagnosis(browser, tmp_path, width):
     study = make_noisy_study(tmp_path, seeds=3)

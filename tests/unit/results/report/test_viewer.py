@@ -1,5 +1,6 @@
 """`semraft view` of a study, a folder of runs, and a folder of flow files."""
 
+import io
 import json
 import os
 from http.client import HTTPConnection
@@ -7,6 +8,7 @@ from http.client import HTTPConnection
 import cv2
 import numpy as np
 import pytest
+import werkzeug.utils
 
 from semraft.cli.main import run
 from semraft.data.files.formats import write_flow
@@ -144,6 +146,46 @@ def test_ranges_of_a_file_are_served(tmp_path):
         assert get(site, "/a.mp4", Range="bytes=100-")[0] == 416
 
 
+def test_seeking_reads_only_the_requested_range(tmp_path, monkeypatch):
+    (tmp_path / "a.mp4").write_bytes(bytes(2**22))
+    sizes = []
+
+    class CountingFile(io.FileIO):
+        def read(self, size=-1):
+            sizes.append(len(content := super().read(size)))
+            return content
+
+    monkeypatch.setattr(werkzeug.utils, "open", CountingFile, raising=False)
+    with serving(tmp_path) as site:
+        assert get(site, "/a.mp4", Range=f"bytes={2**21}-{2**21 + 999}") == (206, bytes(1000))
+    assert 1000 <= sum(sizes) <= 2**16
+
+
+def write_results(folder, *names):
+    for name in names:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(name)
+
+
+def test_the_gallery_shows_the_video_first_and_each_current_pair_once(tmp_path):
+    current = ["z.mp4", "a_pairs.csv", "a_1_flow.png", "a_2.flo", "a_1_moving.png"]
+    hidden = [".semraft-earlier/a_0_flow.png", ".semraft-jobs/key/part_0.mp4", ".a_3.flo"]
+    write_results(tmp_path, *current, *hidden, "a_1.flo", "a_1_kitti.png", "a_2_kitti.png", "notes.csv")
+    addresses = (tag.get("src") or tag.get("href") or "" for _, tag in shown(tmp_path).tags)
+    assert [address[1:].partition("?")[0] for address in addresses if address[:1] == "/"] == current
+    with serving(tmp_path) as site:
+        assert get(site, "/a_pairs.csv") == (200, b"a_pairs.csv")
+        assert get(site, "/notes.csv")[0] == 404
+
+
+def test_the_page_changes_when_an_image_is_replaced(tmp_path):
+    write_results(tmp_path, "a_flow.png")
+    pages = Pages(tmp_path)
+    first = pages.current()
+    os.utime(tmp_path / "a_flow.png", (1e9, 1e9))
+    assert pages.current() != first
+
+
 def test_a_busy_port_is_named_with_its_option(tmp_path, capsys):
     with make_server(tmp_path, 0) as server:
         host, port = server.server_address
@@ -161,8 +203,10 @@ def test_a_study_serves_its_stored_pages_but_no_outdated_diagnosis(tmp_path):
     diagnosis = study / "runs" / "v1-seed0" / "diagnosis.html"
     diagnosis.write_text("<title>semraft: stored</title>")
     with serving(study) as site:
-        for name in ("report.html", "summary.json", "runs/v1-seed0/diagnosis.html"):
-            assert get(site, f"/{name}") == (200, (study / name).read_bytes())
+        assert get(site, "/summary.json") == (200, (study / "summary.json").read_bytes())
+        assert b"semraft: stored" in get(site, "/runs/v1-seed0/diagnosis.html")[1]
+        (study / "report.html").write_text("<title>semraft: kept</title><body></body>")
+        assert b'kept</title><body><nav><a href="/">' in get(site, "/report.html")[1]
         assert get(site, "/runs/v1-seed0/config.json")[0] == 404
         os.utime(diagnosis, (1e9, 1e9))
         assert b"diagnosis of v1-seed0" in get(site, "/runs/v1-seed0/diagnosis.html")[1]

@@ -1,6 +1,7 @@
 """The page of a drive and the index, from rows whose figures are known."""
 
 import json
+import re
 import threading
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
@@ -8,10 +9,10 @@ from urllib.request import ProxyHandler, build_opener
 import numpy as np
 import pytest
 
-from semraft.results.report.drive_index import find_drives, read_summary, render_index
+from semraft.results.report.drive_index import find_drives, read_summary, record_failure, render_index
 from semraft.results.report.drive_log import CAUSES, MOTIONS, ROW, Encounter
 from semraft.results.report.figures import format_clock
-from semraft.results.report.viewer import FILES, make_server
+from semraft.results.report.viewer import FILES, Pages, make_server
 from semraft.system import IS_LINUX
 from semraft.video.sequence.writers.drive_map import draw_map
 from semraft.video.sequence.writers.drive_page import PageFacts, write_drive_page
@@ -143,7 +144,7 @@ def test_names_stay_text_and_the_viewer_serves_only_the_pages_of_drives(tmp_path
     page = write(path, make_rows(30), f"{HOSTILE}\udcff", [encounter(3, HOSTILE)])
     (tmp_path / "mine_report.html").write_text("private")
     (tmp_path / "a.png").touch()
-    index = Page(render_index(find_drives(tmp_path, tmp_path.iterdir()), [HOSTILE]))
+    index = Page(render_index(tmp_path, find_drives(tmp_path, tmp_path.iterdir()), [HOSTILE]))
     for one in (page, index):
         assert HOSTILE in one.text
         assert not any("onerror" in tag or tag.get("src", "data:")[:5] != "data:" for _, tag in one.tags)
@@ -156,13 +157,27 @@ def test_names_stay_text_and_the_viewer_serves_only_the_pages_of_drives(tmp_path
                 return response.read()
 
         files, link = [tag["href"] for name, tag in Page(get("/").decode()).tags if name == "a"]
-        assert get(link) == path.read_bytes()
+        assert path.read_bytes().partition(b"<main>")[2].partition(b"</main>")[0] in get(link)
         assert files == FILES
         assert b"a.png" in get(FILES)
         with pytest.raises(HTTPError, match="404") as refused:
             get("mine_report.html")
         refused.value.close()
         server.shutdown()
+
+
+def test_the_list_names_folders_tables_and_the_videos_that_failed(tmp_path):
+    for day in ("monday", "tuesday"):
+        (tmp_path / day).mkdir()
+        write(tmp_path / day / "a_report.html", make_rows(9))
+    (tmp_path / "monday/a_pairs.csv").touch()
+    (tmp_path / "flow.mp4").touch()
+    for name, problem in (("b", "b.mp4 has no index"), ("c", "c.mp4 is empty"), ("c", "")):
+        record_failure(tmp_path / "monday", name, problem)
+    page = Page(Pages(tmp_path).current())
+    assert re.search("flow.mp4.*b.mp4 has no index.*monday/a.*pairs.*tuesday/a", page.text, re.DOTALL)
+    assert "c.mp4" not in page.text
+    assert ("a", {"href": "monday/a_pairs.csv"}) in page.tags
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(5.24, "0:05.2"), (59.97, "1:00.0"), (3665, "1:01:05.0")])

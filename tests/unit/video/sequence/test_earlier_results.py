@@ -46,6 +46,34 @@ def test_the_results_of_another_input_are_replaced_only_on_request(names, output
     assert predict(second, restart=True, **outputs) == predict(second, **outputs) == 2
 
 
+@pytest.mark.parametrize("outputs", [{}, ONLY_OVERLAY])
+@pytest.mark.parametrize("names", [("monday/a.mp4", "tuesday/a.mp4"), ("a.mp4", "a.mp4"), ("a", "a")])
+def test_a_name_and_a_black_first_frame_do_not_make_two_inputs_the_same(names, outputs):
+    def write(name, numbers):
+        shutil.rmtree("a", ignore_errors=True)
+        Path(name).parent.mkdir(exist_ok=True)
+        images = [0 * frame(0), *map(frame, numbers)]
+        if name.endswith(".mp4"):
+            return write_clip(Path(name), images, options={"qp": "0", "preset": "ultrafast"})
+        return write_folder(Path(name), images)
+
+    predict(write(names[0], range(3)), **outputs)
+    assert_refused("another input", write(names[1], range(4, 7)), **outputs)
+
+
+@pytest.mark.parametrize("outputs", [{}, ONLY_OVERLAY])
+def test_a_video_stays_the_same_input_when_it_grows(outputs):
+    for count in (3, 5):
+        write_clip(Path("a.mp4"), list(map(frame, range(count))), options={"preset": "ultrafast", "qp": "20"})
+        assert predict("a.mp4", **outputs) == count - 1
+
+
+def test_overwrite_never_replaces_a_frame():
+    frames = write_drive("frames", range(2))
+    images = [frames / "f0.png", (frames / "f1.png").rename(frames / "f0_flow.png")]
+    assert_refused("also an input", images, out=frames, formats=["color"], overwrite=True)
+
+
 def test_a_pair_keeps_its_flow_if_its_first_image_gets_another_partner():
     first, second, third = sorted(write_drive("frames", range(3)).iterdir())
     predict([first, second])
