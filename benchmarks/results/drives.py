@@ -58,7 +58,7 @@ def solve(
     if steps.feed.is_drive:
         steps.warm_up(pairs)
     for number, pair in enumerate(pairs[: max(wanted) + 1]):
-        task = steps.prepare(pair)
+        task = steps.track(steps.observe(pair))
         if number in wanted:
             yield steps.solve(task).scene
         elif any(number + ahead in wanted for ahead in (1, 2)) and steps.feed.is_drive:

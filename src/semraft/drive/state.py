@@ -20,15 +20,13 @@ Traffic = tuple[KnownObject, ...]
 
 @dataclass(frozen=True)
 class Observer:
-    """What the images and the labels have shown. It depends on no dense flow."""
+    """What the images have shown. It depends on no dense flow."""
 
     next_name: str | None = None
     """The name of the pair that would continue the drive."""
     was_cut: bool = False
     levels: Levels | None = None
     camera: DriveState | None = None
-    tracks: ObjectTracks = field(default_factory=dict)
-    """The tracks of the labeled objects."""
     is_warm: bool = False
     """Whether `camera` comes from a look ahead, and holds for the next pair whatever its name."""
     schedule: Schedule = field(default_factory=Schedule)
@@ -61,13 +59,15 @@ class Discovered:
 
 @dataclass(frozen=True)
 class State:
-    """The state of the estimator. The default is the empty state, and one stage advances each field."""
+    """The state of the estimator. The default is the empty state."""
 
     observer: Observer = Observer()
     traffic: Traffic = ()
     """The regions and the motions of the moving objects."""
     memory: Memory = Memory()
     discovered: Discovered = Discovered()
+    tracks: ObjectTracks = field(default_factory=dict)
+    """The tracks of the labeled objects."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +85,6 @@ class Link:
             self.memory.set_result(state.memory)
         return self
 
-    def to_state(self, observer: Observer, discovered: Discovered) -> State:
+    def to_state(self, observer: Observer, tracks: ObjectTracks, discovered: Discovered) -> State:
         """Wait for both parts, and complete them with the other fields."""
-        return State(observer, self.traffic.result(), self.memory.result(), discovered)
+        return State(observer, self.traffic.result(), self.memory.result(), discovered, tracks)

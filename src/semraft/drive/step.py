@@ -36,7 +36,7 @@ from semraft.drive.history import (
 from semraft.drive.inputs import NO_INPUT_FLOW, DrivePair, FrameLabels, InputFlow
 from semraft.drive.lost_road import adopt_likely_road
 from semraft.drive.objects.facts import Outlook
-from semraft.drive.objects.marks import confirm_moving, mark_tracked
+from semraft.drive.objects.marks import confirm_moving, mark_tracked, restore_outlines
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.observation import (
     Observation,
@@ -85,11 +85,13 @@ def step(
     state: State, pair: DrivePair, predict_flow: FlowSource, find_labels: LabelSource
 ) -> tuple[StepResult, State]:
     """Estimate one pair, and return its result with the state for the next pair."""
-    seen, observer = observe(state.observer, pair, find_labels)
+    seen, observer = observe(state.observer, pair)
+    # A filter tracks the distance and the velocity of each labeled object.
+    seen, tracks = follow_labels(state.tracks, seen, find_labels(seen.outlook))
     outgoing = Link()
     estimate = estimate_flow(Link().close(state), outgoing, seen, predict_flow)
     objects, discovered = describe_motions(state, seen, estimate, find_moving_regions(seen, estimate))
-    return StepResult(seen, estimate, objects), outgoing.to_state(observer, discovered)
+    return StepResult(seen, estimate, objects), outgoing.to_state(observer, tracks, discovered)
 
 
 def estimate_flow(incoming: Link, outgoing: Link, seen: Observation, predict_flow: FlowSource) -> Estimate:
@@ -121,7 +123,7 @@ def solve(incoming: Link, outgoing: Link, views: Views, predict_flow: FlowSource
     return finish(views, input_flow, corrected)
 
 
-def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tuple[Observation, Observer]:
+def observe(observer: Observer, pair: DrivePair) -> tuple[Observation, Observer]:
     """Learn from the images what needs no dense flow."""
     # The contrast, the noise and the compression tell which texture can be trusted.
     levels = follow_levels(observer, pair)
@@ -130,11 +132,9 @@ def observe(observer: Observer, pair: DrivePair, find_labels: LabelSource) -> tu
     # Tracked corners give the camera's rotation and heading, and patches of the road give its speed.
     # What stays sharp while the street moves, such as a hood, is fixed to the camera.
     seen, camera = follow_camera(observer, pair, pinhole, levels)
-    # A filter tracks the distance and the velocity of each labeled object.
-    seen, tracks = follow_labels(observer.tracks, seen, find_labels(seen.outlook))
     # A fast video must solve a pair after a cut, after a dropped frame, and six times per second.
     seen, schedule = follow_schedule(observer.schedule, seen)
-    return seen, Observer(pair.frames.name2, seen.motion.is_cut, levels, camera, tracks, schedule=schedule)
+    return seen, Observer(pair.frames.name2, seen.motion.is_cut, levels, camera, schedule=schedule)
 
 
 def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Traffic, Memory] | None:
@@ -148,6 +148,7 @@ def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Tr
     scene = recall_confirmed(carried)
     traffic = carry_traffic(traffic, scene, views)
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
+    scene = restore_outlines(scene, seen.objects)
     sources = collect_depth_sources(views, resize_mask(fixed, scene.moving.shape))
     return Corrected(scene, scene.flow, sources), traffic, carried
 

@@ -15,11 +15,13 @@ from semraft.labels.files.matching import FrameKey, InputFrames
 from semraft.labels.instances import Instances, number_values
 from semraft.labels.own_vehicle import is_own_vehicle, without_own_vehicle
 from semraft.labels.pretrained.fovea import place_fovea
-from semraft.labels.pretrained.labeler import instances_of_classes, shared_labeler, without_overlaps
+from semraft.labels.pretrained.labeler import Labeler, instances_of_classes, shared_labeler, without_overlaps
 from semraft.runtime import choose_precision
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
 from semraft.storage.paths import user_path
+from semraft.system.engine.imports import fast_imports
 from semraft.system.notices import inform, option, warn
+from semraft.system.shared_state import process_lock
 
 DRIVE_SIDE_PX = 960
 """The longer side at which the models see the whole of a key frame. A smaller one misses distant cars."""
@@ -27,20 +29,23 @@ USUAL_EVERY = 4
 """The interval of the key frames where neither the user nor a drive chooses them."""
 MIN_SIDE_PX = 2
 """A thinner box shows nothing."""
+_LOADING = process_lock()
 
 
 @runtime_checkable
 class ObjectSource(Protocol):
     """Provides the objects of each frame of one input."""
 
-    description: str
-    """How the objects are read or found, for the user."""
     fingerprint: str
     """A text that changes whenever the objects may change."""
     every: int
     """The interval, in frames, at which a `Tracker` requests objects."""
     skipped: frozenset[FrameKey]
     """The frames about which the source knows nothing. A `Tracker` carries the objects through them."""
+
+    @property
+    def description(self) -> str:
+        """How the objects are read or found, for the user."""
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
@@ -61,17 +66,35 @@ class ModelSource:
         self.precision = "bfloat16" if choose_precision("auto", device) == "bfloat16" else "float32"
         """The precision of the models in `follow_traffic`."""
         self._max_side = DRIVE_SIDE_PX if in_drive and self.every > 1 else None
-        inform(f"loading {options.model} to find the objects")
-        self.labeler = shared_labeler(
-            options.model, options.mask_model, device, options.min_score, tuple(options.object_classes)
-        )
-        self.description = f"model-labelled by {self.labeler.description}"
+        self._options = options
+        self._device = device
+        self._labeler: Labeler | None = None
         files = [
             file for name in (options.model, options.mask_model) if name for file in user_path(name).glob("*")
         ]
         stamps = sorted((file.name, file.stat().st_mtime_ns) for file in files)
         self.fingerprint = repr((options, stamps))
         self.frames, self.objects, self.share = 0, 0, 0.0
+
+    def load(self) -> Labeler:
+        """Return the models. The first call loads them, and other threads wait for it."""
+        with _LOADING:
+            if self._labeler is None:
+                options = self._options
+                inform(f"loading {options.model} to find the objects")
+                classes = tuple(options.object_classes)
+                with fast_imports():
+                    self._labeler = shared_labeler(
+                        options.model, options.mask_model, self._device, options.min_score, classes
+                    )
+            return self._labeler
+
+    labeler = property(load)
+
+    @property
+    def description(self) -> str:
+        """The names of the models."""
+        return f"model-labelled by {self.labeler.description}"
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
@@ -156,7 +179,9 @@ def open_objects(
         DamagedFile: A file is malformed or too large.
     """
     if objects == "detect":
-        return ModelSource(options, torch.device(device), in_drive)
+        source = ModelSource(options, torch.device(device), in_drive)
+        source.load()
+        return source
     if frames is None or not user_path(objects).exists():
         hints = {
             "dataset": "`dataset` is only for `semraft evaluate`",

@@ -50,6 +50,9 @@ def test_predict_detects_the_objects_of_each_first_image(monkeypatch):
         def __init__(self, *options):
             pass
 
+        def load(self):
+            pass
+
         def find_objects(self, image):
             return semraft.Instances((image[..., 0] > 200).astype(np.int32))
 

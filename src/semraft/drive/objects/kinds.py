@@ -1,5 +1,6 @@
 """The typical size and speed of each class of objects."""
 
+from functools import lru_cache
 from typing import NamedTuple
 
 from semraft.data.labels.synonyms import common_class
@@ -33,6 +34,7 @@ UNKNOWN = Kind(1.6, 0.3, 3.0, 10.0)
 UNKNOWN_SLENDER = Kind(1.6, 0.3, 0.5, 1.5)
 
 
+@lru_cache(maxsize=1024)
 def kind_of(name: str, is_slender: bool) -> Kind:
     """Return the kind of a class, or of an object's shape if the class is unknown."""
     if name.lower() in KINDS:

@@ -17,6 +17,7 @@ import numpy as np
 
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.instances import Instances, Size, number_parts
+from semraft.drive.objects.kinds import kind_of
 from semraft.drive.objects.reading import Reading
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.foreground.carried_labels import draw_points
@@ -25,6 +26,10 @@ from semraft.geometry.types import Region, Scene
 
 MIN_CONFIRMED_FRAC = 0.1
 """The fraction of a moving region that must have moved in the preceding pair."""
+SMEAR_FRAC = 0.2
+"""The carried marks within this fraction of a person's height around its box belong to that person."""
+MIN_MARKED_FRAC = 0.3
+"""A person is marked as a whole if the carried marks cover this fraction of it."""
 MIN_SHAPED_FRAC = 0.005
 """A stationary object that covers this fraction of the frame gets a smooth shape."""
 
@@ -63,6 +68,30 @@ def mark_tracked(
             window[mask] = False
         elif reading.moves and not window[mask].any():
             window[mask] = True
+    return replace(scene, moving=moving)
+
+
+def restore_outlines(scene: Scene, objects: Instances | None) -> Scene:
+    """Give the marked people of a carried scene the shapes of their labels, after `mark_tracked`.
+
+    Marks are carried on a coarse grid, where they smear into the street beside a slender object.
+    """
+    if objects is None or not objects.classes or not scene.moving.any():
+        return scene
+    reduced = Instances(resize_mask(objects.ids, scene.moving.shape))
+    moving = scene.moving.copy()
+    for number, (box, name) in enumerate(zip(reduced.boxes.tolist(), objects.classes, strict=False), 1):
+        left, top, right, bottom = box
+        if top == bottom or kind_of(name, is_slender=False).is_vehicle:
+            continue
+        reach = round(SMEAR_FRAC * (bottom - top))
+        window = np.s_[max(top - reach, 0) : bottom + reach, max(left - reach, 0) : right + reach]
+        mask = reduced.ids[window] == number
+        # The corners of a box show the background, and a few marks may have spilled from a neighbor.
+        is_box = mask.sum() == (right - left) * (bottom - top)
+        if (marked_frac := scene.moving[window][mask].mean()) and not is_box:
+            moving[window][reduced.ids[window] == 0] = False
+            moving[window][mask] = marked_frac > MIN_MARKED_FRAC
     return replace(scene, moving=moving)
 
 

@@ -11,9 +11,10 @@ import cv2
 import numpy as np
 
 from semraft.drive.body import Body, Vector
+from semraft.drive.objects.shift_numba import MAX_STDS, fit_shift
 from semraft.drive.scene.correspondence.corners import Points
 from semraft.drive.scene.correspondence.patch_tracking import NOTHING, sample_patch, track_corners
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly, geman_mcclure_weight
+from semraft.drive.scene.ego_motion.robust import geman_mcclure_weight
 from semraft.drive.scene.foreground.object_motion import search_affine
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.matrix import Matrix
@@ -31,6 +32,8 @@ POINT_NOISE_PX = 0.15
 """The error of a match."""
 INDEPENDENT_POINTS = 10
 """The number of matches that count as independent, although their windows overlap."""
+REACH_PX = 3
+"""A guess finds the matches within this distance in the patch, so a nearer guess is not tried."""
 RELIEF_M = 0.6
 """The typical deviation of a point's depth from the shape of the `Body`."""
 
@@ -60,7 +63,9 @@ def measure_shift(
         np.arange(box[at] - MARGIN_PX * step, box[at + 2] + MARGIN_PX * step, step, dtype="f4")
         for at in (0, 1)
     )
-    grid = cv2.merge(np.meshgrid(x, y))
+    grid = np.empty((len(y), len(x), 2), np.float32)
+    grid[..., 0] = x
+    grid[..., 1] = y[:, None]
     inside = cv2.remap(mask.view(np.uint8), grid - box[:2].astype(np.float32), NOTHING, cv2.INTER_NEAREST)
     # Near the outline, and most of all in the corners of a box, a window also shows the background.
     rim = cv2.distanceTransform(inside, cv2.DIST_L2, 3)
@@ -70,7 +75,7 @@ def measure_shift(
         return None
     starts = grid[0, 0] + step * corners[:, 0]
     best = None
-    for guess in guesses:
+    for guess in _skip_similar(guesses, box, body, REACH_PX * step):
         body = body._replace(shift=guess)
         expected = cv2.merge(list(body.targets(x, y[:, None])))
         second = sample_patch(pyramids[1][level], expected / 2**level)
@@ -89,6 +94,19 @@ def measure_shift(
     return best._replace(covariance=best.covariance * max(len(corners) / best.support / 2, 1) ** 4)
 
 
+def _skip_similar(
+    guesses: Iterable[Vector], box: np.ndarray, body: Body, reach_px: float
+) -> Iterator[Vector]:
+    """Leave out the guesses that move the corners of a box almost as an earlier guess does."""
+    corners = box.reshape(2, 2)
+    tried: list[np.ndarray] = []
+    for guess in guesses:
+        motion = body.intrinsics[:2] @ guess - corners * guess[2]
+        if all(np.abs(motion - earlier).max() > reach_px for earlier in tried):
+            tried.append(motion)
+            yield guess
+
+
 def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
     """Return the shift that fits the flow of an object's pixels."""
     places = np.flatnonzero(mask)
@@ -104,30 +122,17 @@ def search_shift(grays: list[np.ndarray], box: np.ndarray, mask: Mask, body: Bod
 
 
 def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> Shift:
-    """Fit a shift to matches by reweighted least squares.
-
-    A point's own depth changes the length of its flow but not the direction, so the direction counts more.
-    """
-    rays = to_homogeneous(starts) @ (body.rotation @ np.linalg.inv(body.intrinsics)).T
-    ends = (targets - body.intrinsics[:2, 2]) / body.intrinsics.diagonal()[:2]
-    flows = ends * rays[:, 2:] - rays[:, :2]
-    noise = noise_px / body.intrinsics[0, 0]
-    length = np.linalg.norm(flows, axis=1, keepdims=True)
-    along = np.where(length > 0, flows, (1, 0)) / np.where(length > 0, length, 1)
+    """Fit a shift to matches whose error is `noise_px`."""
+    center = body.intrinsics[:2, 2]
+    focal_px = body.intrinsics.diagonal()[:2]
+    rays = (starts - center) / focal_px @ body.rotation[:, :2].T + body.rotation[:, 2]
+    ends = np.ascontiguousarray((targets - center) / focal_px)
+    nearness = body.nearness(starts[:, 0]).astype(float)
     relief = min(RELIEF_M / body.depth_m, 0.15)
-    spreads = np.hypot(noise, length * (relief, 0.01))
-    axes = np.stack([along, along[:, ::-1] * (1, -1)], 1) / spreads[..., None]
-    rows = body.nearness(starts[:, :1, None]) * np.dstack([axes, -axes @ ends[..., None]])
-    wanted = (axes @ flows[..., None])[..., 0]
-    # Each pair of points gives a start, so that a minority on the background cannot pull the fit.
-    pairs = (np.arange(len(rows))[:, None] + (0, len(rows) * 3 // 8 + 1)) % len(rows)
-    some = rows[pairs].reshape(-1, 4, 3)
-    values = wanted[pairs].reshape(-1, 4, 1)
-    trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
-    costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
-    start = trials[costs.argmin()]
-    shift, residuals = fit_robustly(rows, wanted, start, (3, 3, 3, 3), RobustLoss.GEMAN_MCCLURE)
-    weights = geman_mcclure_weight(residuals / 9)
-    normal = (rows * weights[:, None, None]).reshape(-1, 3).T @ rows.reshape(-1, 3) + np.eye(3)
-    scatter = max(weights @ residuals / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
-    return Shift(shift, scatter * np.linalg.inv(normal), float((residuals < 9).sum()))
+    shift = np.zeros(3)
+    normal = np.eye(3)
+    misses = np.empty(len(rays))
+    fit_shift(rays, ends, nearness, noise_px / focal_px[0], relief, shift, normal, misses)
+    weights = geman_mcclure_weight(misses / MAX_STDS**2)
+    scatter = max(weights @ misses / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
+    return Shift(shift, scatter * np.linalg.inv(normal), float(np.count_nonzero(misses < MAX_STDS**2)))

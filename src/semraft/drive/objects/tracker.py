@@ -1,6 +1,6 @@
 """Stable ids for the objects of a sequence, and their masks between the frames on which a detector runs."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -10,8 +10,11 @@ import numpy as np
 from semraft.data.labels.synonyms import is_car
 from semraft.drive.body import Body
 from semraft.drive.objects.instances import Instances, box_overlaps, match_greedily, number_parts
-from semraft.geometry.camera import Camera
+from semraft.drive.objects.kinds import kind_of
+from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.geometry.camera import Camera, to_homogeneous
 from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import reduced_size, scaling, shrink
 from semraft.sample import Flow, Image, Mask
 from semraft.system.notices import warn
 
@@ -25,12 +28,14 @@ MIN_OVERLAP = 0.2
 """Minimum intersection over union of the boxes of a detection and of the track that it continues."""
 MAX_MISSES = 3
 """A track ends when it is missing from more than this many detected frames in a row."""
-FLOW_PIXELS = 480 * 270
+FLOW_PIXELS = 240 * 135
 """The tracker's own flow is computed at about this many pixels."""
-FLOW_MARGIN_FRAC = 0.1
-"""It covers the objects that need it, and this fraction of the frame's width around them."""
 _GRID = 12
 _MIN_POINTS = 6
+_MAX_CHANGE = 0.5
+_STRETCHES = np.eye(6).reshape(6, 2, 3)
+_ZOOM = np.stack([_STRETCHES[0] + _STRETCHES[4], _STRETCHES[2], _STRETCHES[5]])
+"""The affine maps of which a step is a weighted sum: any, or only a zoom and a shift."""
 _NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
 
 
@@ -41,6 +46,8 @@ class _Track(NamedTuple):
     misses: int
     mask: np.ndarray
     """The mask within its box, as it was last detected. It is never resampled twice, so it does not erode."""
+    points: np.ndarray
+    """The x, y and 1 of a grid of points (N, 3) on `mask`."""
     motion: np.ndarray
     """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
     step: np.ndarray = np.zeros((0, 3))
@@ -49,12 +56,14 @@ class _Track(NamedTuple):
     may_be_car: bool = False
     """Whether the object has been called a car in any frame."""
 
-    @property
-    def box(self) -> np.ndarray:
-        height, width = self.mask.shape
-        corners = np.array([[0, 0], [width, 0], [0, height], [width, height]]) - 0.5
-        moved = corners @ self.motion[:, :2].T + self.motion[:, 2] + 0.5
-        return np.concatenate([moved.min(axis=0), moved.max(axis=0)])
+
+def _boxes_of(tracks: Sequence[_Track]) -> np.ndarray:
+    """Return the left, top, right and bottom edge (N, 4) of each track's mask in the latest frame."""
+    motions = np.array([track.motion for track in tracks]).reshape(-1, 2, 3)
+    halves = np.array([track.mask.shape[::-1] for track in tracks]).reshape(-1, 2, 1) / 2
+    centers = motions[..., :2] @ (halves - 0.5) + motions[..., 2:] + 0.5
+    reaches = np.abs(motions[..., :2]) @ halves
+    return np.hstack([centers - reaches, centers + reaches])[..., 0]
 
 
 class Tracker:
@@ -122,27 +131,24 @@ class Tracker:
         """Carry the objects of these ids to the camera's next frame by a known motion, not by the flow."""
         for at, track in enumerate(self.tracks):
             if track.number in bodies and len(starts := _sample(track, self.gray.shape)):
-                ends = _move_points(starts, bodies[track.number], camera).astype(np.float32, order="C")
+                ends = _move_points(starts, bodies[track.number], camera)
                 self.tracks[at] = track._replace(step=_fit_step(track, starts, ends, self.gray.shape))
 
     def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
         """Move the tracks to the next frame, and end those that have left it."""
-        points = [_sample(track, gray.shape) for track in self.tracks]
-        present = [(track, starts) for track, starts in zip(self.tracks, points, strict=True) if len(starts)]
-        unknown = [starts for track, starts in present if not track.step.size]
-        window = np.array([0, 0, *gray.shape[::-1]])
-        if flow is None and unknown:
-            window = _window_around(np.concatenate(unknown), gray.shape)
-            part = np.s_[window[1] : window[3], window[0] : window[2]]
-            flow = _coarse_flow(self.gray[part], gray[part], min((FLOW_PIXELS / gray.size) ** 0.5, 1.0))
+        if flow is None and not all(track.step.size for track in self.tracks):
+            flow = _coarse_flow(self.gray, gray)
+        tracks = self.tracks
         self.tracks = []
-        for track, starts in present:
-            step = track.step
-            if not step.size:
+        for track in tracks:
+            if not (step := track.step).size:
+                if not len(starts := _sample(track, gray.shape)):
+                    continue
                 assert flow is not None
-                x, y = ((starts - window[:2]) * flow.shape[1::-1] / (window[2:] - window[:2])).astype(int).T
+                x, y = (starts * flow.shape[1::-1] / gray.shape[::-1]).astype(int).T
                 step = _fit_step(track, starts, starts + flow[y, x], gray.shape)
-            motion = step @ np.vstack([track.motion, [0, 0, 1]])
+            motion = step[:, :2] @ track.motion
+            motion[:, 2] += step[:, 2]
             self.tracks.append(track._replace(motion=motion, step=np.zeros((0, 3))))
 
     def state(self) -> dict[str, np.ndarray]:
@@ -175,8 +181,8 @@ class Tracker:
             if detections.track_ids is None
             else detections.track_ids.astype(np.int64)
         )
-        boxes = np.array([track.box for track in self.tracks]).reshape(-1, 4)
-        overlaps = box_overlaps(detections.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
+        boxes = _boxes_of(self.tracks).clip(0, self.gray.shape[::-1] * 2)
+        overlaps = box_overlaps(detections.boxes.astype(float), boxes)
         overlaps[numbers >= 0] = 0
         overlaps[:, np.isin([track.number for track in self.tracks], numbers)] = 0
         for index, partner in match_greedily(overlaps, MIN_OVERLAP):
@@ -199,7 +205,7 @@ class Tracker:
             mask = detections.ids[top:bottom, left:right] == index + 1
             motion = np.array([[1.0, 0, left], [0, 1, top]])
             is_region = detections.is_region is not None and bool(detections.is_region[index])
-            track = _Track(int(numbers[index]), name, score, 0, mask, motion)
+            track = _Track(int(numbers[index]), name, score, 0, mask, _choose_points(mask), motion)
             self.tracks.append(track._replace(is_region=is_region, may_be_car=bool(may_be_car[index])))
         self.carried = 0
         self.outlined = set(numbers.tolist()) - set(carried)
@@ -207,10 +213,15 @@ class Tracker:
 
     def _paint(self) -> Instances:
         """Draw the objects of the last detections where they are now, from far to near."""
-        tracks = sorted((track for track in self.tracks if not track.misses), key=lambda track: track.box[3])
+        tracks = [track for track in self.tracks if not track.misses]
+        boxes = _boxes_of(tracks)
+        order = np.argsort(boxes[:, 3], kind="stable")
+        tracks = [tracks[at] for at in order]
+        boxes = np.rint(boxes[order]).astype(int).clip(0, self.gray.shape[::-1] * 2)
         ids = np.zeros(self.gray.shape, np.int32)
-        for number, track in enumerate(tracks, 1):
-            left, top, right, bottom = np.rint(track.box).astype(int).clip(0, ids.shape[::-1] * 2).tolist()
+        for number, (track, (left, top, right, bottom)) in enumerate(
+            zip(tracks, boxes.tolist(), strict=True), 1
+        ):
             if left < right and top < bottom:
                 motion = track.motion - [[0, 0, left], [0, 0, top]]
                 mask = cv2.warpAffine(track.mask * np.uint8(255), motion, (right - left, bottom - top))
@@ -244,30 +255,26 @@ def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     return Instances(ids)
 
 
-def _window_around(points: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
-    """Return the left, top, right and bottom edge of the part of a frame whose flow some points need."""
-    # A large object may move far, and DIS reaches only a fraction of its image's size.
-    margin = FLOW_MARGIN_FRAC * shape[1] + np.ptp(points[:, 1])
-    corners = np.r_[points.min(axis=0) - margin, points.max(axis=0) + margin + 1]
-    return np.asarray(corners.astype(int).clip(0, shape[::-1] * 2))
-
-
-def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray, scale: float) -> np.ndarray:
+def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> Flow:
     """Return DIS flow at a reduced size, in the pixels of the full size."""
-    size = [max(round(side * scale), 32) for side in gray1.shape[::-1]]
-    small1, small2 = (cv2.resize(gray, size, interpolation=cv2.INTER_AREA) for gray in (gray1, gray2))
+    size = tuple(max(side, 32) for side in reduced_size(gray1.shape, FLOW_PIXELS))
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
-    dis.setFinestScale(1)
-    return np.asarray(dis.calc(small1, small2, _NOTHING) * np.divide(gray1.shape[::-1], size), np.float32)
+    dis.setFinestScale(0)
+    flow = dis.calc(shrink(gray1, size), shrink(gray2, size), _NOTHING)
+    return np.asarray(cv2.transform(flow, scaling(size, gray1.shape)[:2, :2]))
+
+
+def _choose_points(mask: Mask) -> np.ndarray:
+    """Return the value of `_Track.points`."""
+    steps = np.maximum(np.array(mask.shape) // _GRID, 1)
+    grid = mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
+    return to_homogeneous((np.argwhere(grid) * steps + steps // 2)[:, ::-1].astype(float))
 
 
 def _sample(track: _Track, shape: tuple[int, ...]) -> np.ndarray:
-    """Return the x and y of a grid of points on a track's mask, as far as they lie in the frame."""
-    steps = np.maximum(np.array(track.mask.shape) // _GRID, 1)
-    grid = track.mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
-    starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
-    size = np.array(shape[::-1])
-    return np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
+    """Return the x and y of a track's points, as far as they lie in the frame."""
+    x, y = points = track.motion @ track.points.T
+    return np.asarray(points.T[(x >= 0) & (y >= 0) & (x <= shape[1] - 1) & (y <= shape[0] - 1)])
 
 
 def _move_points(starts: np.ndarray, body: Body, camera: Camera) -> np.ndarray:
@@ -276,19 +283,28 @@ def _move_points(starts: np.ndarray, body: Body, camera: Camera) -> np.ndarray:
         return body.targets(*starts.T).T
     focal_px = body.intrinsics.diagonal()[:2]
     center = body.intrinsics[:2, 2]
-    ends = body.targets(*(camera.to_rays(starts.astype(float)) * focal_px + center).T).T
+    ends = body.targets(*(camera.to_rays(starts) * focal_px + center).T).T
     return camera.to_pixels((ends - center) / focal_px)
 
 
 def _fit_step(track: _Track, starts: np.ndarray, ends: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
-    """Return the affine map (2, 3) that fits the motion of a track's points."""
-    step = np.hstack([np.eye(2), np.median(ends - starts, axis=0)[:, None]])
-    if len(starts) >= _MIN_POINTS:
-        tolerance_px = 1 + 0.02 * max(track.mask.shape)
-        # The side of a near vehicle stretches, but a small object has too little flow for six parameters.
-        is_large = min(track.mask.shape) > shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
-        fit = cv2.estimateAffine2D if is_large else cv2.estimateAffinePartial2D
-        fitted, _ = fit(starts, ends, ransacReprojThreshold=tolerance_px)
-        if fitted is not None and (abs(np.linalg.svd(fitted[:, :2], compute_uv=False) - 1.1) < 0.45).all():
-            step = np.asarray(fitted)
-    return step
+    """Return the affine map (2, 3) that fits the motion of a track's points.
+
+    The side of a near vehicle stretches. Any other object only moves and grows, so it keeps its shape.
+    """
+    center = starts.mean(axis=0)
+    flows = ends - starts
+    shift = np.sort(flows, axis=0)[len(flows) // 2]
+    is_large = min(track.mask.shape) > shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
+    changes = _STRETCHES if is_large and kind_of(track.name, is_slender=False).is_vehicle else _ZOOM
+    rows = (changes @ to_homogeneous(starts - center).T).T
+    tolerance_px = 1 + 0.02 * max(track.mask.shape)
+    scales = tuple(tolerance_px * factor for factor in (4, 2, 1, 0.5, 0.5))
+    weights, _ = fit_robustly(
+        rows, flows - shift, np.zeros(len(changes)), scales, RobustLoss.GEMAN_MCCLURE, 0.01
+    )
+    change = changes.T.swapaxes(0, 1) @ weights
+    if len(starts) < _MIN_POINTS or np.abs(change[:, :2]).max() > _MAX_CHANGE:
+        change[:] = 0
+    change[:, 2] += shift - change[:, :2] @ center
+    return np.asarray(np.eye(2, 3) + change)

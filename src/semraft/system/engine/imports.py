@@ -6,16 +6,20 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+_is_own_process = False
+
 
 @contextmanager
 def fast_imports() -> Iterator[None]:
     """Exclude the modules that are imported in this context from garbage collection.
 
     The collector would scan torch's objects several times during the import and again at exit, which takes
-    about a second. This does nothing if torch is already imported, because the calling program's garbage
-    would then never be freed.
+    about a second. This does nothing if the calling program has imported torch, because its garbage would
+    then never be freed.
     """
-    if "torch" in sys.modules or not gc.isenabled():
+    global _is_own_process
+    _is_own_process |= "torch" not in sys.modules
+    if not (_is_own_process and gc.isenabled()):
         yield
         return
     gc.disable()

@@ -156,14 +156,15 @@ def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[
         if pipeline.is_drive and not camera.has_scale:
             inform(describe_unknown_scale(camera))
 
-    def solve(task: Task) -> tuple[Task, Estimate, Instances | None]:
+    def solve(numbered_tasks: tuple[int, list[Task]]) -> tuple[Task, Estimate, Instances | None]:
+        _, (task,) = numbered_tasks
         estimate = steps.solve(task)
         return task, estimate, find_moving_regions(task.seen, estimate)
 
-    tasks = chain.from_iterable(pipeline.prepare(pairs, [steps], report_camera))
+    observed = pipeline.observe(pairs, [steps], report_camera)
     with (
         naming_max_side(pipeline.network),
-        closing(pipeline.map_in_order(solve, tasks, pipeline.count_workers())) as solved,
+        closing(pipeline.solve_in_order(solve, observed, [steps], pipeline.count_workers())) as solved,
     ):
         for task, estimate, regions in solved:
             motions = steps.conclude(task, estimate, regions)

@@ -235,6 +235,7 @@ class Stream:
         # A pair that fails leaves the state as it was, so the next pair follows a gap.
         (seen, estimate, motions), state = step(self._state, pair, feed.flow_source(fed), fed.find_labels)
         estimate = feed.add_classes(fed, seen, estimate)
+        feed.labels.carry(seen)
         feed.note_flow(estimate)
         self._state = state
         if seen.motion.is_cut and self._lens is not None:

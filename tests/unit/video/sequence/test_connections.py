@@ -79,13 +79,14 @@ def test_the_memory_outlasts_a_repeated_frame_but_no_gap_or_cut(event):
         FramePair("0", first, second, "1"),
         FramePair("5" if event == "gap" else "1", second, third, "6"),
     ):
-        task = sequence.prepare(pair)
+        task = sequence.track(sequence.observe(pair))
         sequence.conclude(task, sequence.solve(task), None)
         counts.append(len(sequence.state.estimator.traffic))
     assert counts[0] > 0
     assert counts[1] == (counts[0] if event == "repeat" else 0)
     resumed = steps.Steps(feed, sequence.state)
-    assert len(resumed.prepare(FramePair("6", third, first, "7")).incoming.traffic.result()) == counts[1]
+    task = resumed.track(resumed.observe(FramePair("6", third, first, "7")))
+    assert len(task.incoming.traffic.result()) == counts[1]
 
 
 def test_a_discovered_object_does_not_get_the_id_of_a_label():

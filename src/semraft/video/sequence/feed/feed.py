@@ -64,7 +64,7 @@ class FedPair(NamedTuple):
 class Feed:
     """Gives the pairs of one input their camera, their labels and their network's flow.
 
-    For each pair, call `open_pair`, `note_observation`, `add_classes` and `note_flow` in this order.
+    For each pair, call `open_pair`, `labels.carry`, `add_classes` and `note_flow` in this order.
 
     Args:
         settings: The result of `options.resolve`.
@@ -169,8 +169,7 @@ class Feed:
         return partial(predict_input_flows, self.network, fed.settings, request)
 
     def note_observation(self, seen: Observation) -> None:
-        """Carry the labels to the next frame, and tell the user what a pair shows about the camera."""
-        self.labels.carry(seen)
+        """Tell the user what a pair shows about the camera."""
         name = seen.pair.frames.name
         if seen.pinhole is not seen.pair.pinhole and not self._has_reported_lens:
             self._has_reported_lens = True

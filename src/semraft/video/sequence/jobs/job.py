@@ -40,7 +40,7 @@ from semraft.video.sequence.jobs.publisher import (
     open_overlay_file,
 )
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
-from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
+from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
 from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
@@ -217,47 +217,44 @@ class Job:
         def solve(indexed_tasks: tuple[int, list[Task]]) -> Solved:
             index, tasks = indexed_tasks
             try:
-                return self._solve(index, tasks, network_steps, publisher)
+                return self._solve(done + index, tasks, network_steps, publisher)
             finally:
                 for task in tasks:
                     task.release()
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        prepared = self._prepare(islice(pairs, done, None), network_steps, publisher)
+        observed = self._observe(islice(pairs, done, None), network_steps, publisher)
         self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
             evaluation_mode(network_steps[-1].feed.network),
-            closing(self._pipeline.map_in_order(solve, enumerate(prepared, done), workers)) as results,
+            closing(self._pipeline.solve_in_order(solve, observed, network_steps, workers)) as results,
         ):
             for solved in results:
                 publisher.publish(solved, *network_steps)
                 self.meter.record(self.clip.name, publisher.progress.done, frame_pairs.count)
         publisher.finish(self._pipeline.source)
 
-    def _prepare(
+    def _observe(
         self, pairs: Iterator[FramePair], network_steps: list[Steps], publisher: Publisher
-    ) -> Iterator[list[Task]]:
-        """Yield the tasks of each pair. A spare core chooses the colors' scale during the look ahead."""
+    ) -> Iterator[list[Observed]]:
+        """Yield the observed pairs. A spare core chooses the colors' scale during the look ahead."""
         options = self.options
         progress = publisher.progress
         has_sequence = max(map(len, self.clip.sequences)) > 1
         shares_scale = "color" in options.formats and bool(options.overlay_scale or has_sequence)
         starts_overlay = options.overlay is not None and progress.overlay is None
 
-        def begin_sequence(camera: Camera) -> None:
-            self._report_camera(camera)
+        observed = self._pipeline.observe(pairs, network_steps, self._report_camera, progress.sequence)
+        with joining_side_tasks():
             if (shares_scale or starts_overlay) and not options.overlay_scale:
                 SideTask(getattr, self.clip, "color_scale_px")
-
-        prepared = self._pipeline.prepare(pairs, network_steps, begin_sequence, progress.sequence)
-        with joining_side_tasks():
-            first_tasks = list(islice(prepared, 1))
+            first_pairs = list(islice(observed, 1))
         if shares_scale:
             self._color_scale_px = options.overlay_scale or self.clip.color_scale_px
             self._description["color_scale_px"] = self._color_scale_px
         if options.overlay is not None:
             publisher.open_overlay(self._size)
-        yield from chain(first_tasks, prepared)
+        yield from chain(first_pairs, observed)
 
     def _open_steps(self, progress: Progress) -> list[Steps]:
         """Return the steps of the network, followed by the steps of a second network if there is one."""

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing
 
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
@@ -9,18 +10,21 @@ from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork
+from semraft.labels.sources import ModelSource, ObjectSource
+from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
+from semraft.sample import required
 from semraft.system.notices import inform
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.steps import Steps, StepsState, Task
+from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
 from semraft.video.sequence.scheduling.workers import (
     WAITING_CARRIED_TASKS,
+    WAITING_DETECTED_TASKS,
     WAITING_TASKS,
-    Given,
     Result,
     choose_workers,
     map_in_order,
@@ -49,14 +53,15 @@ class Pipeline:
         self.size = size
         has_neighbors = clip.frame_pairs.count > 1 or not self._is_single_pair(clip.sequences[0])
         self.is_drive = settings.finish == "rigid" and not options.independent and has_neighbors
-        self.source = None
-        if options.objects:
+        self.source: ObjectSource | None = None
+        if options.objects == "detect":  # `observe` loads the models.
+            device = reference_tensor(network).device
+            self.source = ModelSource(options.object_options, device, self.is_drive)
+        elif options.objects:
             frames = clip.frames(size)
             self.source = open_network_objects(
                 network, settings, options.objects, frames, options.object_options, self.is_drive
             )
-            if clip.frame_pairs.count > 1:
-                inform(f"objects of {clip.name}: {self.source.description}")
             if options.independent:
                 warn_of_untracked(self.source.skipped, frames.used)
 
@@ -78,36 +83,63 @@ class Pipeline:
         jobs = options.jobs if isinstance(options.jobs, int) else 1
         return choose_workers(self.network, math.prod(self.size), options.workers, jobs, options.max_side)
 
-    def prepare(
+    def observe(
         self,
         pairs: Iterable[FramePair],
         network_steps: Sequence[Steps],
         report_camera: Callable[[Camera], None],
         sequence_start: int = -1,
-    ) -> Iterator[list[Task]]:
-        """Yield each pair's task for each network. A new sequence first learns its camera and the mounting.
+    ) -> Iterator[list[Observed]]:
+        """Yield each pair as each network's steps see it. A new sequence first learns its camera.
 
-        `sequence_start` is the first pair of the sequence that the steps already follow.
+        Meanwhile, a spare core loads the detector. `sequence_start` is the first pair of the sequence that
+        the steps already follow.
         """
+        is_first = True
         for pair in pairs:
             sequence = self.clip.sequence_of(pair)
-            if sequence.start != sequence_start:
-                sequence_start = sequence.start
-                camera = find_camera(self.clip, pair, self.options, self.is_drive, self.source)
-                report_camera(camera)
-                for steps in network_steps:
-                    steps.feed.use_camera(camera)
-                    if steps.feed.is_drive:
-                        self._warm_up(steps, pair, sequence)
+            with joining_side_tasks():
+                loading = SideTask(self._report_objects) if is_first and self.source else None
+                if sequence.start != sequence_start:
+                    sequence_start = sequence.start
+                    camera = find_camera(self.clip, pair, self.options, self.is_drive, self.source)
+                    report_camera(camera)
+                    for steps in network_steps:
+                        steps.feed.use_camera(camera)
+                        if steps.feed.is_drive:
+                            self._warm_up(steps, pair, sequence)
+                if loading is not None:
+                    loading.result()
+            is_first = False
             is_single_pair = self._is_single_pair(sequence)
-            yield [steps.prepare(pair, is_single_pair) for steps in network_steps]
+            yield [steps.observe(pair, is_single_pair) for steps in network_steps]
 
-    def map_in_order(
-        self, solve: Callable[[Given], Result], tasks: Iterable[Given], workers: int
+    def solve_in_order(
+        self,
+        solve: Callable[[tuple[int, list[Task]]], Result],
+        observed: Iterable[list[Observed]],
+        network_steps: Sequence[Steps],
+        workers: int,
     ) -> Generator[Result, None, None]:
-        """Solve the prepared tasks in the workers, and yield the results in order. Close it after use."""
+        """Track and solve the pairs in other threads, and yield the results in order. Close it after use.
+
+        `solve` gets the number of a pair among the `observed` ones, and its task for each network.
+        """
+
+        def track(pairs: list[Observed]) -> list[Task]:
+            return [steps.track(pair) for steps, pair in zip(network_steps, pairs, strict=True)]
+
+        # The detector has its own thread, so that the other pairs move on while it sees a key frame.
+        trackers = min(workers, 1) if isinstance(self.source, ModelSource) else 0
+        tasks = map_in_order(track, observed, trackers, self.network, WAITING_DETECTED_TASKS, torch_frac=0.5)
         waiting = WAITING_CARRIED_TASKS if self.settings.fast else WAITING_TASKS
-        return map_in_order(solve, tasks, workers, self.network, waiting)
+        with closing(tasks):
+            yield from map_in_order(solve, enumerate(tasks), workers, self.network, waiting)
+
+    def _report_objects(self) -> None:
+        description = required(self.source).description
+        if self.clip.frame_pairs.count > 1:
+            inform(f"objects of {self.clip.name}: {description}")
 
     def _is_single_pair(self, sequence: range) -> bool:
         """Return whether a sequence has no second pair, also outside the selected frames."""

@@ -1,6 +1,6 @@
-"""The three parts of `drive.step.step` for several pairs at once.
+"""The parts of `drive.step.step` for several pairs at once.
 
-`prepare` and `conclude` are cheap, and see the pairs in order. `solve` does most of the work in any thread,
+`observe`, `track` and `conclude` each see the pairs in order. `solve` does most of the work in any thread,
 and waits for the preceding pair only where a stage needs its part of the state.
 """
 
@@ -12,7 +12,8 @@ from semraft.data.frames import FramePair
 from semraft.drive.description import describe_motions
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.motions import ObjectMotion
-from semraft.drive.observation import Observation, warm_up
+from semraft.drive.objects.tracks import ObjectTracks
+from semraft.drive.observation import Observation, follow_labels, warm_up
 from semraft.drive.state import Link, Observer, State
 from semraft.drive.step import estimate_flow, observe
 from semraft.sample import Estimate
@@ -27,12 +28,21 @@ class StepsState:
     feed: FeedState = FeedState()
 
 
+class Observed(NamedTuple):
+    """A pair with its ego-motion, and the observer before and after it."""
+
+    seen: Observation
+    earlier: Observer
+    observer: Observer
+
+
 class Task(NamedTuple):
     """An observed pair, with the states that its observation has left."""
 
     fed: FedPair
     seen: Observation
     observer: Observer
+    tracks: ObjectTracks
     feed_state: FeedState
     incoming: Link
     outgoing: Link
@@ -60,6 +70,7 @@ class Steps:
         self.feed = feed
         self.state = state
         self._observer = state.estimator.observer
+        self._tracks = state.estimator.tracks
         self._last_link = Link().close(state.estimator)
 
     def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
@@ -68,16 +79,24 @@ class Steps:
             self._observer, self.feed.pinhole, self.feed.settings.max_side, pairs, earlier
         )
 
-    def prepare(self, frames: FramePair, is_single_pair: bool = False) -> Task:
-        """Observe the next pair. A single pair has no other in its sequence."""
-        feed = self.feed
-        pair = feed.to_drive_pair(frames, is_single_pair)._replace(is_pipelined=True)
-        fed = feed.open_pair(self._observer, pair)
-        seen, self._observer = observe(self._observer, pair, fed.find_labels)
-        feed.note_observation(seen)
-        feed_state = FeedState(pair.pinhole.camera, feed.labels.tracker.state(), feed.labels.key_frames)
+    def observe(self, frames: FramePair, is_single_pair: bool = False) -> Observed:
+        """Follow the camera through the next pair. A single pair has no other in its sequence."""
+        earlier = self._observer
+        pair = self.feed.to_drive_pair(frames, is_single_pair)._replace(is_pipelined=True)
+        seen, self._observer = observe(earlier, pair)
+        self.feed.note_observation(seen)
+        return Observed(seen, earlier, self._observer)
+
+    def track(self, observed: Observed) -> Task:
+        """Follow the labeled objects through the next pair."""
+        seen, earlier, observer = observed
+        labels = self.feed.labels
+        fed = self.feed.open_pair(earlier, seen.pair)
+        seen, self._tracks = follow_labels(self._tracks, seen, fed.find_labels(seen.outlook))
+        labels.carry(seen)
+        feed_state = FeedState(seen.pair.pinhole.camera, labels.tracker.state(), labels.key_frames)
         incoming, self._last_link = self._last_link, Link()
-        return Task(fed, seen, self._observer, feed_state, incoming, self._last_link)
+        return Task(fed, seen, observer, self._tracks, feed_state, incoming, self._last_link)
 
     def solve(self, task: Task, keeps_all: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
@@ -94,7 +113,7 @@ class Steps:
         self.feed.note_flow(estimate)
         classes = None if task.fed.classes is None else task.fed.classes.second.result()
         self.state = StepsState(
-            task.outgoing.to_state(task.observer, discovered),
+            task.outgoing.to_state(task.observer, task.tracks, discovered),
             replace(task.feed_state, classes=classes, start=self.feed.start),
         )
         return motions

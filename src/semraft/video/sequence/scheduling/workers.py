@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
+from contextvars import copy_context
 from threading import Thread
 from typing import TypeVar
 
@@ -43,6 +44,8 @@ MIN_PAIRS_PER_JOB = 30
 WAITING_TASKS = 2
 WAITING_CARRIED_TASKS = 6
 """Carried pairs wait for the solved pair before them. Meanwhile, the next solved pair must be prepared."""
+WAITING_DETECTED_TASKS = 10
+"""The camera is followed through about this many pairs while the detector sees a key frame."""
 _DEFAULT_THREADS_LOCK = process_lock()
 
 
@@ -106,6 +109,7 @@ def map_in_order(
     workers: int,
     network: FlowNetwork,
     waiting: int = WAITING_TASKS,
+    torch_frac: float = 0.0,
 ) -> Generator[Result, None, None]:
     """Yield the result of each task in order, and take only a few tasks ahead. Close the generator after use.
 
@@ -115,7 +119,8 @@ def map_in_order(
     With 0 workers, the tasks run one by one in the calling thread, and the libraries keep their threads.
     The same holds under a mode such as a FLOP counter, which sees only its own thread.
 
-    `waiting` is the number of tasks that are ready for the next free worker.
+    `waiting` is the number of tasks that are ready for the next free worker. `torch_frac` gives a worker
+    this fraction of torch's threads.
     """
     if not workers or has_observing_mode():
         yield from map(function, tasks)
@@ -126,7 +131,7 @@ def map_in_order(
         if device.type != "cpu":
             torch.accelerator.set_device_index(device.index or 0)
         if device.type != "cpu" or is_reentrant(network):
-            _use_one_torch_thread()
+            _limit_torch_threads(torch_frac)
 
     with ExitStack() as stack:
         stack.enter_context(one_opencv_thread())
@@ -136,14 +141,14 @@ def map_in_order(
         stack.callback(pool.shutdown, cancel_futures=True)
         running: deque[Future[Result]] = deque()
         for task in tasks:
-            running.append(pool.submit(function, task))
+            running.append(pool.submit(copy_context().run, function, task))
             while running and (running[0].done() or len(running) >= workers + waiting):
                 yield running.popleft().result()
         while running:
             yield running.popleft().result()
 
 
-def _use_one_torch_thread() -> None:
+def _limit_torch_threads(fraction: float) -> None:
     """Limit torch in a new thread, and in no other.
 
     `set_num_threads` also sets the default, which each thread adopts for good in its first call of torch. A
@@ -152,7 +157,7 @@ def _use_one_torch_thread() -> None:
     with _DEFAULT_THREADS_LOCK:
         default = torch.get_num_threads()
         if default > 1:
-            torch.set_num_threads(1)
+            torch.set_num_threads(max(int(fraction * default), 1))
             restorer = Thread(target=torch.set_num_threads, args=(default,))
             restorer.start()
             restorer.join()
