@@ -92,9 +92,12 @@ def _documented_arguments(function: Callable[..., object]) -> dict[str, str]:
 def _describe(parameter: inspect.Parameter, hint: Any, about: str) -> Argument:
     parts = list(_flatten(hint))
     placeholder = _placeholder(parameter.name, hint)
+    flag = parameter.name.replace("_", "-")
     for part in parts:
-        placeholder = getattr(part, "metavar", None) or placeholder
-        about = getattr(part, "help", None) or about
+        if hasattr(part, "metavar"):  # It is a `tyro.conf.arg`.
+            flag = part.name or flag
+            placeholder = part.metavar or placeholder
+            about = part.help or about
     choices = [str(choice) for part in parts if get_origin(part) is Literal for choice in get_args(part)]
     if choices and parameter.name != "formats":  # The formats have a section of their own.
         about += f" Choices: {', '.join(choices)}."
@@ -103,7 +106,6 @@ def _describe(parameter: inspect.Parameter, hint: Any, about: str) -> Argument:
         about += f" Default: {default}."
     if parameter.kind is parameter.POSITIONAL_ONLY or Positional in parts:
         return Argument(placeholder, about, is_required)
-    flag = parameter.name.replace("_", "-")
     if bool in parts:
         return Argument(f"--no-{flag}" if parameter.default else f"--{flag}", about)
     return Argument(f"--{flag} {placeholder}", about, is_required)

@@ -19,7 +19,7 @@ _OF_RUN = (
     r"|events\.out\.tfevents\.[^/]+|pairs/[^/]+/[^/]+\.npz|validations/step-\d{6,}\.npz|clearml/.+"
     r"|experiments/from-step-.+"
 )
-RUN_ENTRIES = rf"{_OF_RUN}|checkpoints|pairs|validations|clearml|diagnosis\.html"
+RUN_ENTRIES = rf"{_OF_RUN}|checkpoints|pairs|validations|clearml|experiments|diagnosis\.html"
 """The names in the folder of a run that belong to the run."""
 STUDY_ENTRIES = r"(study|summary)\.json|report\.html|runs|jobs|initial|start"
 _OF_STUDY = (
