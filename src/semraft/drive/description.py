@@ -64,7 +64,7 @@ def _describe(
     resize_task = SideTask(getattr, scene, "static_flow") if regions.count else None  # It is deferred.
     previous_flow = None
     if previous is not None and tracker.tracks:
-        previous_flow = pinhole.restore_flow(previous.flow, scene.flow.shape)
+        previous_flow = pinhole.restore_flow(previous.flow, scene.moving.shape)
     if labeled is not None:  # Labels from an earlier job's table have the ids of discovered objects.
         tracker.next_id = max(tracker.next_id, max(labeled.numbers, default=0) + 1)
     regions = tracker.update(seen.pair.frames.image1, regions, previous_flow)

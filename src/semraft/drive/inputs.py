@@ -37,6 +37,8 @@ class DrivePair(NamedTuple):
     """Whether other pairs are solved meanwhile, so that no core is spare."""
     may_be_carried: bool = False
     """Whether the scene of the preceding pair may be carried to this one, instead of solving it."""
+    needs_large_flow: bool = True
+    """Otherwise the flows, in the pixels of the frames, may stay on the grid on which they were solved."""
 
 
 class FrameLabels(NamedTuple):

@@ -82,12 +82,17 @@ class Views(NamedTuple):
     def _to_frames(self, estimate: Estimate, border_flow: Flow | None) -> Estimate:
         size = self.rectified.size
         height, width = estimate.flows[-1].shape[:2]
-        if (height, width) != size:
-            if estimate.scene is not None:
-                scene = estimate.scene.resized(size, self.rectified.hints.fixed, on_demand=True)
-                estimate = with_scene(estimate, scene)
+        rectifier = self.seen.pinhole.rectifier
+        if (height, width) != size and estimate.scene is None:
             estimate = resize_estimate(estimate, size)
-        if (rectifier := self.seen.pinhole.rectifier) is None:
+        elif (height, width) != size and estimate.scene is not None:
+            keeps_grid = rectifier is None and not self.seen.pair.needs_large_flow
+            scene = estimate.scene.resized(
+                size, self.rectified.hints.fixed, on_demand=True, keeps_grid=keeps_grid
+            )
+            others = resize_estimate(replace(estimate, flows=estimate.flows[:-1]), size)
+            estimate = with_scene(replace(others, flows=[*others.flows, scene.flow]), scene)
+        if rectifier is None:
             return estimate
         return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow, height * width)
 

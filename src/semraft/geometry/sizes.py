@@ -59,6 +59,12 @@ def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Fl
     return np.asarray(cv2.transform(interpolate(flow, size), factors))
 
 
+def read_at(values: np.ndarray, size: tuple[int, ...], x: np.ndarray, y: np.ndarray) -> np.ndarray:
+    """Return the values nearest to whole pixels of an image of this size, from a map on any grid."""
+    rows, columns = values.shape[:2]
+    return np.asarray(values[(2 * y + 1) * rows // (2 * size[0]), (2 * x + 1) * columns // (2 * size[1])])
+
+
 def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     """Resize a bool mask or an int32 map of ids to a height and width, without mixing values."""
     if mask.shape == size[:2]:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Literal
 
+import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
@@ -10,7 +11,7 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, resize_flow, scaling
+from semraft.geometry.sizes import interpolate, resize_flow, resize_mask, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
 Region = Bool[np.ndarray, "_ _"]
@@ -137,20 +138,32 @@ class Scene(Deferring):
         """Whether the pair shows no rigid scene, so that its flow has no geometry."""
         return self.camera is None
 
-    def resized(self, size: tuple[int, ...], fixed: Region | None = None, on_demand: bool = False) -> "Scene":
+    def resized(
+        self,
+        size: tuple[int, ...],
+        fixed: Region | None = None,
+        on_demand: bool = False,
+        keeps_grid: bool = False,
+    ) -> "Scene":
         """Resize the scene to another height and width, and set the flow of the pixels `fixed` to zero.
 
         Few callers read the confidence, the depth and the static flow. With `on_demand`, these are resized
-        when they are first read, so the result keeps this scene alive, which must not change.
+        when they are first read, so the result keeps this scene alive, which must not change. With
+        `keeps_grid`, the vectors of the flows are scaled, but stay on their grid.
         """
 
         def convert(values: np.ndarray, on_fixed: float = 0) -> np.ndarray:
-            resized = resize_flow(values, size) if values.ndim == 3 else interpolate(values, size)
+            if values.ndim == 3 and keeps_grid:
+                resized = np.asarray(cv2.transform(values, scaling(values.shape, size)[:2, :2]))
+            else:
+                resized = resize_flow(values, size) if values.ndim == 3 else interpolate(values, size)
             if fixed is None:
                 return resized
             filled = resized.copy() if resized is values else resized
             # A flow is seen as one number, because a mask on two axes is slow.
-            (filled.view(np.uint64)[..., 0] if values.ndim == 3 else filled)[fixed] = on_fixed
+            (filled.view(np.uint64)[..., 0] if values.ndim == 3 else filled)[
+                resize_mask(fixed, filled.shape)
+            ] = on_fixed
             return filled
 
         def convert_depth() -> np.ndarray | None:

@@ -52,6 +52,21 @@ def test_a_track_ends_after_three_misses(misses, ids):
     assert tracker.update(image, found).track_ids.tolist() == ids
 
 
+@pytest.mark.parametrize(("name", "keeps_shape"), [("person", True), ("car", False)])
+def test_only_the_mask_of_a_vehicle_is_sheared_by_its_flow(name, keeps_shape):
+    image, ids = np.zeros((180, 320, 3), np.uint8), np.zeros((180, 320), np.int32)
+    ids[40:140, 100:140] = 1
+    flow = np.zeros((180, 320, 2), np.float32)
+    flow[..., 0] = 2 + (np.arange(180)[:, None] - 90) / 25  # The legs swing forward.
+    tracker = Tracker()
+    tracker.update(image, Instances(ids, (name,)))
+    for _ in range(10):
+        carried = tracker.update(image, None, flow)
+    left, top, right, bottom = carried.boxes[0]
+    assert (left + right) / 2 == pytest.approx(140, abs=3)
+    assert (carried.ids[top:bottom, left:right].mean() > 0.95) == keeps_shape
+
+
 def test_the_users_track_ids_are_kept():
     tracker = Tracker()
     tracker.update(frame(0)[0], replace(frame(0)[1], track_ids=np.array([40, 0])))

@@ -9,9 +9,10 @@ import pytest
 
 from semraft.drive.body import Body
 from semraft.drive.camera.travel import Travel
+from semraft.drive.objects import shift
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.kinds import KINDS
-from semraft.drive.objects.marks import mark_tracked, useful_labels
+from semraft.drive.objects.marks import mark_tracked, restore_outlines, useful_labels
 from semraft.drive.objects.motion_verdict import decide_motion
 from semraft.drive.objects.motions import describe_objects
 from semraft.drive.objects.reading import estimate_from_track
@@ -278,3 +279,29 @@ def test_a_near_car_that_shows_its_side_collides_only_within_the_corridor(gap_m,
 def test_a_fast_crossing_car_is_matched_in_its_first_pair():
     (reading,), _ = follow([frame(10, right_m=-2.0), frame(9.8, right_m=-0.5)], 2)
     assert reading.matched.shift[0] == pytest.approx(1.5 / 10, rel=0.05)
+
+
+@pytest.mark.parametrize("name", ["person", "car"])
+def test_the_smeared_marks_of_a_person_get_the_shape_of_its_label(name):
+    ids = cv2.ellipse(np.zeros((HEIGHT, WIDTH), np.int32), (60, 60), (8, 30), 0, 0, 360, 1, -1)
+    objects = Instances(ids, (name,))
+    scene = scene_of(objects)
+    scene.moving[25:75, 48:76] = scene.moving[:10, -10:] = True
+    expected = scene.moving.copy()
+    if name == "person":
+        expected[:, :100] = ids[:, :100] > 0
+    np.testing.assert_array_equal(restore_outlines(scene, objects).moving, expected)
+
+
+def test_a_shift_is_fitted_to_the_majority_of_the_matches():
+    rng = np.random.default_rng(0)
+    body = Body(
+        LENS, cv2.Rodrigues(np.array([0.002, 0.01, 0]))[0], np.array([0.02, 0.001, -0.05]), 10, 4, 0.2
+    )
+    starts = rng.uniform((0.75 * WIDTH, 20), (WIDTH, 80), (40, 2))
+    targets = body.targets(*starts.T).T + rng.normal(0, 0.05, (40, 2))
+    targets[:12] += rng.uniform(4, 8, (12, 2))
+    fitted = shift._fit_shift(body._replace(shift=np.zeros(3)), starts, targets, 0.15)
+    np.testing.assert_allclose(fitted.mean, body.shift, atol=0.002)
+    assert fitted.support == 28
+    assert (np.abs(fitted.mean - body.shift) < 3 * fitted.covariance.diagonal() ** 0.5).all()

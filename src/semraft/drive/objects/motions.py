@@ -9,6 +9,7 @@ from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.marks import decide_reported_motion
 from semraft.drive.objects.reading import Reading
+from semraft.geometry.sizes import read_at
 from semraft.geometry.types import Scene
 from semraft.storage.pickles import accepts_old_pickles
 
@@ -61,13 +62,16 @@ def describe_objects(
         left, top, right, bottom = box
         mask = objects.ids[top:bottom, left:right] == at + 1
         step = max(min(round(mask.size**0.5) // MAX_SAMPLED_SIDE, min(mask.shape) // 16), 1)
-        grid = slice(top, bottom, step), slice(left, right, step)
-        inside = _interior(mask[::step, ::step])
-        if not inside.any():
+        rows, columns = np.nonzero(_interior(mask[::step, ::step]))
+        if not len(rows):
             continue
-        flow = scene.flow[grid]
-        moves = decide_reported_motion(reading, scene, scene.moving[grid][inside], facts, is_labeled)
-        relative_flow = None if scene.is_rejected else _median((flow - scene.static_flow[grid])[inside])
+        x = left + step * columns
+        y = top + step * rows
+        flow = read_at(scene.flow, objects.ids.shape, x, y)
+        moves = decide_reported_motion(reading, scene, scene.moving[y, x], facts, is_labeled)
+        relative_flow = None
+        if not scene.is_rejected:
+            relative_flow = _median(flow - read_at(scene.static_flow, objects.ids.shape, x, y))
         time_s = reading.time_to_collision_s
         frame_s = facts.frame_s or facts.duration_s
         has_seconds = facts.travel.duration_s is not None
@@ -78,7 +82,7 @@ def describe_objects(
                 class_name=objects.classes[at] if objects.classes else "",
                 box=(left, top, right, bottom),
                 mask=mask,
-                flow=_median(flow[inside]),
+                flow=_median(flow),
                 relative_flow=relative_flow,
                 is_moving=None if moves is None else bool(moves),
                 time_to_collision_frames=None if time_s is None else time_s / frame_s,
@@ -94,10 +98,12 @@ def describe_objects(
 
 def _interior(mask: np.ndarray) -> np.ndarray:
     """Remove the rim of a mask, where rough labels and the flow mix with the background."""
-    distance = cv2.distanceTransform(np.pad(mask, 1).view(np.uint8), cv2.DIST_C, 3)[1:-1, 1:-1]
+    padded = cv2.copyMakeBorder(mask.astype(np.uint8), 1, 1, 1, 1, cv2.BORDER_CONSTANT)
+    distance = cv2.distanceTransform(padded, cv2.DIST_C, 3)[1:-1, 1:-1]
     return np.asarray(distance > distance.max() / 5)
 
 
 def _median(vectors: np.ndarray) -> tuple[float, float]:
-    x, y = np.median(vectors, axis=0).tolist()
+    ordered = np.sort(vectors, axis=0)  # For few values, `np.median` takes five times as long.
+    x, y = ((ordered[len(ordered) // 2] + ordered[(len(ordered) - 1) // 2]) / 2).tolist()
     return x, y

@@ -18,6 +18,7 @@ from semraft.drive.scene.ego_motion.robust import geman_mcclure_weight
 from semraft.drive.scene.foreground.object_motion import search_affine
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.matrix import Matrix
+from semraft.geometry.sizes import read_at
 from semraft.sample import Flow, Mask
 
 PATCH_PX = 80
@@ -107,11 +108,11 @@ def _skip_similar(
             yield guess
 
 
-def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
-    """Return the shift that fits the flow of an object's pixels."""
+def shift_of_flow(flow: Flow, size: tuple[int, ...], box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
+    """Return the shift that fits the flow of an object's pixels, in an image of this size."""
     places = np.flatnonzero(mask)
     pixels = np.transpose(np.divmod(places[:: 1 + len(places) // MAX_POINTS], mask.shape[1])[::-1]) + box[:2]
-    return _fit_shift(body, pixels.astype(float), pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
+    return _fit_shift(body, pixels.astype(float), pixels + read_at(flow, size, *pixels.T), 1.0).mean
 
 
 def search_shift(grays: list[np.ndarray], box: np.ndarray, mask: Mask, body: Body) -> Iterator[Vector]:

@@ -14,7 +14,7 @@ from semraft.drive.objects.kinds import kind_of
 from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.geometry.camera import Camera, to_homogeneous
 from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, scaling, shrink
+from semraft.geometry.sizes import read_at, reduced_size, scaling, shrink
 from semraft.sample import Flow, Image, Mask
 from semraft.system.notices import warn
 
@@ -145,8 +145,8 @@ class Tracker:
                 if not len(starts := _sample(track, gray.shape)):
                     continue
                 assert flow is not None
-                x, y = (starts * flow.shape[1::-1] / gray.shape[::-1]).astype(int).T
-                step = _fit_step(track, starts, starts + flow[y, x], gray.shape)
+                ends = starts + read_at(flow, gray.shape, *starts.astype(int).T)
+                step = _fit_step(track, starts, ends, gray.shape)
             motion = step[:, :2] @ track.motion
             motion[:, 2] += step[:, 2]
             self.tracks.append(track._replace(motion=motion, step=np.zeros((0, 3))))

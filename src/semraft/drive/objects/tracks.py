@@ -1,5 +1,6 @@
 """The tracks of all objects in a drive, which are updated, evaluated and predicted for each pair."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain
 
@@ -72,7 +73,9 @@ def follow_objects(
         body = _body_of(track, kind, box, facts)
         matched = None
         if not facts.is_repeated and height_px >= MIN_HEIGHT_PX:
-            guesses = iter(_guess_shifts(box, mask, body, facts, flow))
+            guesses = _guess_shifts(body, facts)
+            if flow is not None:
+                guesses = iter([shift_of_flow(flow, objects.ids.shape, box, mask, body), body.shift])
             if flow is None and is_new_outline and track.moves is None:
                 guesses = chain(guesses, search_shift([levels[0] for levels in pyramids], box, mask, body))
             shift = measure_shift(pyramids, box, mask, body, guesses)
@@ -125,12 +128,8 @@ def _body_of(track: Track, kind: Kind, box: np.ndarray, facts: CameraFacts) -> B
     )
 
 
-def _guess_shifts(
-    box: np.ndarray, mask: np.ndarray, body: Body, facts: CameraFacts, flow: Flow | None
-) -> list[Vector]:
-    """Return the shifts near which an object is searched, the most likely first."""
-    if flow is not None:
-        return [shift_of_flow(flow, box, mask, body), body.shift]
-    if facts.translation_m is None:
-        return [body.shift]
-    return [body.shift, *(facts.translation_m / body.depth_m * factor for factor in GUESSED_SPEEDS)]
+def _guess_shifts(body: Body, facts: CameraFacts) -> Iterator[Vector]:
+    """Yield the shifts near which an object is searched, the most likely first."""
+    yield body.shift
+    if facts.translation_m is not None:
+        yield from (facts.translation_m / body.depth_m * factor for factor in GUESSED_SPEEDS)

@@ -81,6 +81,11 @@ class StreamOptions:
         """Whether a solved pair's scene may be carried through the next pairs."""
         return self.fast
 
+    @property
+    def needs_large_flow(self) -> bool:
+        """Whether each pixel of a frame needs its own vector."""
+        return True
+
     def mask_for(self, size: tuple[int, ...]) -> Mask | None:
         """Scale the mask to a height and width, or raise a ValueError if it has other proportions."""
         if self.mask is None:

@@ -17,7 +17,7 @@ from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import warn
 from semraft.video.sequence.options import require_positive
 from semraft.video.sequence.writers.captions import caption_objects, caption_speed, draw_captions
-from semraft.video.sequence.writers.flow_picture import choose_scale, draw_flow
+from semraft.video.sequence.writers.flow_picture import choose_scale, draw_planes, find_outlines
 from semraft.video.sequence.writers.tables import REPEATED
 
 
@@ -87,10 +87,10 @@ class StreamResult:
         require_positive("scale_px", scale_px)
         scale_px = scale_px or self.color_scale_px or choose_scale([self.flow])
         moving = None if self.scene is None or self.is_cut else self.scene.moving
-        picture = draw_flow(self.image, self.flow, scale_px, moving)
+        picture = draw_planes(self.image, self.flow, scale_px, find_outlines(moving))
         speed = [] if self.speed_m_s is None else [caption_speed(self.speed_m_s)]
         draw_captions(picture, (*speed, *caption_objects(self.objects)))
-        return picture
+        return picture.to_rgb()
 
 
 class ResultBuilder:

@@ -25,6 +25,7 @@ from semraft.video.sequence.jobs.summary import list_outcomes
 from semraft.video.sequence.options import StreamOptions, to_matrix
 from semraft.video.sequence.writers.captions import caption_pair, draw_captions
 from semraft.video.sequence.writers.outputs import PairOutput, write_files
+from semraft.video.sequence.writers.planes import Planes
 from semraft.video.sequence.writers.tables import TABLES
 from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 from tests.unit.video.sequence.drives import drive_frames, turning_pairs, write_folder
@@ -272,14 +273,14 @@ def test_captions_cover_neither_an_object_nor_the_caption_of_a_nearer_one():
     boxes = [(0, 0, 60, 40), (100, 50, 120, 70), (122, 48, 135, 62), (90, 30, 140, 48)]
     cars = [car_at(box, 10.0 + at, is_moving=at < 3) for at, box in enumerate(boxes)]
     captions = caption_pair(facts_of(objects=cars), True)
-    every, nearest = np.full((2, 120, 240, 3), 128, np.uint8)
+    every, nearest = map(Planes.from_rgb, np.full((2, 120, 240, 3), 128, np.uint8))
     draw_captions(every, captions)
     draw_captions(nearest, (*captions[:3], *(one._replace(text="") for one in captions[3:])))
-    is_plate = (every == 20).all(axis=2)
+    is_plate = every.luma == 20
     assert not any(is_plate[top:bottom, left:right].any() for left, top, right, bottom in boxes)
-    assert is_plate[(nearest == 20).all(axis=2)].all()
+    assert is_plate[(nearest.luma == 20)].all()
     assert cv2.connectedComponents(is_plate.view(np.uint8))[0] > 4
-    assert is_plate.sum() > (nearest == 20).all(axis=2).sum() + 200
+    assert is_plate.sum() > (nearest.luma == 20).sum() + 200
 
 
 def test_the_masks_for_colmap_are_black_on_what_moves_in_both_frames(tmp_path):

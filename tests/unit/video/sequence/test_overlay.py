@@ -2,6 +2,7 @@
 
 import base64
 import shutil
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
@@ -16,12 +17,14 @@ from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
-from semraft.data.frames import Cut, frame_pairs, spread_pairs
+from semraft.data.frames import Cut, frame_pairs, single_frames, spread_pairs
 from semraft.models.weights import build_model
 from semraft.video.sequence.jobs.publisher import Publisher
+from semraft.video.sequence.writers import overlay_layout
 from semraft.video.sequence.writers.flow_picture import draw_flow
 from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
 from tests.unit.data.frames import clips
+from tests.unit.video.sequence.drives import drive_frames
 from tests.unit.video.sequence.jobs import Shift, predict_plain
 
 FRAMES, RATE = 9, 12.0
@@ -208,6 +211,39 @@ def test_a_resumed_overlay_keeps_the_times_of_its_frames(tmp_path, monkeypatch, 
     with av.open(str(options["overlay"])) as overlay:
         shown_s = [frame.time for frame in overlay.decode()]
     assert shown_s == pytest.approx(np.array(times_ms[1:-1]) / 1000 - 0.1, abs=tolerance_s)
+
+
+@pytest.mark.parametrize(("kind", "size"), [("mp4", (66, 98)), ("webm", (65, 97)), ("avi", (65, 97))])
+def test_the_planes_keep_the_brightness_and_the_colors_in_each_format(tmp_path, kind, size):
+    frame = np.broadcast_to(np.linspace(60, 190, 97).astype(np.uint8)[:, None], (65, 97, 3)).copy()
+    flow = np.full((9, 13, 2), (3, 5), np.float32)
+    with Overlay(tmp_path / f"a.{kind}", RATE, fastest_px=8.0) as overlay:
+        overlay.write(frame, flow)
+    with av.open(str(overlay.path)) as video:
+        (image,) = (decoded.to_ndarray(format="rgb24") for decoded in video.decode())
+    assert image.shape[:2] == size
+    np.testing.assert_allclose(image[:24, :97], draw_flow(frame, flow, 8.0)[:24], atol=7)
+    np.testing.assert_allclose(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)[:24, :97], frame[:24, :, 0], atol=4)
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_an_overlay_alone_needs_no_large_flow_and_resumes_to_the_same_bytes(tmp_path, monkeypatch):
+    monkeypatch.setattr("semraft.video.sequence.writers.overlay.PART_FRAMES", 3)
+    frames = [cv2.resize(image, None, fx=3, fy=3) for image in drive_frames(frames=7)]
+    video = clips.write_clip(tmp_path / "in.mp4", [*frames[:3], *frames[2:]], options={"crf": "0"}, rate=30)
+    predict = partial(semraft.predict_files, semraft.load(), video, fast=True, max_side=160)
+    with mock.patch.object(overlay_layout, "draw_planes", wraps=overlay_layout.draw_planes) as draw:
+        predict(overlay=tmp_path / "whole.mp4")
+    assert max(call.args[1].shape[1] for call in draw.call_args_list) <= 160
+    with stopped_after(5), pytest.raises(KeyboardInterrupt):
+        predict(overlay=tmp_path / "resumed.mp4")
+    predict(overlay=tmp_path / "resumed.mp4")
+    assert (tmp_path / "resumed.mp4").read_bytes() == (tmp_path / "whole.mp4").read_bytes()
+    predict(tmp_path / "out", formats=["flo"], overlay=tmp_path / "large.mp4")
+    pictures = [single_frames([tmp_path / name]).frames for name in ("whole.mp4", "large.mp4")]
+    for small, large in zip(*pictures, strict=True):
+        assert cv2.absdiff(small.image, large.image).mean() < 2
 
 
 def test_other_sequences_and_frames_without_times_follow_at_the_usual_rate():

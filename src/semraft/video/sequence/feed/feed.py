@@ -140,6 +140,7 @@ class Feed:
         pinhole = self.pinhole_for(frames.image1)
         is_alone = is_single_pair or not self.is_drive
         options = SceneOptions(car_shape=self.settings.car_shape)
+        is_warm = self.options.start == "previous"
         return DrivePair(
             frames,
             pinhole,
@@ -149,6 +150,7 @@ class Feed:
             measures_lens=is_alone and self.may_measure_distortion,
             has_geometry=self.settings.finish == "rigid",
             may_be_carried=self._may_carry,
+            needs_large_flow=self.options.needs_large_flow or self._classes is not None or is_warm,
         )
 
     def open_pair(self, observer: Observer, pair: DrivePair, detections: Instances | None = None) -> FedPair:

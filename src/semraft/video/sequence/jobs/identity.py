@@ -122,7 +122,10 @@ def describe_job(
         "torch": torch.__version__,
     }
     plain = as_stored(description)
-    return JobKey(digest(inputs), *(digest(json.dumps(plain[part])) for part in JobKey._fields[1:])), plain
+    # A stored flow can be drawn again, so its drawing does not make another job.
+    drawing = dict.fromkeys(["overlay", "overlay_scale"] if options.stored_flow else [])
+    parts = plain["settings"], plain["outputs"] | drawing
+    return JobKey(digest(inputs), *(digest(json.dumps(part)) for part in parts)), plain
 
 
 def digest_calibration(clip: Clip) -> str:

@@ -10,8 +10,10 @@ from pathlib import Path
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import open_pairs
 from semraft.drive.description import find_moving_regions
+from semraft.drive.inputs import DRIVE_PIXELS
 from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
+from semraft.geometry.sizes import reduced_size
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
@@ -39,10 +41,12 @@ from semraft.video.sequence.jobs.publisher import (
     name_tables,
     open_overlay_file,
 )
+from semraft.video.sequence.jobs.redraw import can_redraw, find_stale_drawing, redraw
 from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
 from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
+from semraft.video.sequence.writers.flow_picture import find_outlines
 from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
 from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
 
@@ -75,6 +79,8 @@ class Job:
         self.meter = meter
         self.against = against
         self._color_scale_px: float | None = None
+        has_sequence = max(map(len, clip.sequences), default=0) > 1
+        self._shares_scale = "color" in options.formats and bool(options.overlay_scale or has_sequence)
 
     def run(self) -> JobResult:
         """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
@@ -84,6 +90,11 @@ class Job:
             return JobResult(clip.name, clip.frame_pairs)
         watch = InputWatch(clip)
         self._size = first_pair.image1.shape[:2]
+        if options.objects and not (options.needs_large_flow or has_decoder(self.network)):
+            # Labels would otherwise be applied at the size of the frames.
+            side = max(reduced_size(self._size, DRIVE_PIXELS))
+            if side < (self.settings.max_side or max(self._size)):
+                self.settings = replace(self.settings, max_side=side)
         self._pipeline = Pipeline(self.network, clip, options, self.settings, self._size)
         against_entries = None if self.against is None else self.against.entries
         key, self._description = describe_job(
@@ -91,7 +102,8 @@ class Job:
         )
         with Workspace(options.home, key) as workspace:
             progress = self._resume(workspace)
-            if progress.report is None:
+            is_stale = bool(progress.done and find_stale_drawing(progress, workspace, options))
+            if progress.report is None or is_stale:
                 publisher = Publisher(
                     clip,
                     options,
@@ -102,10 +114,17 @@ class Job:
                     progress,
                 )
                 try:
-                    self._check(progress.done)
+                    self._check(progress)
                     if not (options.restart or progress.done):
                         report_change(clip.name, workspace.find_earlier(), self._description)
-                    self._predict(watch.follow(chain([first_pair], clip.frame_pairs.pairs)), publisher)
+                    pairs = watch.follow(chain([first_pair], clip.frame_pairs.pairs))
+                    if is_stale:
+                        self._redraw(pairs, publisher)
+                    if progress.report is None:
+                        # Finished pairs are read again, because the numbers of later frames depend on them.
+                        self._predict(islice(pairs, 0 if is_stale else progress.done, None), publisher)
+                    else:
+                        publisher.join_overlay()
                 finally:
                     publisher.leave()
                 progress = publisher.progress
@@ -113,15 +132,21 @@ class Job:
                 workspace.remove()
         return self._build_result(progress)
 
-    def _check(self, done: int) -> None:
-        """Raise the errors that must stop the job before it replaces anything. It has `done` pairs so far."""
+    def _redraw(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
+        scale_px = self._choose_color_scale()
+        for done in redraw(publisher, pairs, self._layout(), self.network.class_list, self._size, scale_px):
+            self.meter.record(self.clip.name, done, self.clip.frame_pairs.count)
+
+    def _check(self, progress: Progress) -> None:
+        """Raise the errors that must stop the job before it replaces anything."""
+        done = progress.done
         clip = self.clip
         options = self.options
         if options.start == "previous" and not options.fast and max(map(len, clip.sequences)) > 1:
             require_warm_start(self.network)
             if self.against is not None:
                 require_warm_start(self.against.network)
-        if self._folder is not None:
+        if self._folder is not None and progress.report is None:
             source = self._pipeline.source
             labels = source.files.files.values() if isinstance(source, FileSource) else ()
             self._folder.require_inputs_stay(
@@ -139,7 +164,7 @@ class Job:
     def _build_result(self, progress: Progress) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)
         overlay = None
-        if progress.overlay is not None:
+        if progress.overlay is not None and self.options.overlay is not None:
             overlay = create_overlay(self.clip, self.options, self._size, progress.overlay)
             overlay.frames = progress.done
         frame_pairs = replace(self.clip.frame_pairs, **(progress.report or {}))
@@ -181,8 +206,15 @@ class Job:
             inform(f"{name}: starting again, because frames that were lost can be read")
             self._adopt_key(workspace.key)
             return Progress()
+        stale = find_stale_drawing(progress, workspace, self.options)
+        if stale and not can_redraw(progress, workspace):
+            inform(f"{name}: starting again, because {stale}")
+            self._adopt_key(workspace.key)
+            return Progress()
         hint = f"{option('restart')} predicts them again"
-        if progress.report is not None:
+        if stale:
+            inform(f"{name}: drawing the stored flow of {progress.done} pairs, because {stale} ({hint})")
+        elif progress.report is not None:
             inform(f"{name}: all {progress.done} pairs are already done ({hint})")
         else:
             inform(f"{name}: resuming after {progress.done} of {self.clip.frame_pairs.count} pairs ({hint})")
@@ -222,8 +254,7 @@ class Job:
                 for task in tasks:
                     task.release()
 
-        # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        observed = self._observe(islice(pairs, done, None), network_steps, publisher)
+        observed = self._observe(pairs, network_steps, publisher)
         self.meter.record(self.clip.name, done, frame_pairs.count)
         with (
             evaluation_mode(network_steps[-1].feed.network),
@@ -240,21 +271,24 @@ class Job:
         """Yield the observed pairs. A spare core chooses the colors' scale during the look ahead."""
         options = self.options
         progress = publisher.progress
-        has_sequence = max(map(len, self.clip.sequences)) > 1
-        shares_scale = "color" in options.formats and bool(options.overlay_scale or has_sequence)
         starts_overlay = options.overlay is not None and progress.overlay is None
 
         observed = self._pipeline.observe(pairs, network_steps, self._report_camera, progress.sequence)
         with joining_side_tasks():
-            if (shares_scale or starts_overlay) and not options.overlay_scale:
+            if (self._shares_scale or starts_overlay) and not options.overlay_scale:
                 SideTask(getattr, self.clip, "color_scale_px")
             first_pairs = list(islice(observed, 1))
-        if shares_scale:
-            self._color_scale_px = options.overlay_scale or self.clip.color_scale_px
-            self._description["color_scale_px"] = self._color_scale_px
+        self._choose_color_scale()
         if options.overlay is not None:
             publisher.open_overlay(self._size)
         yield from chain(first_pairs, observed)
+
+    def _choose_color_scale(self) -> float | None:
+        """Return the scale that all color images share, if they do, and add it to the description."""
+        if self._shares_scale:
+            self._color_scale_px = self.options.overlay_scale or self.clip.color_scale_px
+            self._description["color_scale_px"] = self._color_scale_px
+        return self._color_scale_px
 
     def _open_steps(self, progress: Progress) -> list[Steps]:
         """Return the steps of the network, followed by the steps of a second network if there is one."""
@@ -283,16 +317,12 @@ class Job:
         is_checked = self.settings.finish != "rigid" and (index == 0 or "sheet" in options.formats)
         estimate = network_steps[0].solve(task, keeps_all=is_checked)
         undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
-        shows_objects = options.overlay is not None or not {"objects", "report"}.isdisjoint(options.formats)
+        is_drawn = options.overlay is not None or options.stored_flow is not None
+        shows_objects = is_drawn or not {"objects", "report"}.isdisjoint(options.formats)
+        regions = find_moving_regions(task.seen, estimate) if shows_objects else None
+        outlines = find_outlines(estimate.moving1 if is_drawn and not task.seen.motion.is_cut else None)
         files: dict[str, Path] = {}
-        solved = Solved(
-            task,
-            estimate,
-            files,
-            None,
-            find_moving_regions(task.seen, estimate) if shows_objects else None,
-            undone,
-        )
+        solved = Solved(task, estimate, files, outlines, None, regions, undone)
 
         comparison = None
         if self.against is not None:
@@ -313,9 +343,8 @@ class Job:
             write_files(output, options.formats, stage)
         if publisher.parts is None:
             return solved
-        moving = None if task.seen.frame_motion.is_cut else estimate.moving1
         fastest_px = publisher.parts.overlay.fastest_px
-        drawing = self._layout().draw(fastest_px, task.pair.image1, estimate, moving, comparison)
+        drawing = self._layout().draw(fastest_px, task.pair.image1, estimate, outlines, comparison)
         return solved._replace(picture=drawing)
 
     def _layout(self) -> Layout:

@@ -10,7 +10,6 @@ from semraft.data.frames import Cut
 from semraft.results.report.drive_log import ROW
 from semraft.storage.atomic import open_shared
 from semraft.storage.checksums import content_checksum, is_text
-from semraft.storage.hashes import digest_files
 from semraft.storage.output_folder import (
     AN_INPUT,
     EARLIER,
@@ -29,7 +28,6 @@ from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Workspace
 from semraft.video.sequence.writers.logbook import LOG
-from semraft.video.sequence.writers.overlay import part_path, times_path
 
 NO_JOB = "--"
 """The empty key, for the files of single images and those that belong to no job."""
@@ -246,7 +244,6 @@ def find_lost(
     progress: Progress, workspace: Workspace, folder: JobFolder | None, options: JobOptions
 ) -> Path | None:
     """Return a file that the progress refers to, and that has been removed or changed."""
-    overlay = options.overlay
     out = options.home
     lost = [] if folder is None else [folder.find_lost(progress.done)]
     lost += [
@@ -258,11 +255,6 @@ def find_lost(
         lost += [
             out / file for file in progress.table_bytes if "checksum" not in (folder.find_line(file) or {})
         ]
-    if overlay is not None and progress.report is not None:
-        lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
-    elif overlay is not None and progress.overlay is not None:
-        parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
-        lost += [path for part in parts for path in (part, times_path(part)) if not path.exists()]
     log = workspace.path / LOG
     if progress.logbook is not None and not (
         log.exists() and log.stat().st_size >= progress.logbook.rows * ROW.itemsize

@@ -101,6 +101,17 @@ class JobOptions(StreamOptions):
         return not formats_that_need("backward").isdisjoint(self.formats)
 
     @property
+    def stored_flow(self) -> str | None:
+        """The format from which the overlay and the color images can be drawn again, if there is one."""
+        names = () if self.compares or self.is_for_training else ("flo", "npy", "kitti")
+        return next((name for name in names if name in self.formats), None)
+
+    @property
+    def needs_large_flow(self) -> bool:
+        """An overlay shows the flow only on a coarse grid, unless it compares two flows."""
+        return self.out is not None or self.overlay is None or self.compares
+
+    @property
     def home(self) -> Path:
         """The folder in which the jobs keep their progress."""
         return self.out or (self.overlay or Path()).parent

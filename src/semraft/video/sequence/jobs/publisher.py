@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 import numpy as np
 
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
@@ -28,12 +29,13 @@ from semraft.video.sequence.jobs.growing_table import GrowingTable
 from semraft.video.sequence.jobs.identity import Description
 from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import PROGRESS, Progress, Workspace, write_description
+from semraft.video.sequence.jobs.resume import MARKS, PROGRESS, Progress, Workspace, write_description
 from semraft.video.sequence.jobs.steps import Steps, Task
 from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
 from semraft.video.sequence.writers.captions import Captions, caption_pair
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.comparison import Comparison
+from semraft.video.sequence.writers.flow_picture import Marks, Outlines
 from semraft.video.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
 from semraft.video.sequence.writers.outputs import Undone
 from semraft.video.sequence.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
@@ -53,6 +55,7 @@ class Solved(NamedTuple):
     estimate: Estimate
     files: dict[str, Path]
     """The name of each file in the output folder, and its place in the workspace."""
+    outlines: Outlines
     picture: Drawing | None
     regions: Instances | None
     undone: Undone | None
@@ -86,21 +89,23 @@ class Publisher:
         self.progress = progress
         self.parts: OverlayParts | None = None
         self._is_drive = is_drive
-        self._description = description
-        self._folder = folder
+        self.description = description
+        self.folder = folder
         self._growing: dict[str, GrowingTable] = {}
         self._tables, self._page = name_tables(clip.name, options.formats)
 
     def open_overlay(self, size: tuple[int, ...]) -> None:
         """Start or resume the overlay, for frames of this height and width."""
         options = self.options
+        if self.parts is not None:  # It was drawn again.
+            return
         state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.color_scale_px)
         overlay = create_overlay(self.clip, options, size, state)
         self.parts = self.workspace.enter_context(OverlayParts(overlay, self.workspace.path, state))
 
     def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        task, estimate, files, picture, regions, undone, against, comparison = solved
+        task, estimate, files, outlines, picture, regions, undone, against, comparison = solved
         progress = self.progress
         if undone:
             warn(
@@ -134,16 +139,18 @@ class Publisher:
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
             captions = caption_pair(facts, self._is_drive)
             mean_speed = mean_speed.plus(facts)
-        table_bytes = {} if self._folder is None else self._write(self._folder, task.pair, files, rows)
-        if self._folder is not None:
-            self._save_camera(self._folder, task)
+        table_bytes = {} if self.folder is None else self._write(self.folder, task.pair, files, rows)
+        if self.folder is not None:
+            self._save_camera(self.folder, task)
         if not progress.done:
-            self.workspace.begin(self._description)
+            self.write_settings(self.description)
+        marks = Marks(outlines, captions, task.seen.frame_motion.is_repeated)
+        marks_bytes = progress.marks_bytes
+        if self.options.stored_flow:
+            line = msgspec.json.encode(marks) + b"\n"
+            marks_bytes = _write_at(self.workspace.path / MARKS, marks_bytes, line)
         if self.parts is not None and picture is not None:
-            if task.seen.frame_motion.is_repeated and self.parts.state.latest is not None:
-                # A repeated frame has neither flow nor speed, so its own image would flicker.
-                picture, captions = self.parts.state.latest
-            self.parts.append(picture, captions, task.pair.time_s)
+            self.parts.append(picture, marks, task.pair.time_s)
         counts = dict(progress.counts)
         examples = dict(progress.examples)
         for outcome in dict.fromkeys(outcomes):
@@ -164,42 +171,57 @@ class Publisher:
             difference_px=difference_px,
             class_counts=class_counts,
             mean_speed=mean_speed,
+            overlay_scale=self.options.overlay_scale,
+            marks_bytes=marks_bytes,
         )
         if self.clip.frame_pairs.count > 1:
-            self.workspace.save(self.progress, only_if_due=True)
+            # The state is smallest between two parts of the overlay.
+            is_small = self.parts is not None and not self.parts.state.pictures
+            self.workspace.save(self.progress, only_if_due=not is_small)
+
+    def write_settings(self, description: Description) -> None:
+        """Store the job's description in its workspace, and for the user."""
+        if self.folder is not None and self.clip.frame_pairs.count > 1:
+            file = name_settings(self.clip.name)
+            write_description(self.stage(file), description)
+            self.folder.move_in(self.stage(file), file, None)
+        self.workspace.begin(description)
+
+    def join_overlay(self) -> None:
+        """Write the overlay after the last pair."""
+        if self.parts is not None:
+            with open_overlay_file(self.clip, self.options, self.description).writing() as path:
+                self.parts.join()
+            state = OverlayState(self.parts.state.fastest_px)
+            self.progress = replace(self.progress, overlay=state, overlay_digest=digest_files([path]))
 
     def finish(self, source: ObjectSource | None) -> None:
         """Complete the overlay and the page after the last pair, and mark the progress as finished."""
         frame_pairs = self.clip.frame_pairs
         progress = self.progress
-        overlay = self.options.overlay
-        if self.parts is not None:
-            with open_overlay_file(self.clip, self.options, self._description).writing():
-                self.parts.join()
         if source is not None:
             source.finish()
         sizes = dict(progress.table_bytes)
-        if self._folder is not None:
+        if self.folder is not None:
             for file, size in sizes.items():
-                self._open_table(self._folder, file, size).complete()
-        if self._page is not None and self._folder is not None and progress.logbook is not None:
-            self._keep_other_ranges(self._folder)  # Another job may have written a page in the meantime.
-            page = self._stage(self._page)
+                self._open_table(self.folder, file, size).complete()
+        if self._page is not None and self.folder is not None and progress.logbook is not None:
+            self._keep_other_ranges(self.folder)  # Another job may have written a page in the meantime.
+            page = self.stage(self._page)
             objects = source.description if source else ""
             log = self.workspace.path / LOG
             known_speed = self.options.known_speed
             write_page(page, self.clip.name, log, progress.logbook, frame_pairs, objects, known_speed)
             sizes[self._page] = page.stat().st_size
-            self._folder.move_in(page, self._page, 0, is_table=True)
+            self.folder.move_in(page, self._page, 0, is_table=True)
         frame_pairs.notices += describe_incomplete_pairs(progress, self.options.formats)
+        self.join_overlay()
         self.progress = replace(
-            progress,
+            self.progress,
             steps=None,
             against_steps=None,
             logbook=None,
             table_bytes=sizes,
-            overlay=None if progress.overlay is None else OverlayState(progress.overlay.fastest_px),
-            overlay_digest=digest_files([overlay] if overlay else []),
             report={name: getattr(frame_pairs, name) for name in _REPORTED},
         )
 
@@ -227,10 +249,10 @@ class Publisher:
             elif not folder.overwrite and (obstacle := folder.describe_obstacle(file)):
                 warn(f"{path} {obstacle}, so it stays: {option('camera')} uses its values")
             else:
-                write_camera(self._stage(file), task.seen.pinhole.camera)
-                folder.move_in(self._stage(file), file, None)
+                write_camera(self.stage(file), task.seen.pinhole.camera)
+                folder.move_in(self.stage(file), file, None)
 
-    def _stage(self, file: str) -> Path:
+    def stage(self, file: str) -> Path:
         """Return the place in the workspace where a file is written before it is moved in."""
         return self.workspace.path / f"staged{Path(file).suffix}"
 
@@ -253,8 +275,8 @@ class Publisher:
             folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
             if not done:
-                sizes[file] = self._stage(file).write_bytes(TABLES[name].header() if name in TABLES else b"")
-                folder.move_in(self._stage(file), file, 0, is_table=True)
+                sizes[file] = self.stage(file).write_bytes(TABLES[name].header() if name in TABLES else b"")
+                folder.move_in(self.stage(file), file, 0, is_table=True)
             table = self._open_table(folder, file, sizes[file])
             table.append(rows.get(name, b""))
             sizes[file] = table.size
@@ -267,10 +289,6 @@ class Publisher:
         }
         for file, staged in files.items():
             folder.move_in(staged, file, done, of_one_frame.get(file, sources))
-        if not done and self.clip.frame_pairs.count > 1:
-            file = name_settings(self.clip.name)
-            write_description(self._stage(file), self._description)
-            folder.move_in(self._stage(file), file, None)
         return sizes
 
     def _open_table(self, folder: JobFolder, file: str, size: int) -> GrowingTable:

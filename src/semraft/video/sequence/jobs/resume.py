@@ -31,6 +31,8 @@ JOURNALS = "journals"
 LOCK = "lock"
 PROGRESS = "progress.msgpack"
 SETTINGS = "settings.json"
+MARKS = "marks.jsonl"
+"""The outlines and the captions of each pair, which a job keeps if it stores its flow."""
 SAVE_RATIO = 100
 """The progress is saved after this multiple of the time that saving takes."""
 MAX_UNSAVED_S = 10.0
@@ -61,6 +63,9 @@ class Progress:
     """The mean distance to the flow of a second network, summed over the pairs."""
     class_counts: ClassCounts | None = None
     mean_speed: MeanSpeed = field(default_factory=MeanSpeed)
+    overlay_scale: float | None = None
+    """The option with which the pairs were drawn."""
+    marks_bytes: int = 0
 
 
 class Workspace(ExitStack):
@@ -124,9 +129,9 @@ class Workspace(ExitStack):
         return [folder for folder in folders if folder != self.path and is_held(folder / LOCK) is False]
 
     def clear(self) -> None:
-        """Remove everything but the progress."""
+        """Remove what only an unfinished job needs."""
         for path in self.path.iterdir():
-            if path.name not in (LOCK, PROGRESS, SETTINGS):
+            if path.name not in (LOCK, PROGRESS, SETTINGS, MARKS):
                 remove_file(path)
 
     def remove(self) -> None:

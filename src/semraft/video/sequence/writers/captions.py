@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import cv2
+import numpy as np
 
 from semraft.drive.objects.motions import ObjectMotion
-from semraft.sample import Image
+from semraft.video.sequence.writers.planes import Planes, Rectangle
 from semraft.video.sequence.writers.tables import PairFacts
 
 SHORT_TIME_S = 4.0
@@ -15,15 +16,12 @@ SHORT_TIME_S = 4.0
 MAX_LABELS = 6
 """Only this many objects get a label, the nearest first."""
 MAX_ROWS = 3
-"""A label is at most this many of its heights above or below its object."""
+"""A label is at most this many heights above or below its object. A far object's label must touch it."""
 LEGEND_PARTS = 7
 """The side of the color wheel in the lower right corner is the frame's shorter side divided by this."""
 PLATE = 20, 20, 20
 URGENT_PLATE = 170, 0, 0
-INK = 255, 255, 255
-
-Rectangle = tuple[int, int, int, int]
-"""The left, top, right and bottom edge."""
+INK = 255
 
 
 class Caption(NamedTuple):
@@ -83,15 +81,15 @@ def _label(motion: ObjectMotion) -> Caption:
     return Caption(text, *motion.box[:2], is_urgent, motion.box)
 
 
-def draw_captions(image: Image, captions: Captions) -> None:
+def draw_captions(planes: Planes, captions: Captions) -> None:
     """Draw each text on a dark plate that covers no object and no earlier text, if there is room for it."""
-    scale = max(min(image.shape[:2]) / 800, 0.35)
+    height, width = size = planes.luma.shape
+    scale = max(min(size) / 800, 0.35)
     font = cv2.FONT_HERSHEY_SIMPLEX, scale
     line_px = round(scale + 0.5)
     pad = round(8 * scale)
     occupied = [caption.box for caption in captions if caption.box is not None]
     if occupied:
-        height, width = image.shape[:2]
         side = min(height, width) // LEGEND_PARTS
         occupied.append((width - side, height - side, width, height))
     placed = []
@@ -99,7 +97,7 @@ def draw_captions(image: Image, captions: Captions) -> None:
         text_width, text_height = cv2.getTextSize(caption.text, *font, line_px)[0]
         free_plates = (
             plate
-            for plate in _places(caption, text_width + 2 * pad, text_height + 2 * pad, image.shape)
+            for plate in _places(caption, text_width + 2 * pad, text_height + 2 * pad, size)
             if not any(_overlap(plate, other) for other in occupied)
         )
         if (plate := next(free_plates, None)) is not None:
@@ -107,10 +105,12 @@ def draw_captions(image: Image, captions: Captions) -> None:
             placed.append((caption, plate))
     for caption, plate in placed:  # The lines pass behind the plates.
         if caption.box is not None:
-            cv2.line(image, *_leader(plate, caption.box), INK, line_px, cv2.LINE_AA)
+            planes.draw_lines([np.array(_leader(plate, caption.box), np.int32)], INK, line_px)
     for caption, (left, top, right, bottom) in placed:
-        image[top:bottom, left:right] = URGENT_PLATE if caption.is_urgent else PLATE
-        cv2.putText(image, caption.text, (left + pad, bottom - pad), *font, INK, line_px, cv2.LINE_AA)
+        planes.crop((left, top, right, bottom)).fill(URGENT_PLATE if caption.is_urgent else PLATE)
+        cv2.putText(
+            planes.luma, caption.text, (left + pad, bottom - pad), *font, (INK,), line_px, cv2.LINE_AA
+        )
 
 
 def _places(caption: Caption, width: int, height: int, size: tuple[int, ...]) -> Iterator[Rectangle]:
@@ -122,7 +122,7 @@ def _places(caption: Caption, width: int, height: int, size: tuple[int, ...]) ->
         gap = height // 4
         rows = [
             y
-            for n in range(MAX_ROWS)
+            for n in range(MAX_ROWS if caption.is_urgent or bottom - top > 1.5 * height else 1)
             for y in (top - (n + 1) * (height + gap), bottom + gap + n * (height + gap))
         ]
         middle = (left + right) // 2

@@ -1,17 +1,19 @@
 """One image of an overlay: a frame in the colors of its flow."""
 
 from collections.abc import Iterable
-from functools import lru_cache
+from functools import cache
+from typing import NamedTuple
 
 import cv2
 import numpy as np
 
+from semraft.drive.objects.tracker import MIN_REGION_FRAC
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size
-from semraft.labels import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, draw_captions
+from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, draw_captions
+from semraft.video.sequence.writers.planes import GRAY, Planes
 
 FLOW_FRAC = 0.6
 """The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
@@ -22,27 +24,55 @@ SCALE_QUANTILE = 0.7
 WHEEL_RADIUS = 256
 """The colors are looked up in a color wheel of this radius, which is faster than computing them."""
 
+Outlines = tuple[list[int], ...]
+"""The x and y of each corner of some polygons."""
+
+
+class Marks(NamedTuple):
+    """What an overlay shows of a pair besides its frame and its flow."""
+
+    outlines: Outlines
+    captions: Captions = ()
+    is_repeated: bool = False
+
 
 def draw_flow(frame: Image, flow: Flow, fastest_px: float, moving: Mask | None = None) -> Image:
-    """Tint the grayscale frame with the flow colors, outline moving objects, and draw the legend."""
-    size = frame.shape[:2]
-    pixels = size[0] * size[1]
-    small = reduced_size(size, np.clip(COLOR_PIXELS, pixels / 9, pixels / 4))
-    colors = interpolate(_look_up_colors(interpolate(flow, small), fastest_px), size)
-    gray = cv2.cvtColor(to_gray(frame), cv2.COLOR_GRAY2RGB)
-    image = np.asarray(cv2.addWeighted(colors, 1, gray, 1, -128))
-    short_side = min(size)
-    line_px = max(round(short_side / 400), 1)
-    if moving is not None and moving.any():
-        regions = (moving_regions(moving).ids > 0).view(np.uint8)
-        outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
-        for color, width_px in (((0, 0, 0), 2 * line_px), ((255, 255, 255), line_px)):
-            cv2.drawContours(image, outlines, -1, color, width_px, cv2.LINE_AA)
-    side = short_side // LEGEND_PARTS
-    height, width = size
-    image[-side:, -side:] = _wheel(side)
-    draw_captions(image, (Caption(f"{fastest_px:.1f} px", width, height - side),))
-    return image
+    """Return the result of `draw_planes` in RGB."""
+    return draw_planes(frame, flow, fastest_px, find_outlines(moving)).to_rgb()
+
+
+def draw_planes(frame: Image, flow: Flow, fastest_px: float, outlines: Outlines = ()) -> Planes:
+    """Give a frame's brightness the colors of its flow, and draw the outlines and the legend.
+
+    The flow is in the frame's pixels, on a grid of any size.
+    """
+    height, width = size = frame.shape[:2]
+    pixels = min(np.clip(COLOR_PIXELS, height * width / 9, height * width / 4), flow[..., 0].size)
+    colors = _look_up_colors(interpolate(flow, reduced_size(size, pixels)), fastest_px)
+    planes = Planes.join(to_gray(frame).copy(), colors)
+    line_px = max(round(min(size) / 400), 1)
+    lines = [np.array(outline, np.int32).reshape(-1, 2) for outline in outlines]
+    planes.draw_lines(lines, 0, 2 * line_px)
+    planes.draw_lines(lines, 255, line_px)
+    side = min(size) // LEGEND_PARTS
+    legend = planes.crop((width - side, height - side, width, height))
+    for plane, wheel in zip(legend, _wheel(), strict=True):
+        plane[:] = interpolate(wheel, plane.shape)
+    draw_captions(planes, (Caption(f"{fastest_px:.1f} px", width, height - side),))
+    return planes
+
+
+def find_outlines(moving: Mask | None) -> Outlines:
+    """Return the outlines of the moving regions that are large enough for an object."""
+    if moving is None:
+        return ()
+    contours, _ = cv2.findContours(moving.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+    # A contour runs through the centers of its pixels, so it encloses only half of them.
+    return tuple(
+        contour.ravel().tolist()
+        for contour in contours
+        if cv2.contourArea(contour) + cv2.arcLength(contour, True) / 2 >= MIN_REGION_FRAC * moving.size
+    )
 
 
 def choose_scale(flows: Iterable[Flow]) -> float:
@@ -51,17 +81,17 @@ def choose_scale(flows: Iterable[Flow]) -> float:
     return max(float(np.quantile(fastest or [0], SCALE_QUANTILE, method="lower")), 1.0)
 
 
-def _look_up_colors(flow: Flow, fastest_px: float) -> Image:
+def _look_up_colors(flow: Flow, fastest_px: float) -> list[np.ndarray]:
     # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
     x, y = cv2.split(flow)
     scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(fastest_px))
     places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
-    return np.asarray(cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST))
+    return [cv2.remap(plane, *places, cv2.INTER_NEAREST) for plane in _wheel()[1:]]
 
 
-@lru_cache(maxsize=4)
-def _wheel(side: int) -> Image:
-    """Return the color wheel with the brightness of a middle gray everywhere."""
-    colors = color_wheel_legend(side).astype(np.float32)
-    tints = FLOW_FRAC * (colors - cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY)[..., None])
-    return np.asarray((128 + tints).round().clip(0, 255), np.uint8)
+@cache
+def _wheel() -> list[np.ndarray]:
+    """Return the three planes of the color wheel, with the brightness of a middle gray everywhere."""
+    luma, *colors = cv2.split(cv2.cvtColor(color_wheel_legend(2 * WHEEL_RADIUS + 1), cv2.COLOR_RGB2YCrCb))
+    tints = [cv2.convertScaleAbs(color, alpha=FLOW_FRAC, beta=(1 - FLOW_FRAC) * GRAY) for color in colors]
+    return [np.full_like(luma, GRAY), *tints]

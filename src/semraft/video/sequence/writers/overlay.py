@@ -11,17 +11,17 @@ from types import TracebackType
 from typing import NamedTuple
 
 import av
-import cv2
 import numpy as np
 from av.container import OutputContainer
 
-from semraft.data.files.pictures import decode
 from semraft.data.frames.video import open_container
+from semraft.geometry.sizes import resize
 from semraft.sample import Flow, Image
 from semraft.storage.atomic import atomic_path, write_text
 from semraft.system.notices import warn
-from semraft.video.sequence.writers.captions import Captions, Rectangle, draw_captions
-from semraft.video.sequence.writers.flow_picture import draw_flow
+from semraft.video.sequence.writers.captions import draw_captions
+from semraft.video.sequence.writers.flow_picture import Marks, draw_planes
+from semraft.video.sequence.writers.planes import Planes, Rectangle
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
 CODECS = {".mp4": (*_H264, "libvpx-vp9")[0], ".avi": "mjpeg", ".webm": "libvpx-vp9"}
@@ -40,6 +40,8 @@ COMMENT = "semraft overlay"
 """The start of the comment in the file's metadata, which keeps an overlay from being taken for an input."""
 PART_FRAMES = 30
 """The number of frames in each part of an `OverlayParts`."""
+PART_PIXELS = 30 * 1920 * 1088
+"""A part of larger frames ends after this many pixels, because it is kept uncompressed until then."""
 MAX_PAUSE_S = 60.0
 """The overlay skips a longer pause between two frames, such as a jump of the camera's clock."""
 
@@ -75,21 +77,19 @@ class Overlay:
 
     def write(self, frame: Image, flow: Flow) -> None:
         """Append a frame and its flow."""
-        self.append(draw_flow(frame, flow, self.fastest_px))
+        self.append(draw_planes(frame, flow, self.fastest_px))
 
-    def append(self, picture: Image) -> None:
-        """Append a result of `draw_flow`."""
-        self.size = self.size or (picture.shape[0], round(picture.shape[1] * self._stretch))
-        if picture.shape[:2] != self.size:
-            picture = np.asarray(cv2.resize(picture, self.size[::-1], interpolation=cv2.INTER_AREA))
-        if self.codec in _H264:  # The profile that players support needs even sides.
-            picture = np.pad(picture, ((0, self.size[0] % 2), (0, self.size[1] % 2), (0, 0)), "edge")
-            planes = np.asarray(cv2.cvtColor(picture, cv2.COLOR_RGB2YUV_I420), np.uint8)  # FFmpeg is slower.
-            encoded = av.VideoFrame.from_numpy_buffer(planes, format="yuv420p")
-        else:
-            encoded = av.VideoFrame.from_ndarray(picture, format="rgb24")
+    def append(self, planes: Planes) -> None:
+        """Append a result of `draw_planes`."""
+        height, width = planes.luma.shape
+        self.size = self.size or (height, round(width * self._stretch))
+        if (height, width) != self.size:
+            planes = Planes.join(resize(planes.luma, self.size), planes[1:])
+        # The profile of H.264 that players support needs even sides.
+        height, width = (side + side % 2 * (self.codec in _H264) for side in self.size)
+        encoded = planes.to_frame(height, width, is_full_range=self.codec == "mjpeg")
         if self._stream is None:
-            self._stream = self._open(*picture.shape[:2])
+            self._stream = self._open(height, width)
         encoded.pts = self.frames
         self._container.mux(self._stream.encode(encoded))
         self.frames += 1
@@ -103,7 +103,7 @@ class Overlay:
         context.height, context.width = height, width
         context.sample_aspect_ratio = self.pixel_aspect / self._stretch
         context.pix_fmt = "yuvj420p" if self.codec == "mjpeg" else "yuv420p"
-        # RGB is converted with the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
+        # The colors have the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
         context.colorspace = BT601
         context.thread_count = 1  # The encoded bytes would depend on the number of cores.
         self._open_files.push(self._flush)
@@ -126,7 +126,7 @@ class Overlay:
 class Drawing(NamedTuple):
     """One image of an overlay, before its captions are drawn."""
 
-    jpeg: bytes
+    planes: Planes
     flow_panel: Rectangle
     """The part of the image to which the positions of the captions refer."""
 
@@ -139,9 +139,10 @@ class OverlayState:
     size: tuple[int, int] | None = None
     parts: int = 0
     """The number of complete parts."""
-    pictures: tuple[tuple[Drawing, Captions], ...] = ()
-    """The images of the incomplete part, with their captions."""
-    latest: tuple[Drawing, Captions] | None = None
+    pictures: tuple[Planes, ...] = ()
+    """The images of the incomplete part."""
+    latest: Planes | None = None
+    """The last image of the complete parts."""
     times_s: tuple[float | None, ...] = ()
     """The time of each of `pictures` in its input, if it is known."""
 
@@ -158,35 +159,33 @@ class OverlayParts(ExitStack):
         self.overlay = overlay
         self.folder = folder
         self.state = replace(state, pictures=(), times_s=())
-        for (picture, captions), time_s in zip(state.pictures, state.times_s, strict=True):
-            self.append(picture, captions, time_s)
+        for planes, time_s in zip(state.pictures, state.times_s, strict=True):
+            self._encode(planes, time_s)
 
-    def append(self, picture: Drawing, captions: Captions = (), time_s: float | None = None) -> None:
+    def append(self, picture: Drawing, marks: Marks, time_s: float | None) -> None:
         """Append an image, with the captions that are known only once the pairs are in order."""
+        draw_captions(picture.planes.crop(picture.flow_panel), marks.captions)
+        latest = (self.state.latest, *self.state.pictures)[-1]
+        # A repeated frame has neither flow nor speed, so its own image would flicker.
+        self._encode(latest if marks.is_repeated and latest else picture.planes, time_s)
+
+    def _encode(self, planes: Planes, time_s: float | None) -> None:
         state, whole = self.state, self.overlay
         if not state.pictures:
             path = part_path(self.folder, state.parts, whole.path)
             self._part = self.enter_context(Overlay(path, whole.frames_per_s, 1.0, whole.pixel_aspect))
             self._part.size = state.size
-        image = cv2.cvtColor(decode(whole.path, picture.jpeg, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB)
-        left, top, right, bottom = picture.flow_panel
-        draw_captions(image[top:bottom, left:right], captions)
-        self._part.append(image)
-        latest = picture, captions
-        self.state = replace(
-            state,
-            size=self._part.size,
-            pictures=(*state.pictures, latest),
-            latest=latest,
-            times_s=(*state.times_s, time_s),
-        )
-        if len(self.state.pictures) == PART_FRAMES:
+        self._part.append(planes)
+        pictures = (*state.pictures, planes)
+        self.state = replace(state, size=self._part.size, pictures=pictures, times_s=(*state.times_s, time_s))
+        if len(pictures) == PART_FRAMES or len(pictures) * planes.luma.size > PART_PIXELS:
             self._end_part()
 
     def _end_part(self) -> None:
         self.close()
-        write_text(times_path(self._part.path), json.dumps(self.state.times_s))
-        self.state = replace(self.state, parts=self.state.parts + 1, pictures=(), times_s=())
+        state = self.state
+        write_text(times_path(self._part.path), json.dumps(state.times_s))
+        self.state = replace(state, parts=state.parts + 1, pictures=(), latest=state.pictures[-1], times_s=())
 
     def join(self) -> None:
         """Copy all parts into the overlay's file at their frames' times, without encoding them again."""

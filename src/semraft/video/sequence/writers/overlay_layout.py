@@ -3,14 +3,12 @@
 import math
 from typing import Literal, NamedTuple
 
-import cv2
 import numpy as np
 
-from semraft.data.files.pictures import encode
 from semraft.ops.classes import CLASSES
-from semraft.sample import ClassList, Estimate, Image, Labels, Mask, required
+from semraft.sample import ClassList, Estimate, Image, Labels, required
 from semraft.video.sequence.writers.comparison import Comparison
-from semraft.video.sequence.writers.flow_picture import draw_flow
+from semraft.video.sequence.writers.flow_picture import Outlines, draw_flow, draw_planes
 from semraft.video.sequence.writers.overlay import Drawing
 from semraft.video.sequence.writers.panels import (
     OCCLUDED_COLOR,
@@ -21,6 +19,7 @@ from semraft.video.sequence.writers.panels import (
     draw_title,
     tint,
 )
+from semraft.video.sequence.writers.planes import Planes
 
 Panel = Literal[
     "flow", "against", "difference", "class difference", "labels", "against labels", "occlusion", "frame"
@@ -59,21 +58,21 @@ class Layout(NamedTuple):
         fastest_px: float,
         frame: Image,
         estimate: Estimate,
-        moving: Mask | None,
+        outlines: Outlines,
         comparison: Comparison | None,
     ) -> Drawing:
         """Draw a pair's image for `OverlayParts.append`. Any thread may call this."""
         # Outlines in only one of two flows would look like a difference.
-        image = draw_flow(frame, estimate.flows[-1], fastest_px, moving if comparison is None else None)
+        planes = draw_planes(frame, estimate.flows[-1], fastest_px, outlines if comparison is None else ())
+        top = 0
         if len(self.panels) > 1:
-            titled = [("flow" if comparison is None else comparison.captions[0], image)]
+            titled = [("flow" if comparison is None else comparison.captions[0], planes.to_rgb())]
             titled += [
                 _draw_panel(panel, fastest_px, frame, estimate, comparison) for panel in self.panels[1:]
             ]
-            image = self._join(titled, estimate, comparison)
-        top = _line_px(frame.shape) if len(self.panels) > 1 else 0
-        content = encode(".jpg", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
-        return Drawing(content, (0, top, frame.shape[1], top + frame.shape[0]))
+            planes = Planes.from_rgb(self._join(titled, estimate, comparison))
+            top = _line_px(frame.shape)
+        return Drawing(planes, (0, top, frame.shape[1], top + frame.shape[0]))
 
     def _join(
         self, titled: list[tuple[str, Image]], estimate: Estimate, comparison: Comparison | None
