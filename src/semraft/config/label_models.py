@@ -17,7 +17,7 @@ MASK_MODEL = "facebook/sam2.1-hiera-tiny"
 """The model that turns the bounding boxes into masks."""
 
 MaskFormat = Literal["mask", "inverted-mask", "instances", "classes"]
-TextFormat = Literal["yolo", "mot", "kitti", "yolo-pose", "yolo-polygons", "corners", "centers"]
+TextFormat = Literal["yolo", "mot", "kitti", "yolo-pose", "yolo-polygons", "corners", "centers", "boxes"]
 LabelModel = Annotated[
     str,
     arg(
@@ -55,7 +55,8 @@ class ObjectReading:
 
     objects_format: Literal["auto", MaskFormat, TextFormat] = "auto"
     """What the images or text files of --objects hold. auto: recognize it from their content. corners and
-    centers: what the columns x and y of a table are."""
+    centers: what the columns x and y of a table are. boxes: any format of boxes, also if they look
+    implausible."""
     objects_start: int | None = None
     """The number that the files of --objects give to the first frame. Default: found from the files."""
     objects_step: Annotated[int | None, arg(metavar="N")] = field(default=None, kw_only=True)

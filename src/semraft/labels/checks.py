@@ -17,6 +17,7 @@ from semraft.data.labels.label_tables import (
 )
 from semraft.data.labels.taxonomy import LABEL_TABLES
 from semraft.labels.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
+from semraft.labels.doubts import doubt, way_to_state
 from semraft.labels.instances import Instances, Size
 from semraft.labels.masks.levels import has_blended_corners, is_interpolated
 from semraft.labels.own_vehicle import MAX_COVERED_FRAC
@@ -24,14 +25,8 @@ from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL
 from semraft.system.notices import option, warn
 
-MAX_METERS = 5
-"""The width and the height of a road user in meters stay below this number, which few boxes in pixels do."""
-MAX_ASPECT = 8
-"""No road user is more slender than this, unless the edge of the frame cuts it."""
 MAX_SPECK_PX = 2
 """A box whose sides have at most this length cannot show an object."""
-MAX_OUTSIDE_FRAC = 0.25
-"""A tracker may extrapolate this fraction of its boxes beyond the frame."""
 MAX_USUAL_OBJECTS = 100
 MAX_FRINGED_NUMBERS = 6
 """More objects leave slivers by hiding each other, and their interpolation shows along many edges."""
@@ -46,13 +41,14 @@ def check_loss(source: str, held: int, kept: int, reason: str) -> None:
 
 
 def check_edges(image: np.ndarray) -> None:
-    """Warn if interpolation has blended the numbers or colors of an image that are taken for exact."""
+    """Raise a doubt if interpolation has blended the values of an image that are taken for exact."""
     levels = image if image.ndim == 2 else image.sum(axis=2, dtype=np.float32)
     has_regions = (levels[1:] == levels[:-1]).any()
     if has_regions and (is_interpolated(levels) or has_blended_corners(levels) or _has_fringe(levels)):
-        warn(
-            "objects: the labels are blended along their edges, so objects may be lost, merged or added: "
-            "resize labels with nearest-neighbor interpolation"
+        doubt(
+            "the labels are blended along their edges, so objects may be lost, merged or added",
+            "resize them with nearest-neighbor interpolation. If the values are exact, pass "
+            + way_to_state("instances", "classes"),
         )
 
 
@@ -74,7 +70,7 @@ def _has_fringe(levels: np.ndarray) -> bool:
     return False
 
 
-def check_table(counts: IdCounts, table: IdTable, source: str, is_first: bool) -> None:
+def check_table(counts: IdCounts, table: IdTable, is_first: bool) -> None:
     """Check that the ids of class maps fit the table that the user has stated.
 
     Raises:
@@ -87,19 +83,19 @@ def check_table(counts: IdCounts, table: IdTable, source: str, is_first: bool) -
     things = pixels[[entry.id for entry in LABEL_TABLES[table] if entry.common in THINGS]].sum()
     has_background = all(2 * part[0] > part.sum() for part in (pixels, counts.upper))
     shift = find_shift(counts, table, (-1, 0, 1), lead=1)
+    stated = option("label_table", table)
     if shift or contradiction(counts, table):
         issue = f"the ids look like {recognize_table(counts)}: state that table"
         if shift:
             issue = f"a void class in front seems to shift the ids: pass `ids {'-' if shift > 0 else '+'} 1`"
         if is_first:
-            raise ValueError(f"{option('label_table', table)} does not fit, because {issue}")
+            raise ValueError(f"{stated} does not fit, because {issue}")
+        warn(f"objects: {stated} is applied, but {issue}")
     elif has_background and 2 * things < pixels[1:].sum():
-        issue = "it makes scenery of most of the labeled pixels: omit it for masks and object numbers"
+        remedy = f"omit it for masks and object numbers, or else pass {way_to_state('classes')}"
+        doubt(f"{stated} makes scenery of most of the labeled pixels", remedy)
     elif pixels[void] and shift is None:
-        issue = f"it lacks the id {void}, which is taken for void: if void is 0, pass `ids - 1`"
-    else:
-        return
-    warn(f"{source}: {option('label_table', table)} is applied, but {issue}")
+        doubt(f"{stated} lacks the id {void}", "set void to 255, or if void is 0, pass `ids - 1`")
 
 
 def resize_checked(instances: Instances, size: Size, source: str) -> Instances:
@@ -118,59 +114,13 @@ def paint_checked(detections: list[Detection], size: Size, source: str) -> Insta
     if shared_ids:
         warn(f"{source}: several objects have the track id {shared_ids[0]}, so it is not used for them")
     instances = paint(detections, size)
-    drawn = [detection for detection in detections if not (callable(detection.outline) or detection.is_tight)]
-    is_box = np.array([detection.outline is None for detection in drawn], bool)
-    boxes = boxes_in_frame(drawn, size)
-    shorter, longer = np.sort(boxes[:, 2:] - boxes[:, :2]).T
-    is_whole = ((boxes[:, :2] > 0) & (boxes[:, 2:] + 1 < size[1::-1])).all(axis=1)
-    is_line = is_box & is_whole & (longer > MAX_ASPECT * shorter)
-    tiny = np.count_nonzero(np.where(is_line, shorter, longer) < MAX_METERS)
-    if 2 * tiny > len(detections) or (longer[is_box] <= MAX_SPECK_PX).any():
-        warn(
-            f"{source}: {tiny} of {len(detections)} boxes are narrower than {MAX_METERS} px. If their sizes "
-            "are meters or fractions of the frame, give them in pixels"
-        )
-    elif (outside := np.sum(_fractions_inside(detections, size) < 0.1)) > len(detections) / 2:
-        warn(f"{source}: {outside} of {len(detections)} objects lie {_describe_outside(size)}")
-    else:
-        reason = "they coincide or cover no pixel: check their coordinates and frame numbers"
-        confident_count = sum(
-            detection.score is None or detection.score >= MIN_SCORE for detection in detections
-        )
-        check_loss(source, confident_count, instances.count, reason)
+    boxes = boxes_in_frame([box for box in detections if box.outline is None and not box.is_tight], size)
+    if specks := np.sum((boxes[:, 2:] - boxes[:, :2]).max(axis=1) <= MAX_SPECK_PX):
+        warn(f"{source}: {specks} of {len(detections)} boxes are too small to show an object")
+    confident = sum(detection.score is None or detection.score >= MIN_SCORE for detection in detections)
+    reason = "they coincide or lie outside the frame: check their coordinates and frame numbers"
+    check_loss(source, confident, instances.count, reason)
     return instances
-
-
-def check_units(samples: Sequence[tuple[list[Detection], Size]]) -> None:
-    """Raise a ValueError if the detections of some frames are not in the pixels of these frames."""
-    if not samples:
-        return
-    size = samples[0][1]
-    if all(boxes_in_frame(*sample).max() <= MAX_SPECK_PX for sample in samples):
-        raise ValueError(f"the boxes are fractions of the frame: multiply them by {size[1]} and {size[0]}")
-    boxes = np.array([box.box for detections, _ in samples for box in detections if box.canvas is None])
-    if len(boxes) and (sides := boxes[:, 2:] - boxes[:, :2]).max() < MAX_METERS and (sides % 1).any():
-        raise ValueError(f"all boxes are smaller than {MAX_METERS} px: give them in pixels, not meters")
-    inside = np.concatenate([_fractions_inside(*sample) for sample in samples])
-    if (outside := np.mean(inside < 0.7)) > MAX_OUTSIDE_FRAC:
-        message = f"{outside:.0%} of the boxes reach far {_describe_outside(size)}"
-        if np.mean(inside < 0.1) > MAX_OUTSIDE_FRAC:
-            raise ValueError(message)
-        warn(message)
-
-
-def _fractions_inside(detections: Sequence[Detection], size: Size) -> np.ndarray:
-    boxes = boxes_in_frame(detections, size)
-    clipped = boxes.clip(0, (size[1], size[0]) * 2)
-    areas, inside = ((edges[:, 2:] - edges[:, :2]).prod(axis=1) for edges in (boxes, clipped))
-    return np.asarray(inside / np.maximum(areas, 1e-9))
-
-
-def _describe_outside(size: Size) -> str:
-    return (
-        f"outside the frames ({size[1]}x{size[0]}): check that they were made at this resolution, and that "
-        "corners and sizes are not confused"
-    )
 
 
 def check_traffic(frame_objects: Sequence[Instances], source: str, remedy: str, most: float = np.inf) -> str:

@@ -15,6 +15,7 @@ from torch import Tensor
 from semraft.config.data import IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect
+from semraft.labels.boxes.units import check_units
 from semraft.labels.checks import check_loss, check_traffic, paint_checked, resize_checked
 from semraft.labels.detections import (
     MIN_SCORE,
@@ -25,6 +26,7 @@ from semraft.labels.detections import (
     mask_detection,
     require_ordered,
 )
+from semraft.labels.doubts import is_settled
 from semraft.labels.files.file_source import FileSource
 from semraft.labels.files.matching import InputFrames
 from semraft.labels.instances import Instances, Size
@@ -39,7 +41,7 @@ from semraft.labels.masks.public_labels import KnownTable
 from semraft.labels.masks.stacks import decode_scores
 from semraft.labels.own_vehicle import without_windshield
 from semraft.storage.paths import user_path
-from semraft.system.notices import warn, warn_once
+from semraft.system.notices import warn
 
 AnyObjects = Any
 """The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""
@@ -71,8 +73,10 @@ def to_instances(objects: AnyObjects, size: Size, table: KnownTable | None = Non
         ValueError: The objects have an unsupported type, or do not fit the frame.
     """
     table = table or KnownTable()
-    with warn_once(table.notices):
-        return _read_checked(objects, size, table)
+    with table.reading():
+        instances = _read_checked(objects, size, table)
+    table.is_settled |= instances.count > 0
+    return instances
 
 
 def _read_checked(objects: AnyObjects, size: Size, table: KnownTable) -> Instances:
@@ -275,6 +279,8 @@ def _from_fields(
             require_ordered(sum(detection.is_reversed for detection in detections), len(detections))
         except ValueError as error:
             raise ValueError(f"{error} (left, top, right, bottom)") from error
+        if not is_settled.get() and (with_area := [box for box in detections if box.has_area]):
+            check_units([(with_area, size)], max_outside_frac=0.5)
     details = ("score", scores, float), ("name", classes, _class_name), ("track", tracks, int)
     for field, values, convert in details:
         if values is not None:

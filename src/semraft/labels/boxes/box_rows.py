@@ -3,14 +3,20 @@
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from statistics import median
 
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
 from semraft.labels.boxes.box_columns import COORDINATES, DETAILS, NUMBER
 from semraft.labels.boxes.run_lengths import run_length_detection
 from semraft.labels.detections import MAX_COORDINATE, Box, Detection, make_box
+from semraft.labels.doubts import doubt
 from semraft.sample import DamagedFile
-from semraft.system.notices import warn
+from semraft.system.notices import option
 
+MIN_PERCENT = 10
+"""Most classes of traffic have a number below this, unlike scores in percent."""
+USUAL_PERCENT = 50
+"""Most scores in percent reach this."""
 _MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
 _MOT_CLASSES = (
     "pedestrian, person on vehicle, car, bicycle, motorbike, non-motorized vehicle, static person, "
@@ -104,15 +110,26 @@ def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:
     if width == 9 and has_classes and seventh <= {0, 1}:
         del at["score"]  # MOTChallenge clears the flag of everything but pedestrians.
         return list(MOT_TRUTHS)[0 in seventh and eighth <= set(range(1, 14))], at
-    by_track = {(float(row[1]), float(row[6])) for row in rows if float(row[1]) >= 0}
-    # Scores in percent are whole numbers too, but they are never 0, and they vary along a track.
-    is_class = 0 in seventh or 0 < len(by_track) == len(dict(by_track))
-    may_be_class = not has_classes and seventh - {1} and all(v >= 0 and v.is_integer() for v in seventh)
-    if may_be_class and 0 not in seventh and len(dict(by_track)) in (0, len(rows)):
-        taken = "class" if is_class else "score"
-        warn(f"objects: MOT's column 7 is taken for the {taken}: add a header with `score` or `class` there")
-    if is_class and may_be_class:
+    are_whole = all(value >= 0 and value.is_integer() for value in seventh)
+    if are_whole and not has_classes and seventh - {1} and _are_classes(rows):
         at["name"] = at.pop("score")
         has_scores = bool(eighth) and all(0 <= value <= 1 for value in eighth)
         return "MOT with the class in column 7", at | ({"score": 7} if has_scores else {})
     return "MOT", at
+
+
+def _are_classes(rows: Sequence[Sequence[str]]) -> bool:
+    """Return whether the whole numbers in MOT's seventh column are classes, and not scores in percent."""
+    values = [float(row[6]) for row in rows]
+    if 0 in values or median(values) < MIN_PERCENT:
+        return True
+    by_track = {(float(row[1]), float(row[6])) for row in rows if float(row[1]) >= 0}
+    if len(dict(by_track)) not in (0, len(rows)):  # A score varies along a track.
+        return len(by_track) == len(dict(by_track)) and set(values) != {100}
+    if median(values) < USUAL_PERCENT:
+        doubt(
+            "MOT's column 7 may be the class or the score",
+            "add the header frame,id,bb_left,bb_top,bb_width,bb_height,class, or pass "
+            f"{option('objects_format', 'mot')} for scores",
+        )
+    return False

@@ -23,7 +23,6 @@ from semraft.storage.table_rows import (
     cells_below,
     keyword,
     possible_headers,
-    read_records,
     readings_of,
     without_placeholder,
 )
@@ -31,8 +30,7 @@ from semraft.storage.table_rows import (
 TABLE = "a table of boxes"
 LIST = "a list of boxes"
 SAMPLED_ROWS = 1000
-_MOT_TITLE = "bbleft"
-"""A title of MOT, whose frames count from 1."""
+MOT_ENDING = ["-1"] * 3
 _NESTED = ("box", "segments")
 """The columns of Ultralytics that hold dictionaries."""
 
@@ -52,41 +50,7 @@ def find_box_header(lines: Sequence[str]) -> Header | None:
 
 def read_box_table(path: Path, lines: Sequence[str], header: Header) -> DetectionFile:
     """Read the rows below the header that `find_box_header` has found."""
-    with as_damaged(path):
-        surplus = _count_surplus_cells(path, lines, header)
-    widened = header._replace(cells=header.cells + [""] * surplus)
-    content = read_named_rows(path, _named_rows(path, lines, widened), TABLE, header.cells)
-    if not surplus:
-        return content
-    warning = (
-        f"the rows have {len(widened.cells)} cells, but the header has {len(header.cells)} columns, so the "
-        f"cells after {header.cells[-1]!r} are not used: if other cells lack a title, give each column one"
-    )
-    return content._replace(warning="; ".join(filter(None, (warning, content.warning))))
-
-
-def _count_surplus_cells(path: Path, lines: Sequence[str], header: Header) -> int:
-    """Return how many cells every row has to the right of the last title, or 0 if the rows differ."""
-    width = len(header.cells)
-    rows = []
-    for _, cells in islice(read_records(path, lines, header.delimiter, header.start), 1, None):
-        rows.append(cells)
-        if len(cells) <= width or len(cells) != len(rows[0]):
-            return 0
-    if not any(any(cells[width:]) for cells in rows) or _have_row_names(rows, header):
-        return 0
-    return len(rows[0]) - width
-
-
-def _have_row_names(rows: Sequence[Sequence[str]], header: Header) -> bool:
-    """Return whether an untitled row number precedes the frame number, as in the tables that R writes."""
-    if len(rows[0]) != len(header.cells) + 1:
-        return False
-    if not all(cells[0] == str(number) and cells[1].isdecimal() for number, cells in enumerate(rows, 1)):
-        return False
-    frames = [int(cells[1]) for cells in rows]
-    is_one_track = find_columns(header.cells).get("track") == 1 and len(set(frames)) == 1
-    return frames[0] <= 1 and frames == sorted(frames) and not is_one_track
+    return read_named_rows(path, _named_rows(path, lines, header), TABLE, header.cells)
 
 
 def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: list[str]) -> DetectionFile:
@@ -123,12 +87,13 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
         check_one_sequence(sourced)
     if not frames and not choice.is_own:
         return DetectionFile("", {None: []})
+    is_mot = "bbleft" in map(keyword, titles) or (bool(sample) and [*sample[0][1].values()][7:] == MOT_ENDING)
     unknown = (title.strip() for title in titles if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
     unused = tuple(unknown) if None in frames and "box" not in titles else ()
     return DetectionFile(
         kind,
         frames,
-        first_number=0 if choice.is_own else 1 if _MOT_TITLE in map(keyword, titles) else None,
+        first_number=0 if choice.is_own else 1 if is_mot else None,
         has_plain_xy=columns.keys() >= {"x", "width"} and not choice.has_proven_corner,
         unused=unused,
         warning="; ".join(choice.notices),

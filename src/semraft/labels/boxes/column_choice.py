@@ -5,7 +5,7 @@ If neither titles nor values decide, the table is rejected.
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import product, takewhile
+from itertools import product
 
 import numpy as np
 
@@ -22,7 +22,7 @@ from semraft.labels.boxes.box_columns import (
     rank_titles,
     without_points,
 )
-from semraft.labels.checks import MAX_METERS
+from semraft.labels.boxes.units import MAX_METERS
 from semraft.ops.classes import THINGS
 from semraft.storage.table_rows import keyword
 
@@ -114,8 +114,6 @@ class Columns:
     def _find_corners(self, has_other_box: bool) -> list[str]:
         """Return the titles of the numbered points if they are the two or four corners of a box.
 
-        Only the points before the first gap in the numbers count.
-
         Raises:
             ValueError: The table has other points, and no box.
         """
@@ -125,19 +123,12 @@ class Columns:
             for number, (x, y) in points.items()
             if any(self._cells[x])
         }
-        consecutive = takewhile(lambda number: number == min(points) or number - 1 in points, points)
-        numbers = [number for number in consecutive if number in filled]
-        ignored = list(filled)[len(numbers) :]
+        numbers = list(filled)
         if 5 in numbers and filled[5] == filled.get(1):  # A closed outline repeats its first corner.
             numbers.remove(5)
         if numbers == [0, 1, 2] and _lies_between(filled[0], filled[1], filled[2]):  # This is its center.
             numbers.remove(0)
         if numbers in ([1, 2], [1, 2, 3, 4]):
-            if ignored:
-                self.notices.append(
-                    f"the columns {points[1][0]!r} to {points[numbers[-1]][1]!r} are read as a box, without "
-                    f"{points[ignored[0]][0]!r}: if they are keypoints, add xmin, ymin, xmax and ymax"
-                )
             return [*points[1], *points[2]]
         if filled and not has_other_box:
             first, last = points[min(filled)][0], points[max(filled)][1]

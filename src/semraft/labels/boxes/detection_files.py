@@ -1,5 +1,6 @@
 """A set of text or JSON files of detections, and the decisions that need all of them."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -26,6 +27,7 @@ from semraft.labels.detections import (
     remove_repeats,
     require_ordered,
 )
+from semraft.labels.doubts import doubt
 from semraft.labels.files.matching import FrameKey, InputFrames, LabelNames, find_named_labels
 from semraft.labels.instances import Instances, Size
 from semraft.sample import DamagedFile, spread
@@ -49,9 +51,10 @@ class DetectionFiles:
 
     def __init__(self, folder: Path, files: list[Path], options: ObjectOptions, frames: InputFrames) -> None:
         self.options = options
+        self._stated = "auto" if options.objects_format == "boxes" else options.objects_format
         self.formats: dict[str, None] = {}
         self.class_list = _find_class_list(folder, files)
-        self.yolo = find_yolo_layout(files, options.objects_format)
+        self.yolo = find_yolo_layout(files, self._stated)
         self.classes: dict[str, str] = {}
         self.has_numbered_list = False
         if self.class_list:
@@ -112,6 +115,7 @@ class DetectionFiles:
                 tally["reversed"] += sum(detection.is_reversed for detection in detections)
                 tally["untracked"] += sum(detection.track < 0 for detection in detections)
                 tally["scored"] += sum(detection.score is not None for detection in detections)
+                tally["confident"] += any(_reaches(detection, MIN_SCORE) for detection in detections)
                 empty += [place for detection in detections if not detection.has_area]
                 tally["tracked"] += sum(detection.track >= 0 for detection in remove_repeats(wanted)[0])
                 xy_boxes += [detection.box for detection in wanted if content.has_plain_xy]
@@ -121,6 +125,10 @@ class DetectionFiles:
         require_ordered(tally["reversed"], total := self.found_classes.total())
         self.are_centers = bool(xy_boxes) and _are_centers(np.array(xy_boxes), frames.size, options)
         self.has_scores = tally["scored"] > 0
+        if self.has_scores and not tally["confident"] and options.min_score is None:
+            remedy = f"pass a lower {option('min_score')}, or remove the scores"
+            doubt(f"all scores are below {MIN_SCORE}, which leaves no object", remedy)
+        self.has_untitled_sizes = any(re.match(r"MOT(?!S)|COCO", kind) for kind in self.formats)
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
         if len(files) == 1:
@@ -166,7 +174,7 @@ class DetectionFiles:
         """Read a file, and name the classes that it only numbers."""
         if file.suffix.lower() == ".json":
             return read_json_file(file)
-        content, names = read_text_file(file, self.options.objects_format, self.yolo), dict[str, str]()
+        content, names = read_text_file(file, self._stated, self.yolo), dict[str, str]()
         if content.format in MOT_TRUTHS and self.has_numbered_list:
             names = self.classes
         elif content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
@@ -187,16 +195,10 @@ class DetectionFiles:
     def _select(self, detections: list[Detection]) -> list[Detection]:
         min_score = MIN_SCORE if self.options.min_score is None else self.options.min_score
         classes = self.options.object_classes
-        detections = [
-            detection
-            for detection in detections
-            if detection.has_area and (detection.score is None or detection.score >= min_score)
-        ]
-        return [
-            detection
-            for detection in detections
-            if is_wanted(detection.name, classes) or detection.number in classes
-        ]
+        kept = (
+            detection for detection in detections if detection.has_area and _reaches(detection, min_score)
+        )
+        return [box for box in kept if is_wanted(box.name, classes) or box.number in classes]
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
         """Return the frames to sample and a description."""
@@ -209,8 +211,11 @@ class DetectionFiles:
             flags = f"{option('min_score')} or {option('object_classes')}"
             classes = ", ".join(name or "none" for name, _ in self.found_classes.most_common(12))
             description += f" ({total - kept} of {total} left out by {flags}; all classes: {classes})"
-        filled = [frame for frame, names in labels.items() if self.counts[names[0]][1]]
-        return spread(filled, SAMPLED_FRAMES), description
+        return self.sample(labels), description
+
+    def sample(self, labels: dict[FrameKey, list[str]]) -> list[FrameKey]:
+        """Return some of the frames that have objects."""
+        return spread([frame for frame, names in labels.items() if self.counts[names[0]][1]], SAMPLED_FRAMES)
 
     def detections(self, name: str) -> list[Detection]:
         """Return the detections under a name that the options keep."""
@@ -229,6 +234,10 @@ class DetectionFiles:
         if self.has_usable_ids and instances.track_ids is None:  # The tracker must leave room for later ids.
             return replace(instances, track_ids=np.full(instances.count, -1))
         return instances
+
+
+def _reaches(detection: Detection, min_score: float) -> bool:
+    return detection.score is None or detection.score >= min_score
 
 
 def _find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:

@@ -10,7 +10,7 @@ from statistics import median_low
 
 from semraft.labels.boxes.box_columns import NUMBER, find_columns
 from semraft.labels.boxes.box_rows import located, mot_columns, parse_mots, parse_row, with_point
-from semraft.labels.boxes.box_tables import find_box_header, read_box_table, unambiguous_rows
+from semraft.labels.boxes.box_tables import MOT_ENDING, find_box_header, read_box_table, unambiguous_rows
 from semraft.labels.boxes.yolo_rows import YoloLayout, infer_layout
 from semraft.labels.detections import Detection, DetectionFile, FrameDetections
 from semraft.sample import DamagedFile, spread
@@ -25,7 +25,6 @@ NOT_XML = "semraft reads no XML or ZIP files: export from CVAT as COCO, YOLO or 
 
 _MOT_WIDTH = 10
 _MOT_BOX = range(2, 6)
-_MOT_ENDING = ["-1"] * 3
 _YOLO_COLUMNS = ("x", "y", "width", "height"), ("center_x", "center_y", "width", "height")
 
 Line = tuple[int, str]
@@ -130,7 +129,7 @@ def _as_plain_table(lines: Sequence[str], header: Header) -> tuple[list[str], He
     delimiter = header.delimiter if fits else _delimiter(first)
     cells = split_cells(first, delimiter)
     titles = header.cells
-    if len(cells) == _MOT_WIDTH and cells[-3:] == _MOT_ENDING:
+    if len(cells) == _MOT_WIDTH and cells[-3:] == MOT_ENDING:
         titles = titles + [""] * (_MOT_WIDTH - len(titles))
     plain[header.start] = lines[header.start].lstrip("# ")
     return plain, Header(header.start, delimiter, titles)

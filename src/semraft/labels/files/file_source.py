@@ -18,7 +18,8 @@ from semraft.data.frames import single_frames
 from semraft.data.labels.synonyms import with_common_names
 from semraft.labels.boxes.box_rows import located
 from semraft.labels.boxes.detection_files import SAMPLED_FRAMES, DetectionFiles
-from semraft.labels.checks import MAX_USUAL_OBJECTS, check_traffic, check_units, resize_checked
+from semraft.labels.boxes.units import check_fit, check_units
+from semraft.labels.checks import MAX_USUAL_OBJECTS, check_traffic, resize_checked
 from semraft.labels.detections import Detection, is_wanted, mask_detection, paint
 from semraft.labels.files.label_folders import INSTANCES_FOLDER, MASK_SUFFIXES, list_label_files
 from semraft.labels.files.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
@@ -31,7 +32,7 @@ from semraft.labels.own_vehicle import without_windshield
 from semraft.sample import DamagedFile, spread
 from semraft.storage.output_folder import written_before
 from semraft.storage.records import read_bytes
-from semraft.system.notices import option, warn, warn_once
+from semraft.system.notices import option, warn
 
 
 class MaskFiles:
@@ -71,7 +72,7 @@ class MaskFiles:
             self.reader = partial(read_own_instances, self._folder)
             return sample, "one number for each object"
         files = [self.files[labels[frame][0]] for frame in sample]
-        with _naming(files[0]), warn_once(self._table.notices):
+        with _naming(files[0]), self._table.reading():
             of_stacks = find_stack_reader(files, self.options, self._table)
             self.reader, description = of_stacks or choose_reader(files, self.options, self._table)
         return sample, description
@@ -105,10 +106,11 @@ class FileSource:
         self, path: Path, frames: InputFrames, options: ObjectOptions, table: KnownTable | None = None
     ) -> None:
         self._table = table or KnownTable(options.label_table or None)
+        self._table.is_settled |= options.objects_format != "auto"
         self._numbering = options.objects_start, options.objects_step
         self._path = path
         self._frames = frames
-        with _naming(path), warn_once(self._table.notices):
+        with _naming(path), self._table.reading():
             self._folder, self._listed = list_label_files(path, frames, options.objects_format)
             self.inputs = list(self._listed)
             """The files that are read."""
@@ -127,9 +129,9 @@ class FileSource:
         sample, encoding = self.files.prepare(labels)
         sampled = [(labels[frame], _size_of(frame, frames)) for frame in sample]
         if isinstance(self.files, DetectionFiles):
-            with _naming(path):
-                check_units([(self.files.detections(names[0]), size) for names, size in sampled])
+            self._check_boxes()
         sample_objects = [self._read(names, size, self.files) for names, size in sampled]
+        self._table.is_settled |= any(objects.count for objects in sample_objects)
         if options.object_classes and any(
             objects.count and objects.classes is None for objects in sample_objects
         ):
@@ -176,6 +178,19 @@ class FileSource:
             raise ValueError("holds several frames: pass it to predict_files, or pass the objects of one")
         return match_frames(frames, names, *self._numbering)
 
+    def _check_boxes(self) -> None:
+        """Check the boxes of the whole input, because a short range may show only a car that leaves it."""
+        files, labels = self._whole_input
+        assert isinstance(files, DetectionFiles)
+        samples = [
+            (files.detections(labels[frame][0]), _size_of(frame, self._frames))
+            for frame in files.sample(labels)
+        ]
+        if samples and not files.names.own_tables:
+            with _naming(self._path), self._table.reading():
+                check_units(samples)
+                check_fit(samples, files.has_untitled_sizes)
+
     def _describe_misfit(self) -> str:
         if isinstance(self.files, DetectionFiles) and not any(self.files.formats):
             return "is empty: it holds no detections"
@@ -218,10 +233,12 @@ class FileSource:
     @cached_property
     def _whole_input(self) -> tuple[MaskFiles | DetectionFiles, dict[FrameKey, list[str]]]:
         """The files and the labels of all frames, or only of the used frames if the others do not fit."""
+        if len(self._frames.used) == len(self._frames.all):
+            return self.files, self.labels
         every = replace(self._frames, used=self._frames.all)
         has_more_drives = set(map(every.drive_of, every.all)) > set(map(every.drive_of, self._frames.used))
         files = self.files
-        with suppress(ValueError), warn_once(self._table.notices):
+        with suppress(ValueError), self._table.reading(is_settled=True):
             if isinstance(files, DetectionFiles) and has_more_drives:
                 files = DetectionFiles(self._folder, self._listed, files.options, every)
             labels = match_frames(every, files.names, *self._numbering).labels
@@ -230,7 +247,7 @@ class FileSource:
         return self.files, self.labels
 
     def _read(self, names: Sequence[str], size: Size, files: MaskFiles | DetectionFiles) -> Instances:
-        with _naming(files.files[names[0]]), warn_once(self._table.notices):
+        with _naming(files.files[names[0]]), self._table.reading(is_settled=True):
             return without_windshield(files.read(names, size), f"{option('objects')} {self._path}")
 
     def finish(self) -> None:
@@ -257,7 +274,7 @@ def _match_inputs(
 ) -> list[tuple[InputFrames, list[str]]]:
     """Return the names of the labels of each input. Other faults are reported when that input is opened."""
     matches = []
-    with suppress(ValueError, OSError), warnings.catch_warnings(action="ignore"):
+    with suppress(ValueError, OSError), warnings.catch_warnings(action="ignore"), KnownTable().reading(True):
         folder, listed = list_label_files(path, inputs[0], options.objects_format)
         if listed[0].suffix.lower() in MASK_SUFFIXES:
             labels = MaskFiles(folder, listed, options, KnownTable()).names

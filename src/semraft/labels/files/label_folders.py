@@ -10,6 +10,7 @@ from semraft.config.formats import FORMATS
 from semraft.config.label_models import MaskFormat, TextFormat
 from semraft.data.frames import IMAGES, files_below
 from semraft.labels.boxes.text_files import NOT_XML
+from semraft.labels.doubts import Doubt
 from semraft.labels.files.matching import InputFrames
 from semraft.labels.masks.images import NotAMask, read_pixels, to_values
 from semraft.storage.output_folder import written_before
@@ -100,6 +101,6 @@ def _is_photograph(file: Path) -> bool:
     try:
         if file.suffix.lower() in MASK_SUFFIXES:
             to_values(read_pixels(file))
-    except NotAMask:
-        return True
+    except (NotAMask, Doubt) as error:  # A doubt is raised again if the file is chosen.
+        return isinstance(error, NotAMask)
     return False

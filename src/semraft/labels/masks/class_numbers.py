@@ -27,19 +27,19 @@ _TABLES = {
 }
 
 
-def describe_class_numbers(images: Sequence[np.ndarray]) -> str:
-    """Explain why the numbers in some images may be classes instead of objects, or return "".
+def find_car_class(images: Sequence[np.ndarray]) -> tuple[int, str] | None:
+    """Return the number and the table of the cars if the numbers in some images may be classes.
 
-    Track ids can have the same numbers by chance, so this justifies only a warning.
+    Track ids can have the same numbers by chance.
     """
     labeled = np.concatenate([image[(image > 0) & (image != 255)] for image in images])
     numbers, pixels = np.unique(labeled, return_counts=True)
     if len(numbers) == numbers.max(initial=0):  # Objects are usually numbered without gaps.
-        return ""
+        return None
     fractions = pixels / pixels.sum()
     for name, (car, others) in _TABLES.items():
         car_frac = fractions[numbers == car].sum()
         traffic_frac = np.isin(numbers, (car, *others)).mean()
         if car_frac >= MIN_CAR_FRAC and traffic_frac >= MIN_TRAFFIC_FRAC:
-            return f"the number {car} is read as one object, but it is also the class of all cars in {name}"
-    return ""
+            return car, name
+    return None

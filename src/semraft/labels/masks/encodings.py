@@ -14,6 +14,7 @@ from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_ids
 from semraft.data.labels.synonyms import name_objects
 from semraft.labels.detections import MAX_OBJECTS
+from semraft.labels.doubts import Doubt, doubt, way_to_state
 from semraft.labels.instances import (
     Instances,
     as_regions,
@@ -21,7 +22,7 @@ from semraft.labels.instances import (
     number_values,
     split_into_parts,
 )
-from semraft.labels.masks.class_numbers import describe_class_numbers
+from semraft.labels.masks.class_numbers import find_car_class
 from semraft.labels.masks.images import (
     COLOR,
     VOC_VOID,
@@ -43,7 +44,6 @@ from semraft.labels.masks.public_labels import (
     find_public_reader,
     labels_scenery,
     spell_value,
-    way_to_state,
 )
 from semraft.labels.masks.score_maps import Meaning, cut_score_map
 from semraft.system.notices import option, warn
@@ -56,9 +56,6 @@ OUTLINE_FRAC = 0.01
 _WHITE = (255, 65535, -1)
 _MASK_FORMATS = "mask", "inverted-mask"
 _TABLE_NEEDS = "it needs class ids from 0 to 255 as in a PNG, without lossy compression or interpolation"
-_STATE_THE_ARRAY = (
-    "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
-)
 
 
 class Encoding(NamedTuple):
@@ -71,6 +68,8 @@ class Encoding(NamedTuple):
     is_mask: bool = False
     are_classes: bool = False
     are_tracks: bool = False
+    may_be_classes: bool = False
+    """Whether each object is marked as a region, which is right for objects and for classes."""
     outlines: tuple[int, ...] = ()
     """The void values that outline the objects."""
 
@@ -93,18 +92,15 @@ class Encoding(NamedTuple):
             else None
         )
         objects = Instances(ids, names, None, object_values if self.are_tracks else None)
-        return as_regions(objects) if self.are_classes else objects
+        return as_regions(objects) if self.are_classes or self.may_be_classes else objects
 
 
-def recognize_values(
-    images: Sequence[np.ndarray], is_soft: bool, name: str, stated: str = "auto"
-) -> Encoding:
+def recognize_values(images: Sequence[np.ndarray], is_soft: bool, stated: str = "auto") -> Encoding:
     """Infer from a sample of integer images how they encode objects.
 
     Args:
         images: The images, from `to_values`.
         is_soft: Whether their edges were soft. Their values are then not exact enough to be ids.
-        name: The name of the images in warnings.
         stated: The format that the user has stated.
     """
     if stated in _MASK_FORMATS:
@@ -119,10 +115,11 @@ def recognize_values(
         if pixels > MIN_BACKGROUND_FRAC * counts.total() and np.mean(border == commonest) > MIN_BORDER_FRAC:
             background = commonest
             notes.append(f"background {spell_value(background)}")
-            if stated != "instances" and len(counts) == 2 and 0 in counts and commonest > 0:
-                warn(
-                    f"{name}: {pixels / counts.total():.0%} of the mask is set, so it is read as inverted. "
-                    f"If the objects do fill the frame, pass {way_to_state('mask')}"
+            is_inverted = stated != "instances" and len(counts) == 2 and 0 in counts and commonest > 0
+            if is_inverted and not any(map(labels_scenery, images)):
+                doubt(
+                    f"{pixels / counts.total():.0%} of the mask is set, so it may be inverted",
+                    f"pass {way_to_state('mask', 'inverted-mask')}",
                 )
     values = counts.keys() - {background}
     void = outlines = tuple[int, ...]()
@@ -130,14 +127,11 @@ def recognize_values(
         shapes = {_void_shape(image, value, background) for image in images}
         is_void = stated == "classes" or value == VOC_VOID or bool(shapes - {None})
         void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
-        if "outline" in shapes and value in (255, VOC_VOID):  # Pascal VOC's masks always have it.
-            continue
-        warn(
-            f"{name}: {spell_value(value)} looks like pixels to ignore, so it is read as the background. "
-            "If it is an object, give it another number"
-            if is_void
-            else f"{name}: {value} is shaped like an object and is read as one. If it is void, set it to 0"
-        )
+        if not is_void:
+            doubt(
+                f"{spell_value(value)} may be an object, or pixels to ignore",
+                f"set void to 0, or give the object another number, or pass {way_to_state('instances')}",
+            )
     values -= set(void)
     notes += [f"{spell_value(value)} is void" for value in void]
     noun = "color" if max(values, default=0) >= COLOR else "number"
@@ -174,7 +168,7 @@ def _outline_px(image: np.ndarray) -> float:
 
 
 def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
-    """Return "outline" or "region" if the pixels of a value lie as void pixels do, or None for an object."""
+    """Return "outline" or "region" if the pixels of a value lie as void pixels do, and otherwise None."""
     region, objects = image == value, (image != value) & (image != background)
     if not region.any():
         return None
@@ -188,7 +182,10 @@ def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
     is_mots = (
         value == MOTS_IGNORE and np.isin(image[objects] // 1000, list(MOTS_CLASSES)).all() and objects.any()
     )
-    return "region" if is_band or is_mots or _has_distant_parts(Instances(region.astype(np.int32))) else None
+    # The saturated parts of a soft mask lie apart too, but the other values only cling to them.
+    has_other_objects = objects.any() and np.median(outside[objects]) > 2 * _outline_px(image)
+    is_scattered = has_other_objects and _has_distant_parts(Instances(region.astype(np.int32)))
+    return "region" if is_band or is_mots or is_scattered else None
 
 
 def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:
@@ -215,7 +212,7 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
 
     Each number is one object, unless the image is a mask or holds the labels of a public dataset.
     """
-    array, proven, _ = cut_score_map(array, table.meaning)
+    array, proven, *_ = cut_score_map(array, table.meaning)
     table.keep_meaning(proven)
     values, is_soft = to_values(array, "none" if table.stated else "levels")
     if not (is_soft or array.dtype == bool) and (decode := table.find_decoder([values])):
@@ -223,36 +220,56 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     if table.stated:
         warn(f"objects: label_table is not applied, because {_TABLE_NEEDS}")
     has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
-    stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
+    stated = "instances" if has_numbers and not _is_mask(values, array.dtype) else "auto"
     # One image does not show whether its numbers are the same in the next frame.
-    encoding = recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False)
+    encoding = recognize_values([values], is_soft, stated)._replace(are_tracks=False)
     instances = encoding.decode(values)
-    if stated == "instances" and instances.count <= MAX_OBJECTS and _has_distant_parts(instances):
-        # A tree can divide one object into two parts. Labels without a background are reported later.
-        if np.mean(instances.ids == 0) >= MIN_BACKGROUND_FRAC and _has_distant_parts(instances, least=3):
-            warn(f"objects: a number has distant parts, so it may be a class. {_STATE_THE_ARRAY}")
+    if not encoding.is_mask and 1 < instances.count <= MAX_OBJECTS and _shows_scenery(instances):
+        doubt(
+            "the labels fill the top or most of the frame, so they seem to be classes",
+            f"name their table with {option('label_table')}, or pass `np.isin(classes, ids_of_people_and_"
+            "vehicles)`. If each number is one object, pass `semraft.Instances(array)`",
+        )
+    if stated != "instances" or instances.count > MAX_OBJECTS:
+        return instances
+    if _has_distant_parts(instances, least=3):  # A tree can divide one object into two parts.
+        return encoding._replace(are_classes=True).decode(values)
+    if _has_distant_parts(instances) or _may_be_classes([values]):
         return as_regions(instances)
-    if stated == "instances" and (reason := describe_class_numbers([values])):
-        warn(f"objects: {reason}. {_STATE_THE_ARRAY}")
     return instances
 
 
-def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
+def _shows_scenery(instances: Instances) -> bool:
+    """Return whether labels include the sky, or cover most of the frame with numbers that lie apart."""
+    is_filled = np.mean(instances.ids == 0) < MIN_BACKGROUND_FRAC
+    return labels_scenery(instances.ids) or bool(is_filled and _has_distant_parts(instances))
+
+
+def _may_be_classes(images: Sequence[np.ndarray]) -> bool:
+    """Return whether the numbers of objects are also the classes of a common segmenter.
+
+    Raises:
+        ValueError: The number of the cars has several parts, which may be one object or several.
+    """
+    if (car_class := find_car_class(images)) is None:
+        return False
+    car, table = car_class
+    areas = (np.bincount(number_parts(image == car).ravel())[1:] for image in images)
+    if 2 * sum(np.sum(parts >= MIN_PART_PIXELS) > 1 for parts in areas) >= len(images):
+        doubt(
+            f"the number {car} has several parts, and is also the class of all cars in {table}",
+            f"pass {way_to_state('classes', 'instances')}",
+        )
+    return True
+
+
+def _is_mask(values: np.ndarray, dtype: np.dtype) -> bool:
     """Return whether an image of exact numbers is a mask, as opposed to the ids of one or more objects."""
     top, shown = int(values.max()), values != 0
     if top not in (1, *_WHITE) or (values[shown] != top).any():
         return False
-    if dtype.kind in "bf" or top == np.iinfo(dtype).max or shown.mean() > MIN_BACKGROUND_FRAC:
-        return True
-    if number_parts(shown).max() == 1:
-        return False
-    if _has_distant_parts(Instances(shown.astype(np.int32))):
-        return True
-    warn(
-        f"{name}: the parts with the number {top} are close together, so they are one object. A mask of "
-        "bools, or of 0 and 255 in 8 bits, always has an object for each part"
-    )
-    return False
+    is_saturated = dtype.kind in "bf" or top == np.iinfo(dtype).max
+    return bool(is_saturated or shown.mean() > MIN_BACKGROUND_FRAC or number_parts(shown).max() > 1)
 
 
 def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Reader:
@@ -272,7 +289,9 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
     are_lossy = any(map(is_lossy, files))
     is_stated_exact = not are_lossy and (stated in ("instances", "classes") or bool(table))
     blending: Blending = "none" if is_stated_exact else "any" if stated == "auto" else "levels"
-    images, soft = zip(*(to_values(image, blending) for image in pixels), strict=True)
+    _require_sharp_edges(pixels, blending)
+    with known.reading(is_settled=True):
+        images, soft = zip(*(to_values(image, blending) for image in pixels), strict=True)
     are_exact = not are_lossy and not any(soft)
     blending = "none" if are_exact else blending
     top = max(image.max() for image in images)
@@ -288,22 +307,31 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
     has_16_bits = top < COLOR and (top > 255 or all(image.dtype == np.uint16 for image in pixels))
     if is_guessed and has_16_bits and are_exact:
         fullest = max(images, key=lambda image: len(np.unique(image)))
-        stated = "auto" if _is_mask(fullest, pixels[0].dtype, str(files[0])) else "instances"
-    encoding = recognize_values(images, any(soft), str(files[0]), stated)
+        stated = "auto" if _is_mask(fullest, pixels[0].dtype) else "instances"
+    encoding = recognize_values(images, any(soft), stated)
     if is_guessed and not encoding.is_mask:
         decoded = [encoding.decode(image).ids for image in images]
         is_wide = all(image.dtype.itemsize > 1 for image in pixels)
-        may_be_crowd = is_wide and ((has_16_bits and not table) or not any(map(labels_scenery, decoded)))
+        may_be_crowd = is_wide and not any(map(labels_scenery, decoded))
         if not may_be_crowd:
             _require_background(decoded, are_exact, bool(table))
-        if not encoding.are_classes and (reason := describe_class_numbers(images)):
-            warn(
-                f"{files[0]}: {reason}. For classes, pass {option('objects_format', 'classes')} or the mask "
-                f"`classes > 0`. For objects, pass {way_to_state('instances')}"
-            )
+        encoding = encoding._replace(may_be_classes=not encoding.are_classes and _may_be_classes(images))
     if table:
         warn(f"{files[0]}: {option('label_table')} is not applied, because {_TABLE_NEEDS}")
     return partial(_read_encoded, encoding, read, blending), encoding.description
+
+
+def _require_sharp_edges(pixels: Sequence[np.ndarray], blending: Blending) -> None:
+    """Raise a doubt that half of the labeled images cause. A segmenter leaves specks in a few by chance."""
+    labeled = [image for image in pixels if image.any()]
+    doubts = []
+    for image in labeled:
+        try:
+            to_values(image, blending)
+        except Doubt as error:
+            doubts.append(error)
+    if doubts and 2 * len(doubts) >= len(labeled):
+        raise doubts[0]
 
 
 def _settle_meaning(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Meaning:

@@ -1,6 +1,7 @@
 """Recognition of label images that hold the classes or the instances of a public dataset."""
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import numpy as np
@@ -22,13 +23,14 @@ from semraft.data.labels.taxonomy import (
     viper_instances_of_colors,
 )
 from semraft.labels.checks import check_table
+from semraft.labels.doubts import reading_source
 from semraft.labels.instances import Instances, as_regions, number_values, split_into_parts
 from semraft.labels.masks.images import COLOR, read_pixels, to_values
 from semraft.labels.masks.score_maps import Meaning
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass
 from semraft.storage.paths import absolute_path
-from semraft.system.notices import join_some, option, warn
+from semraft.system.notices import join_some, option
 
 Reader = tuple[Callable[[Path], Instances], str]
 """A function that reads the objects of a label image, and a description of the encoding."""
@@ -39,6 +41,7 @@ MIN_TOP_ROW_FRAC = 0.9
 """A map of the whole scene labels this fraction of the top row, which people and vehicles hardly reach."""
 MOTS_IGNORE = 10000
 """The value of regions to ignore in MOTS, which stores 1000 * class + track id."""
+MAX_FIRST_MOTS_TRACK = 100
 MOTS_CLASSES = {1: "car", 2: "pedestrian"}
 _CITYSCAPES_ROAD = 7
 _BDD_INSTANCES = ("pedestrian", "rider", "car", "truck", "bus", "train", "motorcycle", "bicycle")
@@ -69,11 +72,16 @@ class KnownTable:
         self.stated = stated
         self.of_scores: dict[int, Decode] = {}
         """How scores have been decoded, by their number of classes."""
-        self.notices: set[str] = set()
-        """The warnings that the source has caused, for `warn_once`."""
+        self.is_settled = False
+        """Whether a doubt about a frame's labels causes only a warning."""
+        self._notices: set[str] = set()
         self._proven: Meaning = "unknown"
         self._classes: ClassGuess | None = None
         self._coding: tuple[int, str] | None = None
+
+    def reading(self, is_settled: bool = False) -> AbstractContextManager[None]:
+        """Return the context in which the source's labels are read."""
+        return reading_source(is_settled or self.is_settled, self._notices)
 
     @property
     def meaning(self) -> Meaning:
@@ -106,7 +114,7 @@ class KnownTable:
         if self.stated and not (guess.by_color or counts.stated):
             void = SourceClass(count_classes(self.stated), "void", (0, 0, 0), IGNORE_LABEL)
             guess = guess._replace(classes=(*guess.classes, void))
-            check_table(counts.ids, self.stated, name or "objects", is_first=self._classes is None)
+            check_table(counts.ids, self.stated, is_first=self._classes is None)
         self._classes = guess
         return guess
 
@@ -159,12 +167,6 @@ def spell_value(value: int) -> str:
     return str(tuple((value - COLOR).to_bytes(3))) if COLOR <= value < 2 * COLOR else str(value)
 
 
-def way_to_state(kind: str) -> str:
-    """Return how the caller states that labels have a format, such as "instances"."""
-    flag = option("objects_format")
-    return f"{flag} {kind}" if flag.startswith("--") else "it as semraft.Instances(ids)"
-
-
 def find_bitmask_reader(pixels: Sequence[np.ndarray]) -> Reader | None:
     """Return the reader of BDD100K's bitmasks, or None if the images from `read_pixels` are not bitmasks."""
     if not all(image.shape[2:] == (4,) for image in pixels) or not _is_bdd_bitmask(pixels):
@@ -190,12 +192,8 @@ def find_public_reader(
         names = _thing_names(CITYSCAPES_CLASSES)
         return lambda file: _coded(_read_values(file), per_class, names), description
     is_mots = np.isin(values, (0, MOTS_IGNORE)) | np.isin(values // 1000, list(MOTS_CLASSES))
-    if values.any() and is_mots.all():
-        if MOTS_IGNORE not in values:  # Without this value, a tracker's ids look the same.
-            warn(
-                f"{files[0]}: the numbers are read as in MOTS, with cars from 1000 and pedestrians from "
-                f"2000. If they are only track ids, pass {way_to_state('instances')}"
-            )
+    # A tracker's ids may lie in the same range, but MOTS counts the objects of each class from 0.
+    if is_mots.all() and (values[values > 0] % 1000 < MAX_FIRST_MOTS_TRACK).any():
         return lambda file: _coded(_read_values(file), 1000, MOTS_CLASSES, are_tracks=True), "MOTS instances"
     if not _has_8_bits(values):
         return None

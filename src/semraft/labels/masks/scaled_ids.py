@@ -29,8 +29,8 @@ class ScaledIds(NamedTuple):
     """The ids that an image of fractions may stand for."""
 
     ids: np.ndarray
-    has_scale: bool
-    """Whether the divisor is known. Otherwise the ids are the ranks of the levels."""
+    scale: float | None
+    """The divisor. If it is not known, the ids are the ranks of the levels."""
     is_proven: bool
     """Whether scores would not look like this image."""
     is_possible: bool
@@ -55,7 +55,7 @@ def find_scaled_ids(image: np.ndarray) -> ScaledIds | None:
         is_possible |= bool(np.mean(ids > 0) > 0.5)  # Scores leave most of a frame at their lowest level.
         if flat is not image and len(levels) > 1 and np.isclose(levels[-1], 1):
             is_proven &= not _may_be_soft_mask(image, flat, float(levels[0]))
-    return ScaledIds(ids, bool(scale), is_proven, is_proven or is_possible)
+    return ScaledIds(ids, scale, is_proven, is_proven or is_possible)
 
 
 def _judge_layout(ids: np.ndarray, levels: np.ndarray, scale: float | None) -> tuple[bool, bool]:

@@ -5,10 +5,11 @@ from typing import Literal, NamedTuple
 import cv2
 import numpy as np
 
-from semraft.labels.checks import check_edges
+from semraft.labels.doubts import doubt
 from semraft.labels.instances import number_parts, number_values
 from semraft.labels.masks.class_scores import is_gray
-from semraft.labels.masks.scaled_ids import MAX_OVERSHOOT, ScaledIds, find_scaled_ids
+from semraft.labels.masks.levels import is_interpolated
+from semraft.labels.masks.scaled_ids import MAX_ID, MAX_OVERSHOOT, ScaledIds, find_scaled_ids
 from semraft.sample import Mask
 from semraft.system.notices import warn
 
@@ -16,6 +17,8 @@ Meaning = Literal["unknown", "probabilities", "logits", "log-probabilities", "id
 """What is known about the floats of a source. With "classes", the user has named classes or their table."""
 MIN_GRAY_PEAK = 64
 """Values that reach this level are the gray levels of an image, and not logits."""
+MAX_ROUNDING = 0.011
+"""Probabilities are rounded to steps below this size."""
 MIN_HOOD_FRAC = 1 / 3
 """A masked hood or sky takes this fraction of the frame's last or first row."""
 _SCORES = "probabilities", "logits", "log-probabilities"
@@ -30,15 +33,20 @@ class ScoreMap(NamedTuple):
     proven: Meaning = "unknown"
     """What the image proves about the other images of its source."""
     notice: str = ""
+    is_doubtful: bool = False
+    """Whether the image may be a class map whose ids cannot be restored."""
 
 
 def cut_score_map(array: np.ndarray, known: Meaning = "unknown") -> ScoreMap:
-    """Interpret an image like `interpret_floats`, and warn if it is ambiguous."""
+    """Interpret an image like `interpret_floats`, and report what is not certain."""
     score_map = interpret_floats(array, known)
-    if score_map.notice:
+    if score_map.is_doubtful:
+        remedy = (
+            "pass ids as integers, resized with nearest-neighbor interpolation, and scores as `array > 0.5`"
+        )
+        doubt("the fractions may be class ids that were scaled or interpolated", remedy)
+    elif score_map.notice:
         warn(f"objects: {score_map.notice}")
-        if score_map.pixels.max() > 1:  # Blends do no harm to a mask.
-            check_edges(array)
     return score_map
 
 
@@ -91,7 +99,7 @@ def _are_ids(scaled: ScaledIds, known: Meaning) -> bool:
         return False
     if known == "stated ids" or scaled.is_proven:
         return True
-    is_class_map = known == "classes" and bool(scaled.ids[0].all()) and scaled.has_scale
+    is_class_map = known == "classes" and bool(scaled.ids[0].all()) and bool(scaled.scale)
     return scaled.is_possible and (known == "ids" or is_class_map)
 
 
@@ -103,7 +111,20 @@ def _from_ids(scaled: ScaledIds, scores: np.ndarray) -> ScoreMap:
         "the fractions seem to be ids that were scaled, as by 255 or by their maximum: pass ids as integers. "
         "If they are probabilities, pass `array > 0.5`"
     )
-    return ScoreMap(scaled.ids, "ids" if scaled.is_proven and len(levels) > 2 else "unknown", notice)
+    is_exact = (scaled.is_proven or scaled.scale == MAX_ID) and not is_interpolated(scores)
+    proven: Meaning = "ids" if scaled.is_proven and len(levels) > 2 else "unknown"
+    return ScoreMap(scaled.ids, proven, notice, _fills_frame(scaled.ids, scores) and not is_exact)
+
+
+def _fills_frame(ids: np.ndarray, scores: np.ndarray) -> bool:
+    """Return whether levels lie side by side as the classes of a scene do, without a background or slopes."""
+    id_steps, steps = (np.abs(np.diff(image, axis=0)) for image in (ids, scores))
+    is_edge = id_steps > 0
+    if not is_edge.any() or (np.median(id_steps[is_edge]) <= 1 and np.median(steps[is_edge]) < MAX_ROUNDING):
+        return False
+    is_raised = ids > ids.min()
+    has_white_background = np.mean(ids == ids.max()) > 0.6
+    return bool(is_raised.mean() > 0.5 or is_raised[0].mean() > 0.9) and not has_white_background
 
 
 def _cut_probabilities(scores: np.ndarray, scaled: ScaledIds | None, known: Meaning) -> ScoreMap:
@@ -113,7 +134,7 @@ def _cut_probabilities(scores: np.ndarray, scaled: ScaledIds | None, known: Mean
     if (known in _SCORES and not scaled.is_proven) or not _loses_ids(mask, scaled.ids):
         return ScoreMap(mask)
     notice = "a cut at 0.5, as for probabilities, removes or merges flat regions: pass ids as integers"
-    return ScoreMap(mask, notice=notice)
+    return ScoreMap(mask, notice=notice, is_doubtful=_fills_frame(scaled.ids, scores))
 
 
 def _loses_ids(mask: Mask, ids: np.ndarray) -> bool:

@@ -12,6 +12,7 @@ from semraft.data.labels.label_tables import IdCounts, count_by_thirds, count_cl
 from semraft.data.labels.taxonomy import LABEL_TABLES
 from semraft.labels.checks import paint_checked
 from semraft.labels.detections import mask_detection
+from semraft.labels.doubts import doubt
 from semraft.labels.instances import Instances
 from semraft.labels.masks.class_scores import Scores, assigns_every_pixel, cut_masks
 from semraft.labels.masks.encodings import Encoding
@@ -102,10 +103,10 @@ def _place_void(
     if shift is not None:
         return proven.setdefault(layers, partial(decode_classes, classes, shift=shift))
     if any(decode_classes(classes, image, shift).count for image in images for shift in (0, extra)):
-        warn(
-            f"objects: the scores have {layers} classes and {option('label_table', table)} has "
-            f"{layers - extra}, so void is taken to be the last class. If it is the first, pass "
-            f"{'`scores[1:]`' if extra > 0 else '`scores.argmax(0) + 1`'}"
+        shifted = "`scores[1:]`" if extra > 0 else "`scores.argmax(0) + 1`"
+        doubt(
+            f"the scores have {layers} classes, but {option('label_table', table)} has {layers - extra}",
+            f"if void is the last class, pass `scores.argmax(0)` with 255 for void, and otherwise {shifted}",
         )
     return partial(decode_classes, classes)
 

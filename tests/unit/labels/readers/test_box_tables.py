@@ -39,10 +39,10 @@ def test_the_tables_of_scripts_give_the_two_cars(form, tmp_path):
     assert_two_cars(open_for_video(write(tmp_path, "0.txt", TABLES[form])).instances(0, FRAME))
 
 
-def test_a_box_beside_points_with_other_numbers_is_read_and_reported(tmp_path):
+def test_a_box_beside_points_with_other_numbers_is_rejected(tmp_path):
     text = f"{CORNERS},x12,y12,x22,y22\n" + lines("0,{},{},{},{},1,2,30,40", BOXES)
-    with pytest.warns(SemraftWarning, match="'x1' to 'y2' are read as a box"):
-        assert_two_cars(open_for_video(write(tmp_path, "a.csv", text)).instances(0, FRAME))
+    with pytest.raises(DamagedFile, match=r"4 points.*xmin"):
+        open_for_video(write(tmp_path, "a.csv", text))
 
 
 def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
@@ -54,6 +54,7 @@ def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
     ("text", "cause"),
     [
         (f"{CORNERS}\n1,0,10,20,30,40", "line 2: has 6 cells"),
+        (f"{CORNERS}\n0,7,10,20,30,40\n1,7,10,20,30,40", "line 2: has 6 cells"),
         ("frame id x1 y1 x2 y2 class\n0  10 20 30 40 50", "line 2: has only 6"),
         (f"{CORNERS}\n0,10,20,30,40,1\n0,10,20,30,40,1,1", "line 2: has 6 cells"),
         (f"video,{CORNERS}\n" + lines("{},{},10,20,30,40", ["a0", "a1", "b0"]), "line 4: both a and b"),
@@ -63,6 +64,7 @@ def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
     ],
     ids=[
         "row names",
+        "an untitled id",
         "an empty cell between blanks",
         "uneven rows",
         "two videos",
@@ -74,20 +76,6 @@ def test_three_keypoints_from_0_are_not_a_box_and_its_center(tmp_path):
 def test_a_row_that_would_be_misread_is_rejected(text, cause, tmp_path):
     with pytest.raises(DamagedFile, match=rf"a\.csv: {cause}"):
         open_for_video(write(tmp_path, "a.csv", text))
-
-
-@pytest.mark.parametrize(
-    ("titles", "cells", "doubt"),
-    [
-        (",conf", ",1,3,0.9", "after 'conf'"),
-        ("", ",0.9", "after 'y2'"),
-    ],
-)
-def test_a_table_that_only_may_be_misread_gives_its_boxes_and_a_warning(titles, cells, doubt, tmp_path):
-    rows = "".join(lines(frame + ",{},{},{},{}" + cells, BOXES) for frame in "01")
-    with pytest.warns(SemraftWarning, match=rf"a\.csv: .*{doubt}"):
-        source = open_for_video(write(tmp_path, "a.csv", f"{CORNERS}{titles}\n{rows}"))
-    assert_two_cars(source.instances(0, FRAME))
 
 
 @pytest.mark.parametrize("first", ["", "1"])

@@ -1,7 +1,5 @@
 """Exact ids are never merged, erased or split."""
 
-from contextlib import nullcontext
-
 import cv2
 import numpy as np
 import pytest
@@ -61,18 +59,21 @@ def test_an_image_that_semraft_wrote_has_no_void(tmp_path):
 
 
 @pytest.mark.parametrize("number", [255, -1, 10000, 65535])
-def test_an_object_may_have_the_number_of_void(number):
-    with pytest.warns(SemraftWarning, match=f"{number} is shaped like an object"):
-        assert_two_cars(to_instances(np.array([0, 1, number])[CARS], SIZE))
+def test_an_object_may_have_the_number_of_void(number, tmp_path):
+    ids = np.array([0, 1, number])[CARS]
+    with pytest.raises(ValueError, match=f"{number} may be an object.*'instances'"):
+        to_instances(ids, SIZE)
+    np.save(tmp_path / "0.npy", ids)
+    with pytest.warns(SemraftWarning, match=f"{number} may be an object"):
+        assert_two_cars(open_for_video(tmp_path, objects_format="instances").instances(0, FRAME))
 
 
 @pytest.mark.parametrize("number", [255, -1])
 @pytest.mark.parametrize("where", [np.s_[85:], np.s_[:, :8]], ids=range(2))
-def test_void_is_background_with_a_notice(number, where):
+def test_a_band_of_void_is_background(number, where):
     ids = CARS.astype(np.int32)
     ids[where] = number
-    with pytest.warns(SemraftWarning, match=f"{number} .*background"):
-        assert_two_cars(to_instances(ids, SIZE), 0.99)
+    assert_two_cars(to_instances(ids, SIZE), 0.99)
 
 
 @pytest.mark.parametrize(
@@ -91,8 +92,7 @@ def test_objects_that_touch_inside_a_void_outline_are_not_scores(step, void, tmp
     outlined = np.where(is_edge, void, ids)
     cv2.imwrite(str(tmp_path / "0.png"), outlined)
     for objects in (outlined, tmp_path / "0.png"):
-        with nullcontext() if void == 255 else pytest.warns(SemraftWarning, match="65535 .*background"):
-            assert_same_objects(to_instances(objects, SIZE), ids)
+        assert_same_objects(to_instances(objects, SIZE), ids)
     if step == 1 and void == 255:
         with pytest.warns(SemraftWarning, match="integers"):
             assert_same_objects(to_instances(outlined / 255, SIZE), ids)
@@ -101,17 +101,15 @@ def test_objects_that_touch_inside_a_void_outline_are_not_scores(step, void, tmp
 def test_a_region_that_mots_ignores_is_background():
     ids = mots()
     ids[:, 30:][ids[:, 30:] == 10000] = 0
-    with pytest.warns(SemraftWarning, match="10000 .*background"):
-        assert_two_cars(to_instances(ids, SIZE))
+    assert_two_cars(to_instances(ids, SIZE))
 
 
 @pytest.mark.parametrize("dtype", [np.uint8, np.int64])
-def test_the_only_number_is_1(dtype):
+def test_an_image_whose_only_number_is_1_is_a_mask(dtype):
     assert_two_cars(to_instances((CARS > 0).astype(dtype), SIZE))
     hidden = (CARS == 1).astype(dtype)
     hidden[:, 114:118] = 0
-    with pytest.warns(SemraftWarning, match="the number 1"):
-        assert to_instances(hidden, SIZE).count == 1
+    assert to_instances(hidden, SIZE).is_region.tolist() == [True, True]
 
 
 @pytest.mark.parametrize("mask", [soft(WHITE), jpeg(WHITE)])

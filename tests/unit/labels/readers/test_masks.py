@@ -87,9 +87,12 @@ def test_a_partly_hidden_object_stays_one(tmp_path):
     assert_two_cars(read(tmp_path, hidden), 0.85)
 
 
-def test_an_inverted_mask_is_reported_and_can_be_overruled(tmp_path):
-    with pytest.warns(SemraftWarning, match="inverted"):
-        assert_two_cars(read(tmp_path, ~WHITE))
+def test_an_inverted_mask_is_recognized_by_its_sky_and_can_be_overruled(tmp_path):
+    assert_two_cars(read(tmp_path, ~WHITE))
+    near = np.full(SIZE, 255, np.uint8)
+    near[:30, 50:110] = 0
+    with pytest.raises(ValueError, match=r"'mask'.*'inverted-mask'"):
+        read(tmp_path, near)
     assert_two_cars(read(tmp_path, ~WHITE, objects_format="inverted-mask"))
     with pytest.warns(SemraftWarning, match="85%"):
         np.testing.assert_array_equal(read(tmp_path, ~WHITE, objects_format="mask").ids, CARS == 0)
@@ -187,3 +190,15 @@ def test_a_black_frame_has_no_objects_whatever_its_index(tmp_path):
     write_palette(tmp_path / "1.png", np.ones_like(CARS), palette)
     source = open_for_video(tmp_path, 3, objects_format="mask")
     assert [source.instances(number, FRAME).count for number in (0, 1)] == [2, 0]
+
+
+def test_blended_ids_are_rejected_but_specks_in_one_frame_are_not(tmp_path):
+    specked = CARS.copy()
+    specked[44, 15] = 1
+    for number, image in enumerate((CARS, specked, CARS)):
+        cv2.imwrite(str(tmp_path / f"{number}.png"), image)
+    with pytest.warns(SemraftWarning, match="blended"):
+        assert_two_cars(open_for_video(tmp_path, 4).instances(0, FRAME))
+    cv2.imwrite(str(tmp_path / "0.png"), specked)
+    with pytest.raises(ValueError, match=r"nearest-neighbor.*'instances'"):
+        open_for_video(tmp_path, 4)

@@ -56,16 +56,15 @@ def test_an_array_of_a_whole_scene_is_read_like_its_file(encode, classes, is_reg
     assert of_array.is_region.tolist() == of_file.is_region.tolist() == [is_region] * len(classes)
 
 
-def test_an_array_of_unknown_classes_is_reported():
-    with pytest.warns(SemraftWarning, match="objects: .* cover most of the frame.*objects="):
+def test_an_array_of_unknown_classes_is_rejected():
+    with pytest.raises(ValueError, match=r"objects: .* classes.*label_table"):
         to_instances(np.unique(draw_classes(), return_inverse=True)[1].reshape(SIZE), SIZE)
 
 
-def test_a_number_with_distant_parts_may_be_a_class():
+def test_a_number_with_distant_parts_is_a_class():
     classes = np.zeros(SIZE, np.int64)
     classes[50:70, 5:25] = classes[50:70, 70:90] = classes[50:70, 135:155] = 26
-    with pytest.warns(SemraftWarning, match="objects: .* distant parts"):
-        assert to_instances(classes, SIZE).is_region.tolist() == [True]
+    assert to_instances(classes, SIZE).is_region.tolist() == [True] * 3
 
 
 def test_a_sample_has_regions_only_where_it_has_no_instances():

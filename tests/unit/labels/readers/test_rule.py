@@ -1,4 +1,4 @@
-"""A statement decides first and the data next. A remaining doubt or a loss is reported once."""
+"""A statement decides first and the data next. A remaining doubt is rejected, and a loss is reported."""
 
 import cv2
 import numpy as np
@@ -27,9 +27,9 @@ def test_the_street_shows_the_place_of_void_and_a_stream_keeps_it(shift, convert
         assert found.classes == ("car", "car")
 
 
-def test_an_unproven_place_of_void_is_reported(convert):
-    with pytest.warns(SemraftWarning, match=r"last class.*scores\[1:\]"):
-        assert_two_cars(convert(to_logits(np.where(CARS, 13, 19), 20), KnownTable("train-ids")))
+def test_an_unproven_place_of_void_is_rejected(convert):
+    with pytest.raises(ValueError, match=r"last class.*scores\[1:\]"):
+        convert(to_logits(np.where(CARS, 13, 19), 20), KnownTable("train-ids"))
 
 
 def test_a_class_map_may_end_in_void(convert):
@@ -42,7 +42,10 @@ def test_ids_that_contradict_their_table_are_rejected_or_reported(convert):
     table = KnownTable("train-ids")
     with pytest.raises(ValueError, match=r"label_table.*ids - 1"):
         convert(TRAIN_IDS + 1, table)
-    with pytest.warns(SemraftWarning, match="label_table.*omit it"):
+    with pytest.raises(ValueError, match=r"label_table.*omit it"):
+        convert(CARS, table)
+    assert_two_cars(convert(TRAIN_IDS, table))
+    with pytest.warns(SemraftWarning, match="label_table.*scenery"):
         convert(CARS, table)
     with pytest.warns(SemraftWarning, match="label_table.*ids - 1"):  # One odd frame stops no stream.
         convert(TRAIN_IDS + 1, table)
@@ -78,7 +81,7 @@ def test_values_that_may_be_ids_or_scores_are_rejected(convert, rng):
 
 
 def test_interpolated_ids_are_restored_and_reported(convert):
-    with pytest.warns(SemraftWarning, match="nearest-neighbor"), pytest.warns(match="integers"):
+    with pytest.warns(SemraftWarning, match="integers"):
         assert_two_cars(convert(cv2.resize(CARS / 255, None, fx=2, fy=2)))
 
 
@@ -125,10 +128,7 @@ def test_rival_columns_are_rejected(titles, cells, tmp_path):
 @pytest.mark.parametrize(
     ("objects", "reason"),
     [
-        ([[96, 40, 97.8, 41.5]], "meters"),
-        ([[96, 40, 97.8, 64]], "meters"),
         ([[96, 40, 96, 64]], "no area"),
-        (4 * BOXES, "outside"),
         ({"boxes": BOXES, "scores": [0.1, 0.2]}, "0.25"),
         (CARS / 3.5 + 0.1, "flat regions"),
     ],
@@ -178,21 +178,8 @@ def test_a_detectors_weak_candidates_are_no_loss(tmp_path):
     assert_two_cars(to_instances({"boxes": boxes, "scores": scores}, SIZE))
     np.savetxt(tmp_path / "0.txt", np.column_stack([boxes, scores]), header="x1 y1 x2 y2 score")
     assert_two_cars(to_instances(tmp_path / "0.txt", SIZE))
-    with pytest.warns(SemraftWarning, match="min_score"):
+    with pytest.raises(ValueError, match="min_score"):
         read_row(tmp_path, "x1,y1,x2,y2,score", "96,40,136,64,0.1")
-
-
-@pytest.mark.parametrize(
-    ("row", "doubt"),
-    [
-        ("1,4,96,40,40,24,87,-1,-1,-1", "for the class"),
-        ("1,-1,96,40,40,24,3,-1,-1,-1", "for the score"),
-    ],
-)
-def test_unproven_columns_without_titles_are_reported(row, doubt, tmp_path):
-    (tmp_path / "0.txt").write_text(row, "utf-8")
-    with pytest.warns(SemraftWarning, match=doubt):
-        to_instances(tmp_path / "0.txt", SIZE)
 
 
 @pytest.mark.parametrize(
@@ -210,10 +197,10 @@ def test_a_table_of_sizes_in_meters_is_rejected(tmp_path):
         read_row(tmp_path, "left,top,w,h", "96,40,1.8,2.5")
 
 
-def test_a_single_blended_corner_is_reported(convert):
+def test_a_single_blended_corner_is_rejected(convert):
     ids = CARS.copy()
     ids[44, 15] = 1
-    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+    with pytest.raises(ValueError, match="nearest-neighbor"):
         convert(ids)
 
 
@@ -232,15 +219,21 @@ def test_padding_and_weak_duplicates_are_no_loss():
     assert_two_cars(to_instances([[*box, score] for score in (0.9, 0.1, 0.05) for box in BOXES], SIZE))
 
 
-def test_a_dark_object_that_sharpening_removes_is_reported(tmp_path):
+def test_a_dark_object_that_sharpening_removes_is_rejected(tmp_path):
     cv2.imwrite(str(tmp_path / "0.png"), cv2.blur(np.uint8([0, 8, 255])[CARS], (3, 3)))
-    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+    with pytest.raises(ValueError, match="nearest-neighbor"):
         to_instances(tmp_path / "0.png", SIZE)
 
 
-def test_a_level_that_only_blurring_has_made_is_reported(tmp_path):
+def test_a_level_that_only_blurring_has_made_is_rejected(tmp_path):
     mask = np.uint8(CARS > 0) * 255
     mask[8:32, [70, 71, 76, 77]] = 255
     cv2.imwrite(str(tmp_path / "0.png"), cv2.GaussianBlur(mask, (0, 0), 3))
-    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+    with pytest.raises(ValueError, match="nearest-neighbor"):
         to_instances(tmp_path / "0.png", SIZE)
+
+
+@pytest.mark.parametrize("classes", [TRAIN_IDS * 7 / 137, cv2.resize(TRAIN_IDS / 255, None, fx=2, fy=2)])
+def test_a_class_map_whose_ids_cannot_be_restored_is_rejected(classes, convert):
+    with pytest.raises(ValueError, match=r"class ids.*integers"):
+        convert(classes)

@@ -108,13 +108,16 @@ def test_the_logits_of_instances_stay_masks():
 
 
 @pytest.mark.parametrize(("car", "person"), [(7, 15), (13, 11), (26, 24)])
-def test_class_numbers_on_a_background_get_a_remedy(car, person, tmp_path):
+def test_numbers_that_may_be_classes_are_regions_unless_that_merges_cars(car, person, tmp_path):
     classes = np.uint8([0, person, car])[CARS]
-    with pytest.warns(SemraftWarning, match=f"number {car} .*array > 0"):
-        assert to_instances(classes, SIZE).is_region is None  # The numbers may also be track ids.
-    with pytest.warns(SemraftWarning, match=f"number {car} .*objects_format"):
+    for objects in (to_instances(classes, SIZE), read(tmp_path / "0.png", classes)):
+        assert_two_cars(objects)
+        assert objects.is_region.all()
+    classes[:, 34:38] = 0
+    with pytest.raises(ValueError, match=f"number {car} .*'classes'.*'instances'"):
         read(tmp_path / "0.png", classes)
-    assert read(tmp_path / "0.png", classes, objects_format="classes").is_region.all()
+    assert read(tmp_path / "0.png", classes, objects_format="instances").count == 2
+    assert read(tmp_path / "0.png", classes, objects_format="classes").count == 3
 
 
 @pytest.mark.parametrize("shape", [SIZE, (1, 1, *SIZE), (*SIZE, 1)])
@@ -207,8 +210,6 @@ def test_a_stream_reads_frames_without_cars(table, first):
     assert [one.class_name for one in stream.push(pair.image2).objects[:2]] == ["person", "person"]
 
 
-def test_track_ids_that_look_like_mots_get_a_remedy(tmp_path):
-    ids = np.int64([0, 2201, 2202])[CARS]
-    with pytest.warns(SemraftWarning, match="MOTS"):
-        read(tmp_path / "0.npy", ids)
-    assert read(tmp_path / "0.npy", ids, objects_format="instances").classes is None
+def test_track_ids_in_the_range_of_mots_get_no_classes(tmp_path):
+    assert read(tmp_path / "0.npy", np.int64([0, 2201, 2202])[CARS]).classes is None
+    assert read(tmp_path / "0.npy", np.int64([0, 1001, 2002])[CARS]).classes == ("car", "pedestrian")
