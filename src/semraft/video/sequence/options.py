@@ -130,12 +130,18 @@ class CameraFields(TypedDict):
     mask: np.ndarray | None
     intrinsics: np.ndarray | None
     camera: Camera | None
+    fisheye: bool
 
 
-def convert_camera(*, mask: object, intrinsics: Intrinsics | None, camera: object) -> CameraFields:
+def convert_camera(
+    *, mask: object, intrinsics: Intrinsics | None, camera: object, fisheye: bool
+) -> CameraFields:
     """Read and check the camera's options, as every command and function that follows a camera takes them."""
     return CameraFields(
-        mask=read_fixed_mask(mask), intrinsics=to_matrix(intrinsics), camera=to_camera(camera)
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera, fisheye),
+        fisheye=fisheye,
     )
 
 

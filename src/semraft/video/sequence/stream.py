@@ -73,7 +73,7 @@ class Stream:
         object_options: The options of "detect" and "decoder".
         camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
             measures only the lens distortion, so it needs a lens for results in meters.
-        fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
+        fisheye: `field_of_view`, `intrinsics` or the file `camera` describes an equidistant fisheye lens.
         average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
             The average starts again at a cut, and `independent` turns it off.
         car_shape: Give each near car among the objects the flow of a car's shape.
@@ -134,9 +134,8 @@ class Stream:
             independent=independent,
             average_classes=average_classes,
             car_shape=car_shape,
-            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
+            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
             field_of_view=field_of_view,
-            fisheye=fisheye,
             camera_height=camera_height,
             frames_per_s=frames_per_s,
             object_options=object_options,

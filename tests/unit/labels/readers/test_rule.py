@@ -204,8 +204,8 @@ def test_a_single_blended_corner_is_rejected(convert):
         convert(ids)
 
 
-def test_classes_with_an_unknown_scale_are_reported(convert):
-    with pytest.warns(SemraftWarning, match="integers"), pytest.warns(match="not applied"):
+def test_classes_with_an_unknown_scale_are_rejected(convert):
+    with pytest.raises(ValueError, match="integers"):
         convert(TRAIN_IDS / 18, KnownTable("train-ids"))
 
 

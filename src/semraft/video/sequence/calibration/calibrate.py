@@ -105,9 +105,8 @@ def calibrate(
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
     options = JobOptions(
-        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
         field_of_view=field_of_view,
-        fisheye=fisheye,
         camera_height=camera_height,
         frames_per_s=frames_per_s,
         cut=cut,
