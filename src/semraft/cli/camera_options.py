@@ -24,8 +24,8 @@ CameraFile = Annotated[
 Fisheye = Annotated[
     FlagCreatePairsOff[bool],
     arg(
-        help="The lens is an equidistant fisheye, as wide dashcams nearly are. Use it with --field-of-view, or "
-        "with the four coefficients of cv2.fisheye in --camera."
+        help="The lens is an equidistant fisheye, as wide dashcams nearly are. Use it with --field-of-view, "
+        "or with the four coefficients of cv2.fisheye in --camera."
     ),
 ]
 Intrinsics = Annotated[

@@ -33,7 +33,7 @@ from semraft.labels.masks.images import (
     read_pixels,
     to_values,
 )
-from semraft.labels.masks.nesting import are_small_ids, has_void
+from semraft.labels.masks.nesting import are_small_ids, fills_box, has_void
 from semraft.labels.masks.public_labels import (
     MIN_BACKGROUND_FRAC,
     MOTS_CLASSES,
@@ -182,9 +182,11 @@ def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
     is_mots = (
         value == MOTS_IGNORE and np.isin(image[objects] // 1000, list(MOTS_CLASSES)).all() and objects.any()
     )
-    # The saturated parts of a soft mask lie apart too, but the other values only cling to them.
-    has_other_objects = objects.any() and np.median(outside[objects]) > 2 * _outline_px(image)
-    is_scattered = has_other_objects and _has_distant_parts(Instances(region.astype(np.int32)))
+    # The saturated parts of a soft mask lie apart too, but the other values form a rim around them.
+    is_smaller = 0 < objects.sum() < region.sum()
+    has_rim = is_smaller and np.median(outside[objects]) <= 2 * _outline_px(image)
+    ids = region.astype(np.int32)
+    is_scattered = not has_rim and (not fills_box(ids)[0] or _has_distant_parts(Instances(ids)))
     return "region" if is_band or is_mots or is_scattered else None
 
 
@@ -226,7 +228,7 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     instances = encoding.decode(values)
     if not encoding.is_mask and 1 < instances.count <= MAX_OBJECTS and _shows_scenery(instances):
         doubt(
-            "the labels fill the top or most of the frame, so they seem to be classes",
+            "the labels fill the top or the bottom of the frame, so they seem to be classes",
             f"name their table with {option('label_table')}, or pass `np.isin(classes, ids_of_people_and_"
             "vehicles)`. If each number is one object, pass `semraft.Instances(array)`",
         )
@@ -240,9 +242,9 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
 
 
 def _shows_scenery(instances: Instances) -> bool:
-    """Return whether labels include the sky, or cover most of the frame with numbers that lie apart."""
-    is_filled = np.mean(instances.ids == 0) < MIN_BACKGROUND_FRAC
-    return labels_scenery(instances.ids) or bool(is_filled and _has_distant_parts(instances))
+    """Return whether labels include the sky, or the road and most of the frame."""
+    is_filled = bool(np.mean(instances.ids == 0) < MIN_BACKGROUND_FRAC)
+    return labels_scenery(instances.ids) or (is_filled and labels_scenery(instances.ids[::-1]))
 
 
 def _may_be_classes(images: Sequence[np.ndarray]) -> bool:

@@ -194,12 +194,14 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
             "looks like a photograph, or like labels drawn over one: save the masks on a plain background"
         )
     # A flat region may lose its level, and a blur may add one. JPEG shifts levels only in blocks of 8 px.
-    is_lost = (distance[near == 0] > LEVEL_TOLERANCE / 4).any() or (distance[far == 0] > 2).any()
     flat_levels = [levels[at] for at in np.unique(nearest[ranges == 0])]
-    is_added = image.shape[2] == 1 and len(levels) > max(2, len(flat_levels))
-    if is_lost or is_added:
+    is_gray = image.shape[2] == 1
+    is_mask = is_gray and sorted(level.item() for level in flat_levels) == [0, 255]
+    is_lost = (distance[near == 0] > LEVEL_TOLERANCE / 4).any()
+    is_added = is_gray and len(levels) > max(2, len(flat_levels))
+    if (distance[far == 0] > 2).any() or (not is_mask and (is_lost or is_added)):
         check_edges(image)
-    if is_added and [level.item() for level in sorted(flat_levels)] == [0, 255]:
+    if is_added and is_mask:
         # The other levels are the peaks of small objects that the blur has dimmed.
         levels = flat_levels
         nearest, _ = _find_nearest(image, levels)
