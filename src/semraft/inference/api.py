@@ -111,7 +111,7 @@ def predict(
             one, that finish corrects a distortion that the pair clearly shows.
         intrinsics: The matrix K (3, 3) or (fx, fy, cx, cy) of a lens without distortion, in pixels.
         field_of_view: The horizontal field of view of such a lens in degrees, in place of `intrinsics`.
-        fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
+        fisheye: `field_of_view`, `intrinsics` or the file `camera` describes an equidistant fisheye lens.
 
     Returns:
         A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.

@@ -127,7 +127,9 @@ def recognize_values(images: Sequence[np.ndarray], is_soft: bool, stated: str = 
         shapes = {_void_shape(image, value, background) for image in images}
         is_void = stated == "classes" or value == VOC_VOID or bool(shapes - {None})
         void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
-        if not is_void:
+        if "parts" in shapes:
+            warn(f"objects: the scattered pixels of {spell_value(value)} are void, and so are no object")
+        elif not is_void:
             doubt(
                 f"{spell_value(value)} may be an object, or pixels to ignore",
                 f"set void to 0, or give the object another number, or pass {way_to_state('instances')}",
@@ -168,7 +170,7 @@ def _outline_px(image: np.ndarray) -> float:
 
 
 def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
-    """Return "outline" or "region" if the pixels of a value lie as void pixels do, and otherwise None."""
+    """Return "outline", "region" or "parts" if the pixels of a value lie as void pixels do, or None."""
     region, objects = image == value, (image != value) & (image != background)
     if not region.any():
         return None
@@ -182,12 +184,13 @@ def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
     is_mots = (
         value == MOTS_IGNORE and np.isin(image[objects] // 1000, list(MOTS_CLASSES)).all() and objects.any()
     )
+    if is_band or is_mots:
+        return "region"
     # The saturated parts of a soft mask lie apart too, but the other values form a rim around them.
     is_smaller = 0 < objects.sum() < region.sum()
-    has_rim = is_smaller and np.median(outside[objects]) <= 2 * _outline_px(image)
+    is_rim = is_smaller and np.percentile(outside[objects], 75) <= 2 * _outline_px(image)
     ids = region.astype(np.int32)
-    is_scattered = not has_rim and (not fills_box(ids)[0] or _has_distant_parts(Instances(ids)))
-    return "region" if is_band or is_mots or is_scattered else None
+    return "parts" if not is_rim and (not fills_box(ids)[0] or _has_distant_parts(Instances(ids))) else None
 
 
 def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:

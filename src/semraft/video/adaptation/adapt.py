@@ -144,9 +144,8 @@ def adapt(
     run = user_path(out)
     require_output_folder(run)
     options = JobOptions(
-        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
         field_of_view=field_of_view,
-        fisheye=fisheye,
         camera_height=camera_height,
         frames_per_s=frames_per_s,
         cut=cut,

@@ -122,3 +122,14 @@ def test_the_instances_of_synthetic_scenes():
     scenes = semraft.open_dataset("world", split="val", size=(160, 320))
     for ids in (scenes[at].instances1 for at in range(40)):
         assert_same_objects(to_instances(ids, ids.shape), ids)
+
+
+def test_scattered_void_is_background_but_the_core_of_a_soft_mask_is_not():
+    ids = CARS.copy()
+    ids[5:17, 5:17] = ids[5:17, 140:152] = 255
+    with pytest.warns(SemraftWarning, match="255 are void"):
+        assert_two_cars(to_instances(ids, SIZE))
+    mask = np.where(CARS, np.uint16(65535), np.uint16(0))
+    mask[44:76, 12:16] = 900
+    with pytest.raises(ValueError, match="65535 may be an object"):
+        to_instances(mask, SIZE)

@@ -225,12 +225,11 @@ def test_a_dark_object_that_sharpening_removes_is_rejected(tmp_path):
         to_instances(tmp_path / "0.png", SIZE)
 
 
-def test_a_level_that_only_blurring_has_made_is_rejected(tmp_path):
+def test_a_level_that_only_blurring_has_made_is_no_class(tmp_path):
     mask = np.uint8(CARS > 0) * 255
     mask[8:32, [70, 71, 76, 77]] = 255
     cv2.imwrite(str(tmp_path / "0.png"), cv2.GaussianBlur(mask, (0, 0), 3))
-    with pytest.raises(ValueError, match="nearest-neighbor"):
-        to_instances(tmp_path / "0.png", SIZE)
+    assert_two_cars(to_instances(tmp_path / "0.png", SIZE), 0.9)
 
 
 @pytest.mark.parametrize("classes", [TRAIN_IDS * 7 / 137, cv2.resize(TRAIN_IDS / 255, None, fx=2, fy=2)])
