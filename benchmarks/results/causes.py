@@ -1,6 +1,6 @@
 """Count the right, the missing and the wrong causes that `semraft diagnose --experiments` finds in real runs.
 
-    python -m benchmarks.results.causes --out FOLDER [--first 100] [--groups 3] [--kinds KIND ...]
+    python -m benchmarks.results.causes --out FOLDER [--first 200] [--groups 3] [--kinds KIND ...]
 
 Each group trains one short run of each of KINDS, with its own seed, scenes and strength of the fault. A cause
 is right if the first cure and every violated invariant are true of the run. It is wrong if one of them is
@@ -110,8 +110,8 @@ def score(diagnosis: Diagnosis, true_words: tuple[str, ...]) -> tuple[str, list[
     return "right" if all(any(word in text for word in true_words) for text in named) else "wrong", cures
 
 
-def main(out: Path, first: int = 100, groups: int = 3, kinds: tuple[str, ...] = tuple(KINDS)) -> None:
-    """The method was developed on the groups below 100."""
+def main(out: Path, first: int = 200, groups: int = 3, kinds: tuple[str, ...] = tuple(KINDS)) -> None:
+    """The method was developed on the groups below 200."""
     torch.set_num_threads(1)
     out.mkdir(parents=True, exist_ok=True)
     counts = Counter[tuple[str, str]]()

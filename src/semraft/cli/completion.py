@@ -1,9 +1,9 @@
 """Shell completion for semraft's commands, options, recipes and studies."""
 
-import inspect
 from collections.abc import Callable, Mapping
-from dataclasses import fields, is_dataclass
+from dataclasses import fields
 
+from semraft.cli.command_help import list_arguments
 from semraft.cli.plugin_option import PLUGIN_COMMANDS
 from semraft.cli.spellings import RUN_OPTIONS, spellings_of
 
@@ -57,6 +57,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
             "profile",
             "json",
             "max-minutes",
+            "stop-after",
             "validate-only",
             "print-config",
         ]
@@ -67,10 +68,8 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
             *names,
             *(f"--{name}" for name in flags + [option.name for option in options_of(RunConfig())]),
         ]
-    names = []
-    for parameter in inspect.signature(function).parameters.values():
-        if is_dataclass(parameter.default):  # Each of its fields is an option.
-            names += [field.name for field in fields(parameter.default)]
-        elif parameter.kind is not inspect.Parameter.POSITIONAL_ONLY:
-            names.append(parameter.name)
-    return [f"--{name.replace('_', '-')}" for name in names]
+    usages = {name: argument.usage.split()[0] for name, argument in list_arguments(function).items()}
+    # The help shows a switch that is on by default with `--no-`.
+    return [
+        f"--{name}" if "--no-" in flag else flag for name, flag in usages.items() if flag.startswith("--")
+    ]

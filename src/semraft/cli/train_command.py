@@ -144,9 +144,9 @@ def train(arguments: Sequence[str]) -> None:
     if config.altered:
         from semraft.studies.experiments.faults import altered_training
 
-        altered_training.train(config, run, resume, max_minutes, stop_after=stop_after)
+        altered_training.train(config, run, resume, max_minutes, stop_after)
     else:
-        loop.train(config, run, resume, max_minutes, stop_after=stop_after)
+        loop.train(config, run, resume, max_minutes, stop_after)
     if is_main:
         from semraft.training.progress.score_lines import summary_lines
 

@@ -89,7 +89,7 @@ class FailedRun:
         if (times := read_times(self.run)) and self.record.last_step:
             seconds = sum(times["seconds"].values()) * steps / self.record.last_step
             text += f", or about {format_total({'all': seconds})} of one device"
-        return f"{text}. If no change cures the run, a few more runs follow."
+        return f"{text}. If no change cures the run, a few more runs follow. The same command resumes."
 
     def make_job(self, change: Change) -> Job:
         """Return the job of a repetition, and write its files unless an earlier command has."""

@@ -32,9 +32,9 @@ def train(
     run: Path | str,
     resume: bool = False,
     max_minutes: float = math.inf,
+    stop_after: int | None = None,
     clock: Callable[[], float] = time.monotonic,
     *,
-    stop_after: int | None = None,
     draw_seed: int | None = None,
     open_batches: OpenBatches = training_batches,
     step: Callable[..., StepResult] = training_step,
@@ -51,8 +51,8 @@ def train(
         run: The run's folder.
         resume: Resume from checkpoints/last.pt.
         max_minutes: Save a checkpoint and stop after the first step that ends this long after the call.
-        clock: A function that returns the time in seconds.
         stop_after: A validated step after which to return. The schedule is still that of the whole run.
+        clock: A function that returns the time in seconds.
         draw_seed: Seed of the sample order and the augmentation. Default: the run's seed.
         open_batches: The function that opens the loader. A wrapper may change its batches.
         step: The function that runs one step. A wrapper may change its configuration.

@@ -10,6 +10,7 @@ from semraft.config.loss_warmup import is_idle
 from semraft.results.diagnosis.stretch import Stretch
 from semraft.runs.outcome import TRAINING
 
+OTHER_BATCHES = "other-batches"
 FIXED_DRAWS = "fixed-draws"
 """The alteration that keeps the seed from choosing the batches."""
 
@@ -55,7 +56,7 @@ def list_changes(config: RunConfig, stretch: Stretch, has_ground_truth: bool) ->
         chance = "batches" if has_same_weights else "batches and random weights"
         altered = tuple(part for part in config.altered if part != FIXED_DRAWS)
         settings = {"seed": config.seed + 1, "altered": altered}
-        yield Change("other-batches", f"with other {chance}", f"the choice of {chance}", settings)
+        yield Change(OTHER_BATCHES, f"with other {chance}", f"the choice of {chance}", settings)
 
 
 def list_joint_changes(config: RunConfig, stretch: Stretch, has_ground_truth: bool) -> Iterator[Change]:

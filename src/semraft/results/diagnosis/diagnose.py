@@ -19,11 +19,12 @@ from semraft.results.diagnosis.record import (
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.stretch import find_stretch
+from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.upsampling_checks import upsampling_notes
 from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
 from semraft.runs.directory import HEALTH, PULSE, VERDICT
-from semraft.runs.evidence import find_halt
+from semraft.runs.evidence import DIVERGENCE, find_halt
 from semraft.runs.outcome import explain
 from semraft.runs.schema import VerdictFile
 from semraft.storage.atomic import json_ready
@@ -61,11 +62,15 @@ class Diagnosis:
         )
 
     @property
+    def symptoms(self) -> list[Finding]:
+        """The symptoms to show. A divergence only repeats the outcome."""
+        return [symptom for symptom in self.verdict.symptoms if symptom.name != DIVERGENCE]
+
+    @property
     def findings(self) -> list[str]:
         """The symptoms, the shares of the loss and an open result of the experiments, for a report."""
-        symptoms = self.verdict.symptoms
-        shares = find_loss_shares(self.record) if symptoms or self.command else []
-        texts = [str(finding) for finding in (*symptoms, *shares)]
+        shares = find_loss_shares(self.record) if self.verdict.symptoms or self.command else []
+        texts = [str(finding) for finding in (*self.symptoms, *shares)]
         if self.experiments and self.experiments.conclusion and not self.experiments.cause:
             texts.append(self.experiments.conclusion)
         return texts

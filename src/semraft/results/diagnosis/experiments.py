@@ -10,7 +10,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.config import RunConfig
-from semraft.results.diagnosis.changes import LOWER_RATES, UNCHANGED, Change, list_changes, list_joint_changes
+from semraft.results.diagnosis.changes import (
+    LOWER_RATES,
+    OTHER_BATCHES,
+    UNCHANGED,
+    Change,
+    list_changes,
+    list_joint_changes,
+)
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.results.diagnosis.stretch import Stretch
@@ -21,6 +28,8 @@ from semraft.runs.study_layout import RUNS
 
 LEFT_FRAC = 0.2
 """A change has undone a failure if at most this fraction of the rise is left."""
+CHANCE_FRAC = 0.5
+"""A failure is largely chance if at most this fraction of the rise is left with other batches."""
 HOLDING_RATE = "A lower rate holds the error, but the run hardly learns at that rate, which hides any fault."
 
 
@@ -107,9 +116,7 @@ def judge_repetitions(
         untried = [change for change in LOWER_RATES if change not in finished]
         # A rate that just holds the error may still be too high, so one more is tried.
         pending += [change for change in untried[:1] if len(holding) < 2 and change not in pending]
-    # A lower rate hides every fault, so it does not count against a change that nearly cures the run.
-    is_nearly_cured = any(result.error < best + LEFT_FRAC * (failed - best) < math.inf for result in others)
-    hiding = [] if cures or pending or is_nearly_cured else holding
+    hiding = [] if cures or pending or _has_other_lead(others, best, failed) else holding
     changes = [result.change for result in ordered if result in cures]
     judged = [result._replace(cures=result in cures or result in hiding) for result in ordered]
     judged.sort(key=lambda result: not result.cures)
@@ -117,7 +124,7 @@ def judge_repetitions(
     if pending:
         return Experiments(stretch, pending, judged, _describe_pending(pending))
     if hiding:
-        return Experiments(stretch, (), judged, f"Only a lower rate cures the run. {HOLDING_RATE}")
+        return Experiments(stretch, (), judged, f"{HOLDING_RATE} No other change cures the run.")
     cause = causes[0] if len(causes) == 1 else ""
     return Experiments(stretch, (), judged, _conclude(changes, cause, bool(holding and not learning)), cause)
 
@@ -147,6 +154,18 @@ def _fails_again(stretch: Stretch, best: float, error: float) -> bool:
     if stretch.best == math.inf and stretch.failed < math.inf and error >= NEAR_ZERO_FLOW * best:
         return True
     return error >= min((best + stretch.failed) / 2, (1 + SUDDEN_RISE) * best)
+
+
+def _has_other_lead(others: Sequence[Repetition], best: float, failed: float) -> bool:
+    """Return whether a change nearly cures the run, or other batches show that chance has a large part.
+
+    A rate that only holds the error then counts for nothing, because it holds any error.
+    """
+    for result in others:
+        left_frac = CHANCE_FRAC if result.change.name == OTHER_BATCHES else LEFT_FRAC
+        if result.error < best + left_frac * (failed - best) < math.inf:
+            return True
+    return False
 
 
 def _describe_pending(pending: Sequence[Change]) -> str:

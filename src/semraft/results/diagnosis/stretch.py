@@ -51,6 +51,9 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     errors = dict(zip(curve.steps, curve.errors, strict=True))
     earlier = {step: error for step, error in errors.items() if step < first_step}
     sound_step = max(earlier, default=0)
+    # Another curve may show the same failure one validation sooner. A much earlier onset is another matter.
+    if onset and verdict.outcome.first_step == sound_step:
+        sound_step = max((step for step in earlier if step < sound_step), default=0)
     best = min(earlier.values(), default=math.inf) if onset else earlier.get(sound_step, math.inf)
     has_only_lost = onset and verdict.outcome.courses[split].onset is None
     if best >= curve.zero_flow and (has_only_lost or not record.config.model.weights):
@@ -78,7 +81,9 @@ def _has_failed(verdict: Verdict, is_trial: bool) -> bool:
     validation = next((course for name, course in outcome.courses.items() if name != TRAINING), None)
     if not (training and validation and validation.rise):
         return False
-    if outcome.grave_splits and training.last > (1 + NOISE) * training.best:
+    # A sound run wavers too, so a single high validation must be far off.
+    is_clear = validation.rise.is_lasting or validation.stays_high
+    if is_clear and training.last > (1 + NOISE) * training.best:
         return True
     return (
         validation.last > (1 + CLEAR_RISE) * validation.start and training.last > (1 - NOISE) * training.start

@@ -1,6 +1,7 @@
 """Presentation of a diagnosis as terminal text and as an HTML page with curves."""
 
 import math
+import re
 import textwrap
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -68,7 +69,7 @@ def _findings(diagnosis: Diagnosis) -> dict[str, list[str]]:
     findings = {
         "Errors": [*courses, *describe_head_scores(record)],
         "Measured causes": [f"{cause}. {CAUSES[cause.name].means}" for cause in verdict.causes],
-        "Symptoms": list(map(str, verdict.symptoms)) or ["none"],
+        "Symptoms": list(map(str, diagnosis.symptoms)) or ["none"],
         "Shares of the loss": list(map(str, find_loss_shares(record))),
     }
     return {title: lines for title, lines in findings.items() if lines}
@@ -144,7 +145,7 @@ def state_of(diagnosis: Diagnosis) -> str:
 
 
 def _reasons(diagnosis: Diagnosis) -> list[str]:
-    reason = explain(diagnosis.verdict.outcome)
+    reason = re.sub(r" \(.*\)", "", explain(diagnosis.verdict.outcome))  # The list of errors has the values.
     return [f"{reason[0].upper()}{reason[1:]}."] if reason else []
 
 

@@ -77,6 +77,11 @@ def test_only_the_steps_of_the_failure_are_repeated(tmp_path, errors, start, end
     assert diagnose(write(tmp_path / "run", errors)).to_json()["repeated_steps"] == [start + 1, end]
 
 
+def test_the_start_precedes_the_onset_on_the_training_pairs(tmp_path):
+    diagnosis = diagnose(write(tmp_path / "run", LATE, training=(*SOUND[:-1], 2.4, *LATE[11:])))
+    assert (diagnosis.verdict.outcome.first_step, diagnosis.experiments.stretch.start) == (50_000, 45_000)
+
+
 def test_the_start_is_a_checkpoint_that_exists_and_was_validated(tmp_path):
     run = write(tmp_path / "run", LATE)
     (run / "checkpoints" / "sound-054000.pt").touch()
@@ -135,8 +140,8 @@ def test_a_run_that_never_learned_is_repeated_from_its_start_and_must_beat_zero_
     [
         pytest.param(SOUND, SOUND, False, id="sound"),
         pytest.param((2.0, 2.5, 3.0, 3.5), (2.0, 1.0, 0.5, 0.3), False, id="overfitting"),
-        pytest.param((2.0, 1.5, 1.4, 1.6), (2.0, 1.5, 1.4, 1.6), False, id="wavering"),
-        pytest.param((2.0, 1.5, 1.4, 1.9), (2.0, 1.5, 1.4, 1.55), True, id="late and mild in training"),
+        pytest.param((1.92, 1.63, 1.24, 1.63), (1.27, 1.09, 0.92, 1.03), False, id="wavering"),
+        pytest.param((2.0, 1.4, 1.7, 1.9), (2.0, 1.4, 1.5, 1.55), True, id="late and mild in training"),
         pytest.param((2.0, 2.0, 2.24, 2.26), (2.0, 2.0, 2.0, 2.05), True, id="mildly worse than the start"),
     ],
 )
@@ -167,6 +172,7 @@ def test_changes_that_do_not_apply_are_skipped(tmp_path):
         pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "the cause is", id="in steps"),
         pytest.param({RATE: 2.0, LOWER: 2.01}, [RATE, LOWER], "", "hides any fault", id="only a rate holds"),
         pytest.param({TERM: 1.9, RATE: 1.7}, [RATE, TERM], "", "Several", id="several"),
+        pytest.param({"with other batches": 2.9, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="chance"),
         pytest.param({}, [], "", "No change", id="none"),
         pytest.param({"unchanged": 2.1, TERM: 1.5}, [], "", "not failed again", id="not again"),
         pytest.param({"unchanged": 7.0, TERM: 2.8, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="nearly"),

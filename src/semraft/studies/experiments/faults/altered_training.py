@@ -43,9 +43,7 @@ OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
 """The alterations whose losses cannot be computed from micro-batches."""
 
 
-def train(
-    config: RunConfig, run: Path, resume: bool = False, *arguments: Any, stop_after: int | None = None
-) -> Path:
+def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -> Path:
     """Run `training.loop.train` with the alterations in `config.altered`.
 
     Raises:
@@ -85,7 +83,6 @@ def train(
         run,
         resume,
         *arguments,
-        stop_after=stop_after,
         draw_seed=draw_seed(config),
         open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
         step=partial(altered_step, altered, fault),
