@@ -22,10 +22,12 @@ from semraft.evaluation.baselines import BASELINES
 from semraft.evaluation.score_files import ScoreFiles
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.kernel_choice import use_kernels
+from semraft.models.network import FlowNetwork
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
 from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
 from semraft.sample import FlowDataset
+from semraft.sample.datasets import frame_files
 from semraft.storage.paths import PathName, expand_home, optional_path
 from semraft.studies.scoring import compare_evaluations, expand_folders, warn_of_runs
 from semraft.system.notices import warn
@@ -142,7 +144,10 @@ def evaluate(
         named = _name_methods(model)
         inputs = [method if isinstance(method, str) else f"module {name}" for name, method in named.items()]
         scored = f"{dataset} {split}" if isinstance(dataset, str) else f"{dataset.name} {dataset.split}"
-        inputs += [str(optional_path(flow) or ""), scored, expand_home(root or "")]
+        inputs += [str(optional_path(flow) or ""), scored, expand_home(root or ""), expand_home(objects)]
+        inputs += [method.source for method in named.values() if isinstance(method, FlowNetwork)]
+        if not isinstance(dataset, str):
+            inputs += [str(file.parent) for pair in dataset.pairs[:1] for file in frame_files(pair)]
         files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs, overwrite)
         methods, runs = expand_folders(named)
         results = evaluate_command.score(

@@ -108,7 +108,9 @@ def evaluate(
     options = object_options(objects, reading, label_table, model, mask_model)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     names = [spell_weights(name, BASELINES) for name in checkpoints]
-    files = ScoreFiles(json, per_sample, [*names, str(flow or ""), f"{dataset} {split}", root], overwrite)
+    files = ScoreFiles(
+        json, per_sample, [*names, str(flow or ""), f"{dataset} {split}", root, objects], overwrite
+    )
     methods, runs = expand_folders({name: name for name in names})
     runtime.keep_freed_memory()
     with use_kernels(kernels):

@@ -10,11 +10,8 @@ from semraft.storage.atomic import is_device, open_shared
 from semraft.storage.checksums import content_checksum, is_text
 from semraft.storage.output_folder import (
     AN_INPUT,
-    OTHER_INPUT,
-    OTHER_METHOD,
     RECORD,
     OutputFolder,
-    is_blank,
     read_stamp,
 )
 from semraft.storage.output_inputs import FrameDigests, Sources
@@ -77,11 +74,13 @@ class OutputFile(NamedTuple):
         is_data = path.suffix.lower() in FILE_SUFFIXES and not is_text(path)
         if self.overwrite and is_data and self.kind in ("scores", "list"):
             raise folder.final_refusal(path.name, "named like an image, flow or weights")
-        self._require_replaceable(folder)
+        if not self.overwrite and (obstacle := self.describe_obstacle()):
+            raise folder.refusal(path.name, obstacle)
 
     def describe_obstacle(self) -> str:
         """Return why the file is not an unchanged result of these inputs, or else an empty string."""
-        return self._describe_obstacle(self._open_folder())
+        origin = (None, None) if self.replaces_others else (self.inputs, self.revision)
+        return self._open_folder().describe_obstacle(self.path.name, self.kind, *origin)
 
     @contextmanager
     def writing(self) -> Iterator[Path]:
@@ -94,8 +93,8 @@ class OutputFile(NamedTuple):
         if is_device(path):
             yield path
             return
+        self.check(creates_folder=True)
         folder = self._open_folder()
-        self._require_replaceable(folder)
         folder.keep_if_unproven(path.name, self.kind)
         stamp = read_stamp(path)
         try:
@@ -107,20 +106,6 @@ class OutputFile(NamedTuple):
     def _open_folder(self) -> OutputFolder:
         return OutputFolder(self.path.parent, self.overwrite, [self.path.name], self.argument)
 
-    def _require_replaceable(self, folder: OutputFolder) -> None:
-        if not self.overwrite and (obstacle := self._describe_obstacle(folder)):
-            raise folder.refusal(self.path.name, obstacle)
-
-    def _describe_obstacle(self, folder: OutputFolder) -> str:
-        obstacle = folder.describe_obstacle(self.path.name, self.kind)
-        if obstacle or self.replaces_others or is_blank(self.path):
-            return obstacle
-        line = folder.find_line(self.path.name, self.kind)
-        assert line is not None
-        if not self.inputs.has_made(line):
-            return OTHER_INPUT
-        return "" if self.revision in (None, line.get("revision")) else OTHER_METHOD
-
     def _record(self, folder: OutputFolder) -> None:
         line = self.inputs.describe(self.path.name)
         if self.revision is not None:
@@ -128,9 +113,7 @@ class OutputFile(NamedTuple):
         try:
             # Under the lock, the last of several writers records the content that the file has.
             with open_shared(folder.path / RECORD) as record:
-                line |= {"kind": self.kind, "checksum": content_checksum(self.path)}
-                if folder.lines.get(self.path.name) != line:
-                    folder.add_to(record, line)
+                folder.add_to(record, line | {"kind": self.kind, "checksum": content_checksum(self.path)})
         except PermissionError as error:  # In a shared folder, the record may belong to another user.
             warn(f"{error.strerror}, so replacing {self.path} will need {switch('overwrite')}")
 

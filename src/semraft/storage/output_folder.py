@@ -13,7 +13,7 @@ from typing import BinaryIO
 
 from semraft.storage.atomic import append_to, open_shared
 from semraft.storage.checksums import content_checksum, file_checksum, is_text, read_blocks
-from semraft.storage.output_inputs import WrittenFile
+from semraft.storage.output_inputs import FrameDigests, Sources, WrittenFile
 from semraft.storage.records import lines_of
 from semraft.storage.unrecorded import recognize_unrecorded
 from semraft.system.files import move_file, when_closed
@@ -79,17 +79,17 @@ class OutputFolder:
             self.pairs_of_jobs.setdefault(line["job"], {})[line["file"]] = line.get("pair", 0)
 
     def add(self, line: WrittenFile) -> None:
-        """Append a line to the record."""
-        if self.lines.get(line["file"]) != line:
-            with open_shared(self.path / RECORD) as record:
-                self.add_to(record, line)
+        """Append a line to the record, unless it is the file's latest."""
+        with open_shared(self.path / RECORD) as record:
+            self.add_to(record, line)
 
     def add_to(self, record: BinaryIO, line: WrittenFile) -> None:
-        """Append a line to the record, which is open and locked."""
+        """Do what `add` does with the record open and locked."""
         self.catch_up(record)
-        append_to(record, line)
-        self._known_bytes = record.tell()
-        self._take(line)
+        if self.lines.get(line["file"]) != line:
+            append_to(record, line)
+            self._known_bytes = record.tell()
+            self._take(line)
 
     def protect(self, inputs: Iterable[Path]) -> set[str]:
         """Let no output replace the files that the request reads, and return those in the folder."""
@@ -112,8 +112,16 @@ class OutputFolder:
             return line or recognized
         return line | {"checksum": recognized["checksum"]} if "checksum" in recognized else line
 
-    def describe_obstacle(self, file: str, kind: str = "") -> str:
+    def describe_obstacle(
+        self,
+        file: str,
+        kind: str = "",
+        inputs: Sources | FrameDigests | None = None,
+        revision: int | None = None,
+    ) -> str:
         """Return why a file is not an unchanged output of this kind, or "" if it is one or holds nothing.
+
+        If `inputs` or the `revision` of the method are given, it must also come from these.
 
         Raises:
             ValueError: The file is an input or a folder.
@@ -131,7 +139,9 @@ class OutputFolder:
             return CHANGED
         if line.get("kind", "") != kind:
             return f"holds another output of semraft ({line.get('kind', 'predict or label')})"
-        return ""
+        if inputs is not None and not inputs.has_made(line):
+            return OTHER_INPUT
+        return "" if revision in (None, line.get("revision")) else OTHER_METHOD
 
     def refusal(self, file: str, reason: str) -> ValueError:
         """Return the error for a file that is kept for a reason."""
@@ -150,9 +160,9 @@ class OutputFolder:
     def _suggest_elsewhere(self) -> str:
         return f"choose another {option(self._argument) if self._argument else 'output name'}"
 
-    def require_replaceable(self, file: str, kind: str = "") -> None:
+    def require_replaceable(self, file: str) -> None:
         """Raise a ValueError if `describe_obstacle` finds one, unless the user allows overwriting."""
-        if (obstacle := self.describe_obstacle(file, kind)) and not self.overwrite:
+        if (obstacle := self.describe_obstacle(file)) and not self.overwrite:
             raise self.refusal(file, obstacle)
 
     def keep_if_unproven(self, file: str, kind: str = "") -> None:
@@ -166,10 +176,9 @@ class OutputFolder:
 
     def claim(self, file: str, line: WrittenFile | None = None) -> Path:
         """Record a file that is about to be written, and return its path. See `require_replaceable`."""
-        line = (line or WrittenFile(file=file)) | {"file": file}
-        self.require_replaceable(file, line.get("kind", ""))
+        self.require_replaceable(file)
         (self.path / file).parent.mkdir(parents=True, exist_ok=True)
-        self.add(line)
+        self.add((line or WrittenFile(file=file)) | {"file": file})
         return self.path / file
 
     def confirm(self, file: str) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from semraft.storage.checksums import content_checksum
-from semraft.storage.output_folder import AN_INPUT, EARLIER, OTHER_INPUT, OutputFolder, move_aside
+from semraft.storage.output_folder import AN_INPUT, EARLIER, OutputFolder, move_aside
 from semraft.storage.output_inputs import Sources
 from semraft.storage.paths import PathName
 from semraft.system.files import move_file, remove_folder
@@ -76,9 +76,7 @@ def writing_tree(
     names = list_entries(output.path, entries)
     is_kept = any(name in unproven for name in names)
     for file in _list_files(output.path, [name for name in names if name not in unproven]):
-        obstacle = output.describe_obstacle(file, kind)
-        if not obstacle and not sources.has_made(output.lines.get(file, {"file": file})):
-            obstacle = OTHER_INPUT
+        obstacle = output.describe_obstacle(file, kind, sources)
         if obstacle and not output.overwrite:
             raise output.refusal(file, obstacle)
         is_kept |= bool(obstacle)

@@ -72,7 +72,7 @@ def test_an_output_is_replaced_until_it_is_changed(command, name, monkeypatch):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["report.html", "scores.csv", "scores.md", "scores.tex"])
+@pytest.mark.parametrize("name", ["report.html", "scores.csv", "scores.md", "scores.tex", "a.svg", "a.png"])
 def test_a_report_is_replaced_until_it_is_changed(trained, name, monkeypatch):
     check_own_output(f"report {trained} --out", name, monkeypatch)
 
@@ -133,11 +133,24 @@ def test_scores_on_another_dataset_are_kept(capsys):
     semraft.evaluate("zero", "world", size=(64, 64), pairs=1, json="scores.json")
 
 
+def test_the_scores_of_another_loaded_network_are_kept():
+    def evaluate(name):
+        semraft.evaluate(
+            semraft.load(name), "world", size=(64, 64), pairs=1, num_updates=1, json="scores.json"
+        )
+
+    for seed in range(2):
+        write_input(f"{seed}.pt", seed)
+        evaluate("0.pt")
+    with pytest.raises(ValueError, match=r"another input.*overwrite=True"):
+        evaluate("1.pt")
+
+
 def write_run(name, seed):
     make_run(Path(name), config=make_config(seed=seed))
 
 
-@pytest.mark.parametrize("name", ["page.html", "scores.md", "scores.csv"])
+@pytest.mark.parametrize("name", ["page.html", "scores.md", "scores.csv", "curves.pdf"])
 def test_a_named_report_follows_its_runs_and_no_others(name, capsys):
     write_run("mine/base-seed0", 0)
     write_run("other/base-seed1", 1)

@@ -41,6 +41,7 @@ from semraft.sample import (
 from semraft.sample.classes import StoredClasses
 from semraft.storage.atomic import append_line, write_text
 from semraft.storage.output_file import OutputFile
+from semraft.storage.output_folder import OutputFolder, is_blank
 from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_empty_folder
 from semraft.storage.output_tree import OutputExists
@@ -128,8 +129,11 @@ def pack(
     if any(dataset.classes for dataset in datasets.values()):
         header["class_ids"] = True
     stamps = {split: [_stamp(split, pair) for pair in dataset.pairs] for split, dataset in datasets.items()}
-    manifest = OutputFile(out / MANIFEST, "data", inputs=Sources([_digest(repr((header, stamps)))]))
-    if is_pack(out) and manifest.path.exists():
+    place = _digest(str(root.resolve()))
+    manifest = OutputFile(
+        out / MANIFEST, "data", inputs=Sources([place + _digest(repr(stamps)), _digest(repr(header))])
+    )
+    if is_pack(out) and not is_blank(manifest.path):
         _reopen(manifest, header, datasets)
     earlier = _begin(out, header)
     packed: dict[str, Any] = {}
@@ -269,12 +273,13 @@ def read_packed_part(
 
 
 def _reopen(manifest: OutputFile, header: dict[str, Any], datasets: dict[str, FlowDataset]) -> None:
-    """Turn a finished pack of the same files into an incomplete one, so that its pairs are verified."""
+    """Turn a finished pack of the same folder into an incomplete one, which keeps its pairs if they fit."""
     out = manifest.path.parent
     if obstacle := manifest.describe_obstacle():
         raise OutputExists(f"{out} is a finished pack, and its {MANIFEST} {obstacle}: choose a new folder")
+    is_current = manifest.inputs == Sources(OutputFolder(out).lines[MANIFEST]["sources"])
     lines = []
-    for split, packed in read_json(manifest.path, dict)["splits"].items():
+    for split, packed in read_json(manifest.path, dict)["splits"].items() if is_current else ():
         stamps = {pair.id: _stamp(split, pair) for pair in datasets[split].pairs}
         lines += [JournalLine(stamp=stamps[entry["id"]], pair=entry) for entry in packed["pairs"]]
     write_text(out / JOURNAL, "".join(f"{json.dumps(line)}\n" for line in lines))

@@ -44,18 +44,21 @@ class LabelFolder(OutputFolder):
                 different settings.
         """
         files = {name_file(kind, name): name for name in self._sources for kind in kinds}
-        present = [file for file in files if (self.path / file).exists()]
-        obstacles = {file: self.describe_obstacle(file) for file in present}
+        obstacles = {file: self.describe_obstacle(file) for file in files}
         if self.overwrite:
             self._check_other_frames(files, kinds)
             return set()
+        recorded = [file for file in files if file in self.lines and (self.path / file).exists()]
+        unchecked = [file for file in recorded if "frames" not in self.lines[file]]
+        for file in recorded:
+            if not self._digests.has_made(self.lines[file]):  # Corrections of another input must not be used.
+                obstacles[file] = OTHER_INPUT
+        for file in unchecked:
+            if self._request_of(name_file(INSTANCES_FOLDER, files[file])) != self._request:
+                obstacles[file] = "is a result of an earlier version with another input or other settings"
         for file, obstacle in obstacles.items():
             if obstacle not in ("", CHANGED):
                 raise self.refusal(file, obstacle)
-        recorded = [file for file in present if file in self.lines]
-        unchecked = [file for file in recorded if "frames" not in self.lines[file]]
-        for file in recorded:
-            self._require_same_origin(file, files[file])
         self._check_other_frames(files, kinds)
         if corrected := [file for file in recorded if obstacles[file]]:
             inform(
@@ -68,13 +71,6 @@ class LabelFolder(OutputFolder):
                 f"corrected them, such as {self.path / unchecked[0]}: {switch('overwrite')} labels them again"
             )
         return {files[file] for file in (*corrected, *unchecked)}
-
-    def _require_same_origin(self, file: str, name: str) -> None:
-        if not self._digests.has_made(self.lines[file]):
-            raise self.refusal(file, OTHER_INPUT)
-        is_recorded = "frames" in self.lines[file]
-        if not is_recorded and self._request_of(name_file(INSTANCES_FOLDER, name)) != self._request:
-            raise self.refusal(file, "is a result of an earlier version with another input or other settings")
 
     def _check_other_frames(self, files: Collection[str], kinds: Sequence[str]) -> None:
         """Refuse, or move aside, the labels that the input's other frames have from other settings."""
