@@ -24,16 +24,10 @@ class NetworkIdentity(NamedTuple):
 
     weights: str
     """A digest of the weights, and of the plugin that defines the network."""
-    attributes: list[str]
-    """The plain attributes of each module."""
-    sources: dict[Path, str]
-    """The source files of the modules, each with the name of its package if that is one of `LIBRARIES`."""
-    code: str
-    """A digest of all source files."""
     own_code: str
-    """A digest of the attributes and the source files of the modules that the user has written."""
+    """A digest of the plain attributes of all modules, and of the source files of the user's modules."""
     user_parts: str
-    """The result of `digest_user_parts`. It is separate because stored jobs hold the other digests."""
+    """The result of `digest_user_parts`, which the records of `adapt` and `submit` hold."""
     edits: tuple[tuple[str, str], ...] = ()
     """The items of `find_edits` for the code of semraft's networks."""
 
@@ -41,23 +35,16 @@ class NetworkIdentity(NamedTuple):
 def identify_network(network: FlowNetwork) -> NetworkIdentity:
     """Describe a network. Only the process that has defined its classes can find their source files."""
     attributes = []
-    own_attributes = []
-    sources = {}
+    own_sources = set()
     for module in network.modules():
-        package = type(module).__module__.partition(".")[0]
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
         attributes.append(repr(plain | {"training": False, "source": ""}))
-        if package not in LIBRARIES:
-            own_attributes.append(attributes[-1])
-        with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
-            sources[Path(inspect.getfile(type(module)))] = package if package in LIBRARIES else ""
-    own_sources = sorted(file for file, package in sources.items() if not package)
+        if type(module).__module__.partition(".")[0] not in LIBRARIES:
+            with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
+                own_sources.add(Path(inspect.getfile(type(module))))
     return NetworkIdentity(
         weights=fingerprint_of(network),
-        attributes=attributes,
-        sources=sources,
-        code=digest_files(sorted(sources)),
-        own_code=digest(own_attributes, digest_files(own_sources)),
+        own_code=digest(attributes, digest_files(sorted(own_sources))),
         user_parts=digest_user_parts(network),
         edits=tuple(find_edits(OF_NETWORKS).items()),
     )

@@ -2,7 +2,6 @@
 
 import json
 import logging
-from contextlib import suppress
 from dataclasses import make_dataclass
 from fractions import Fraction
 
@@ -25,7 +24,6 @@ from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import RECORD, OutputFolder
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence import predict_files
 from semraft.video.sequence.feed import feed
 from semraft.video.sequence.jobs import identity, job_folder, steps
 from semraft.video.sequence.jobs.clips import Clip
@@ -215,9 +213,6 @@ def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypat
     count_calls()
     before = contents(out)
     monkeypatch.setattr(package, "__version__", "9.0")
-    monkeypatch.setattr(
-        predict_files, "identify_network", lambda one: identify_network(one)._replace(code="new")
-    )
     assert count_calls() == 0
     assert contents(out) == before
     assert [count_calls(restart=True), count_calls()] == [4, 0]
@@ -243,14 +238,12 @@ def test_a_finished_job_notices_an_edit_of_the_networks_but_not_of_a_loss(
     assert [count_calls(), count_calls()] == [4, 0]
 
 
-@pytest.mark.parametrize("change", ["option", "weights", "file", "unfinished"])
+@pytest.mark.parametrize("change", ["option", "weights", "file"])
 def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path, monkeypatch, change):
     network = Shift()
     out = tmp_path / "out"
-    with monkeypatch.context() as patch, suppress(ZeroDivisionError):
+    with monkeypatch.context() as patch:
         patch.setattr(semraft, "__version__", "0.0")
-        if change == "unfinished":
-            patch.setattr(Publisher, "finish", lambda *_: 1 / 0)
         predict_plain(network, pan, out, formats=["flo"])
     if change == "weights":
         network.px.data += 1

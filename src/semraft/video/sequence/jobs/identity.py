@@ -25,13 +25,6 @@ from semraft.video.sequence.options import StreamOptions
 
 Description = dict[str, Any]
 """The content of a job's file of settings."""
-ALWAYS_LISTED = (
-    *("independent", "mask", "intrinsics", "frames_per_s", "field_of_view", "camera_height"),
-    *("objects_format", "objects_start", "objects_step", "object_classes", "min_score", "detect_every"),
-    *("label_table", "model", "mask_model"),
-)
-"""The options that the settings hold even at their defaults. A new option must not be added, because it would
-change the key of every job that does not use it."""
 DIGESTED = {
     "input_content": "the frames",
     "input_times": "the times of the frames",
@@ -69,37 +62,22 @@ def describe_job(
 ) -> tuple[JobKey, Description]:
     """Return the key of a job, and the values that it covers. Large values are given by their digests.
 
-    The description has the `settings` with which this version predicts, and the `request`, which holds only
-    what the user has given and is therefore the same in every version. `against` describes a
-    second network. It counts as an output, because it does not change the first network's flow.
+    The key holds the revision of the method and no version, so a job outlasts an upgrade of torch. `against`
+    describes a second network. It counts as an output, because it does not change the first network's flow.
     """
-    option_values = _plain_options(options, source is not None)
-    stated = stated_options(options, source is not None)
-    labels = source.digest_labels() if isinstance(source, FileSource) else None
-    frames = {
+    values = {
+        "method_revision": METHOD_REVISION,
         "input_content": digest(clip.content, list(map(Path, clip.frame_pairs.names.values()))),
+        "input_times": digest(list(clip.frame_pairs.times_s.values())),
         "every": options.cut.every,
         "track": None if clip.frame_pairs.video is None else clip.frame_pairs.video.track,
-    }
-    calibration = "" if options.lens.focal_options else digest_calibration(clip)
-    extras = {USER_PARTS: identity.user_parts, "calibration": calibration, EDITS: dict(identity.edits)}
-    request = {
-        **frames,
-        **extras,
-        "weights": digest(identity.weights, identity.own_code),
-        "objects": None if source is None else labels or options.objects,
-        "options": stated,
-    }
-    values = {
-        "semraft": semraft.__version__,
-        "method_revision": METHOD_REVISION,
-        **frames,
-        "input_times": digest(list(clip.frame_pairs.times_s.values())),
-        "weights": digest(identity.weights, identity.attributes, identity.code),
+        "calibration": "" if options.lens.focal_options else digest_calibration(clip),
+        "weights": identity.weights,
+        USER_PARTS: digest(identity.own_code, identity.user_parts),
+        EDITS: dict(identity.edits),
         "device": reference_tensor(network).device.type,
         "objects": None if source is None else digest(_identify_objects(source, clip, options)),
-        **{name: value for name, value in option_values.items() if name in ALWAYS_LISTED or name in stated},
-        **{name: value for name, value in extras.items() if value},
+        **stated_options(options, source is not None),
         **asdict(settings),
         "start": "previous" if options.start == "previous" else settings.start,
     }
@@ -109,19 +87,11 @@ def describe_job(
         "formats": sorted(options.formats),
         "overlay": None if options.overlay is None else options.overlay.name,
         "overlay_scale": options.overlay_scale,
+        **(against or {}),
     }
-    if against:
-        stated["against"] = against["against"]
-        outputs |= against
     inputs = [path.resolve() for path in clip.inputs]
-    description = {
-        "input": inputs,
-        "settings": values,
-        "outputs": outputs,
-        "request": request,
-        "torch": torch.__version__,
-    }
-    plain = as_stored(description)
+    versions = {"semraft": semraft.__version__, "torch": torch.__version__}
+    plain = as_stored({"input": inputs, "settings": values, "outputs": outputs, **versions})
     # A stored flow can be drawn again, so its drawing does not make another job.
     drawing = dict.fromkeys(["overlay", "overlay_scale"] if options.stored_flow else [])
     parts = plain["settings"], plain["outputs"] | drawing
@@ -157,7 +127,7 @@ def _plain_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
 
 
 def _identify_objects(source: ObjectSource, clip: Clip, options: JobOptions) -> str:
-    """Identify the objects of the whole input without their options, which a later version may add to."""
+    """Identify the objects of the whole input."""
     if isinstance(source, FileSource):
         # Only the backward flow of images reads the labels of the last frame.
         if clip.frame_pairs.video is not None:
@@ -165,13 +135,7 @@ def _identify_objects(source: ObjectSource, clip: Clip, options: JobOptions) -> 
         numbers = clip.frame_pairs.frame_numbers
         last = max(numbers, key=lambda file: numbers[file])
         return source.digest_all_labels(without=None if options.needs_backward else last)
-    return source.fingerprint.replace(repr(options.object_options), "")
-
-
-def versions_of(description: Description) -> tuple[str, int, str]:
-    """Return the versions of semraft, of its method and of torch that a description names."""
-    settings = description.get("settings", {})
-    return settings.get("semraft"), settings.get("method_revision"), description.get("torch", "")
+    return source.fingerprint
 
 
 def report_change(name: str, earlier: Description | None, now: Description) -> None:
@@ -182,13 +146,9 @@ def report_change(name: str, earlier: Description | None, now: Description) -> N
         description.get("settings", {}) | description.get("outputs", {}) for description in (earlier, now)
     )
     changed = [key for key in new | old if old.get(key) != new.get(key)]
-    if not old or {"semraft", "method_revision"} & set(changed):
+    if "method_revision" in changed:
         inform(f"{name}: starting again, because another version of semraft made the earlier results")
     elif changed:
-        # Among the settings, the digest of the weights also covers the network's code and attributes.
-        if "weights" in changed and earlier.get("request", {}).get("weights") == now["request"]["weights"]:
-            changed.remove("weights")
-            changed += [] if EDITS in changed else [USER_PARTS]
         changes = dict.fromkeys(_describe_change(key, old.get(key), new.get(key)) for key in changed)
         inform(f"{name}: starting again, because of a change in {', '.join(changes)}")
 

@@ -26,8 +26,7 @@ from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.finished import find_finished
-from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_change
+from semraft.video.sequence.jobs.identity import describe_job, report_change
 from semraft.video.sequence.jobs.input_watch import InputWatch
 from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -42,7 +41,7 @@ from semraft.video.sequence.jobs.publisher import (
     open_overlay_file,
 )
 from semraft.video.sequence.jobs.redraw import can_redraw, find_stale_drawing, redraw
-from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
+from semraft.video.sequence.jobs.resume import Progress, Workspace
 from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
@@ -100,7 +99,10 @@ class Job:
         key, self._description = describe_job(
             self.network, self.identity, clip, options, self.settings, self._pipeline.source, against_entries
         )
+        revision = self._description["settings"]["method_revision"]
+        prefix = "" if clip.frame_pairs.video is None else clip.name
         with Workspace(options.home, key) as workspace:
+            self._folder = JobFolder(options, key, clip.digests, revision, prefix) if options.out else None
             progress = self._resume(workspace)
             is_stale = bool(progress.done and find_stale_drawing(progress, workspace, options))
             if progress.report is None or is_stale:
@@ -128,9 +130,7 @@ class Job:
                 finally:
                     publisher.leave()
                 progress = publisher.progress
-            elif self._key != key:  # Another version has finished it.
-                workspace.remove()
-        return self._build_result(progress)
+        return self._build_result(progress, workspace.path)
 
     def _redraw(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         scale_px = self._choose_color_scale()
@@ -161,7 +161,7 @@ class Job:
         if options.overlay is not None:
             open_overlay_file(clip, options, self._description).check(creates_folder=True)
 
-    def _build_result(self, progress: Progress) -> JobResult:
+    def _build_result(self, progress: Progress, workspace: Path) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)
         overlay = None
         if progress.overlay is not None and self.options.overlay is not None:
@@ -178,7 +178,7 @@ class Job:
             overlay=overlay,
             tables=tuple(self.options.home / file for file in tables),
             page=self.options.home / page if page in progress.table_bytes else None,
-            workspace=workspace_path(self.options.home, self._key),
+            workspace=workspace,
             difference_px=None if progress.difference_px is None else progress.difference_px / progress.done,
             formats=self.options.formats,
             class_counts=progress.class_counts,
@@ -187,29 +187,20 @@ class Job:
         )
 
     def _resume(self, workspace: Workspace) -> Progress:
-        """Return the progress of this job or of a finished older one, if all its files are still there."""
+        """Return the progress of this job, if all its files are still there."""
         name = self.clip.name
         progress = Progress() if self.options.restart else workspace.load()
-        older_job = None
-        if not (self.options.restart or progress.done):
-            older_job = find_finished(workspace, self._description)
-            if older_job is not None:
-                progress = older_job.progress
-        self._adopt_key(workspace.key if older_job is None else older_job.key)
         if not progress.done:
             return Progress()
         if lost_file := find_lost(progress, workspace, self._folder, self.options):
             inform(f"{name}: starting again, because {lost_file} was removed or changed")
-            self._adopt_key(workspace.key)
             return Progress()
         if progress.report is not None and progress.report["damaged"] and self._count_pairs() > progress.done:
             inform(f"{name}: starting again, because frames that were lost can be read")
-            self._adopt_key(workspace.key)
             return Progress()
         stale = find_stale_drawing(progress, workspace, self.options)
         if stale and not can_redraw(progress, workspace):
             inform(f"{name}: starting again, because {stale}")
-            self._adopt_key(workspace.key)
             return Progress()
         hint = f"{option('restart')} predicts them again"
         if stale:
@@ -227,16 +218,6 @@ class Job:
             self.clip.inputs, options.cut, options.track, options.frames_per_s, options.chapters
         )
         return sum(1 for _ in frame_pairs.pairs)
-
-    def _adopt_key(self, key: JobKey) -> None:
-        """Treat the files that the job with this key has written as this job's."""
-        self._key = key
-        self._folder = None
-        clip = self.clip
-        if self.options.out is not None:
-            revision = self._description["settings"]["method_revision"]
-            prefix = "" if clip.frame_pairs.video is None else clip.name
-            self._folder = JobFolder(self.options, key, clip.digests, revision, prefix)
 
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         frame_pairs = self.clip.frame_pairs

@@ -92,7 +92,8 @@ class JobFolder(OutputFolder):
             is_own = self._job_of(file) == self.job != NO_JOB
             if not is_own and belongs_to_input(file) and (self.path / file).exists():
                 self._require_ended(self._job_of(file), file)
-                raise self.refusal(file, OTHER_METHOD if is_same_input else OTHER_INPUT)
+                origin = OTHER_METHOD if is_same_input else OTHER_INPUT
+                raise self.refusal(file, f"{origin} ({option('restart')} predicts it again)")
 
     def require_inputs_stay(self, inputs: Iterable[Path], belongs_to_input: Callable[[str], bool]) -> None:
         """Protect the job's inputs, and raise a ValueError if it would set one of them aside."""

@@ -78,7 +78,7 @@ class Workspace(ExitStack):
     def __init__(self, parent: Path, key: JobKey) -> None:
         super().__init__()
         self.key = key
-        self.path = workspace_path(parent, key)
+        self.path = parent / JOBS / "-".join(key)
         self._created = [folder for folder in self.path.parents if not folder.exists()]
         self.path.mkdir(parents=True, exist_ok=True)
         self._file = self.path / PROGRESS
@@ -94,7 +94,7 @@ class Workspace(ExitStack):
     def load(self) -> Progress:
         """Return the saved progress, or that of a new job."""
         try:
-            return read_progress(self.path)
+            return msgspec.msgpack.decode(self._file.read_bytes(), type=Progress, dec_hook=_to_array)
         except FileNotFoundError:
             return Progress()
         except (ValueError, TypeError) as error:
@@ -141,16 +141,6 @@ class Workspace(ExitStack):
         for folder in self._created:
             with suppress(OSError):
                 folder.rmdir()
-
-
-def read_progress(folder: Path) -> Progress:
-    """Read the progress that a job has saved in its folder."""
-    return msgspec.msgpack.decode((folder / PROGRESS).read_bytes(), type=Progress, dec_hook=_to_array)
-
-
-def workspace_path(parent: Path, key: JobKey) -> Path:
-    """Return the folder of a job."""
-    return parent / JOBS / "-".join(key)
 
 
 def remove_workspace(path: Path) -> None:
