@@ -53,7 +53,7 @@ def print_scores(name: str, model: RAFT, samples: Iterable[FlowSample]) -> None:
         images = batch.image1, batch.image2
         prediction = model(*images, num_updates=ITERATIONS, keep="last")
         flow = prediction.flow
-        backward = model.backward_flow(batch.image2, prediction, ITERATIONS)
+        backward = model.backward_flow(batch.image2, prediction, ITERATIONS, image1=batch.image1)
         warped, stays = semraft.warp(batch.image2, flow)
         masks = {
             "mask=flow": semraft.losses.occlusion_from_flow(*images, batch.flow, batch.valid),

@@ -20,7 +20,7 @@ from semraft.evaluation.per_sample import pair_rows, write_per_sample
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
+from semraft.inference.segmentation import is_segmented_unchanged, segment_frame
 from semraft.inference.settings import (
     Finish,
     Settings,
@@ -77,7 +77,7 @@ def predictor_with(
 
     def needed_outputs(sample: FlowSample) -> tuple[HeadOutput, ...] | None:
         """Return the outputs of the heads that come with the flow, or None if no flow is needed."""
-        if not has_decoder(model):
+        if getattr(model, "decoder", None) is None:
             return HEAD_OUTPUTS
         if is_still(sample):
             return None

@@ -55,7 +55,8 @@ class FlowOfFrames(nn.Module):
         self.num_updates = num_updates
         self.heads = heads
         self.skipping = {"with_heads": heads} if accepts_keywords(model.forward, ["with_heads"]) else {}
-        self.outputs = ["flow", *(name for name in HEAD_OUTPUTS if heads and name in given_by(model.heads))]
+        trained = given_by(model.heads) - given_by(model.untrained_heads)
+        self.outputs = ["flow", *(name for name in HEAD_OUTPUTS if heads and name in trained)]
         self.outputs += ["uncertainty"] if heads and model.has_uncertainty else []
 
     def forward(
@@ -117,8 +118,8 @@ def export_network(
             `export` extra. Also if a head's output differs from the network's; nothing is written then.
     """
     network = _require_exportable(model, size)
-    if heads and not (network.heads or network.has_uncertainty):
-        raise ValueError(f"the network has no decoder and no occlusion head: omit {option('heads')}")
+    if heads and not (set(network.heads) - set(network.untrained_heads) or network.has_uncertainty):
+        raise ValueError(f"the network has no trained decoder or occlusion head: omit {option('heads')}")
     if kind == "onnx":
         _require_onnx(OPSET if opset is None else opset)
     elif opset is not None:

@@ -78,7 +78,7 @@ def load(
         model.correlation = correlation
     for head in model.untrained_heads:
         warn(
-            f"the head {head} of {model.source} is untrained, so its output is meaningless: use a checkpoint "
+            f"the head {head} of {model.source} is untrained, so it gives no output: use a checkpoint "
             "that was trained with the head's loss"
         )
     model.has_default_device = where is None

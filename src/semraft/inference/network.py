@@ -233,7 +233,7 @@ def run_batch(
             prediction = _copy_outputs(prediction)
         if backward:
             prediction.backward_flow = model.backward_flow(
-                images[1], prediction, num_updates, classes[0], classes[1], backward_init, images[0]
+                images[1], prediction, num_updates, classes[0], classes[1], backward_init, image1=images[0]
             ).clone()
     window = (..., slice(top, top + height), slice(left, left + width))
     cropped_maps: dict[str, Any] = {

@@ -1,6 +1,7 @@
 """The short and the full pass of a network over one pair."""
 
 from dataclasses import replace
+from typing import Any
 
 import numpy as np
 
@@ -24,6 +25,7 @@ from semraft.inference.settings import (
     SMALL_STEP_UPDATES,
     Settings,
 )
+from semraft.models.heads import given_by
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate
 
@@ -86,6 +88,7 @@ def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, requ
             start=start,
             outputs=request.outputs,
         )
-        estimate = to_estimate(prediction)
+        untrained: dict[str, Any] = dict.fromkeys(given_by(network.untrained_heads))
+        estimate = to_estimate(replace(prediction, **untrained))
     margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
     return resize_estimate(estimate, picture, margins if picture != size else None)

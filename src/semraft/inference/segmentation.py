@@ -6,12 +6,12 @@ import torch
 from jaxtyping import Float32
 from torch.nn import functional as F
 
-from semraft.config.run import DECODERS
 from semraft.drive.scene.picture.bars import find_picture
 from semraft.geometry.sizes import interpolate, reduced_size, shrink
 from semraft.inference.network import padding_of, predicting
 from semraft.inference.settings import Settings, working_size
 from semraft.models.custom import unwrap_module
+from semraft.models.heads import given_by
 from semraft.models.inputs import size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
@@ -26,24 +26,26 @@ MAX_HEIGHT_RATIO = 1.25
 
 
 def has_decoder(network: FlowNetwork) -> bool:
-    """Return whether a network can segment a single frame."""
-    return getattr(network, "decoder", None) is not None
+    """Return whether a network has a trained decoder, with which it can segment a single frame."""
+    is_untrained = "segmentation1" in given_by(network.untrained_heads)
+    return getattr(network, "decoder", None) is not None and not is_untrained
 
 
 def has_occlusion_head(network: FlowNetwork) -> bool:
-    """Return whether a network has one of the built-in occlusion heads."""
-    return getattr(network, "occlusion_head", None) is not None
+    """Return whether a network has one of the built-in occlusion heads, and that is trained."""
+    is_untrained = "occlusion" in given_by(network.untrained_heads)
+    return getattr(network, "occlusion_head", None) is not None and not is_untrained
 
 
 def require_decoder(network: FlowNetwork, purpose: str) -> None:
     """Raise a ValueError that starts with `purpose` if a network has no trained decoder."""
-    if not has_decoder(network):
+    if getattr(network, "decoder", None) is None:
         source = f" ({network.source})" if network.source else ""
         raise ValueError(
             f"{purpose} needs a segmentation decoder, which the network{source} does not have: "
             f"train one with {option('model.heads', 'segmentation')}, or use `semraft label` instead"
         )
-    if not set(network.untrained_heads).isdisjoint(DECODERS):
+    if not has_decoder(network):
         raise ValueError(
             f"{purpose} needs a trained decoder, but this one has random weights: use a checkpoint that was "
             "trained with the decoder's loss"

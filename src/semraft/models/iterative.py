@@ -22,6 +22,7 @@ from semraft.models.fast.encoder import ignores_batching, output_channels
 from semraft.models.fast.equations import is_built_in
 from semraft.models.fast.update import upsample_convex, with_prepared
 from semraft.models.inputs import (
+    accepts_keywords,
     check_inputs,
     check_range,
     even_padding,
@@ -69,13 +70,11 @@ class IterativeNetwork(NetworkWithHeads):
     Attributes:
         levels: Number of levels of the correlation pyramid, which sets the smallest size of an export.
         batches_frames: Whether both frames may be encoded as one batch, which batch norm does not allow.
-        refines_from_both_images: Whether `refine` reads the second image, and not only its features.
         own_arch: The name that the network had before a plugin named it.
     """
 
     levels = 4
     batches_frames = False
-    refines_from_both_images = True
     own_arch = ""
     _altered_upsampling: Callable[[Tensor, Tensor], Tensor] | None = None  # See `--altered half-softmax`.
 
@@ -110,6 +109,7 @@ class IterativeNetwork(NetworkWithHeads):
         with_decoder: bool = True,
         with_flow: bool = True,
         features: tuple[Tensor, Tensor] | None = None,
+        logits: tuple[Tensor, Tensor] | None = None,
         **unknown: object,
     ) -> Prediction:
         """Predict the flow from image1 to image2 after each of `num_updates` iterations.
@@ -127,6 +127,7 @@ class IterativeNetwork(NetworkWithHeads):
             with_decoder: If False, skip only the decoder in that way.
             with_flow: If False, only segment the frames. The only flow of the result is then zero.
             features: The results of `encode` for both frames, if they are known.
+            logits: The results of `segment` for both frames, if they are known.
             **unknown: Any other keyword raises a TypeError that shows the right call.
 
         Raises:
@@ -161,9 +162,11 @@ class IterativeNetwork(NetworkWithHeads):
             features2=self._unpad_cells(features2, image1),
             classes=self.class_list,
         )
-        if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
-            logits = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
-            prediction.segmentation1, prediction.segmentation2 = self._unpad(logits, image1).chunk(2)
+        if logits is not None:
+            prediction.segmentation1, prediction.segmentation2 = logits
+        elif self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
+            decoded = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
+            prediction.segmentation1, prediction.segmentation2 = self._unpad(decoded, image1).chunk(2)
         pair = EncodedPair(
             image1=padded1,
             image2=padded2,
@@ -176,7 +179,7 @@ class IterativeNetwork(NetworkWithHeads):
             correlation=self.correlation,
             recompute=recompute,
         )
-        pair = self._pad_and_watch(pair)
+        pair = watch_start(with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair)
         with self._reporting_errors(self.refine):
             results = self._select_kept(self.refine(pair), pair, image1)
         prediction.flows = [result.flow for result in results]
@@ -188,42 +191,13 @@ class IterativeNetwork(NetworkWithHeads):
             self._add_warp_occlusion(prediction, image1, image2)
         return prediction
 
-    @torch.no_grad()
-    def backward_flow(
-        self,
-        image2: Real[Tensor, "B 3 H W"],
-        prediction: Prediction,
-        num_updates: int,
-        labels1: Int64[Tensor, "B H W"] | None = None,
-        labels2: Int64[Tensor, "B H W"] | None = None,
-        flow_init: Float[Tensor, "B 2 h w"] | None = None,
-        image1: Real[Tensor, "B 3 H W"] | None = None,
-    ) -> Float[Tensor, "B 2 H W"]:
-        """Predict the final flow from image2 to image1 without gradients, given the forward `prediction`.
-
-        The result equals a forward pass with the frames swapped, but the features are reused from
-        `prediction`. Only RAFT works without `image1`.
-        """
-        if image1 is None and self.refines_from_both_images:
-            raise ValueError(f"network {self.arch!r} needs `image1` for the backward flow")
-        padded2 = self._prepare_images(image2)
-        if size_multiple_of(self) > STRIDE and any(self._padding(image2)):  # The features have been cropped.
-            swapped = self.forward(image2, required(image1), num_updates, flow_init, labels2, labels1, "last")
-            return swapped.flow
-        pair = EncodedPair(
-            image1=padded2,
-            image2=self._prepare_images(required(image1)) if self.refines_from_both_images else padded2,
-            features1=required(prediction.features2).detach(),
-            features2=required(prediction.features1).detach(),
-            num_updates=num_updates,
-            flow_init=flow_init,
-            classes=self.classes(prediction, labels1, labels2)[::-1],
-            keep="last",
-            correlation=self.correlation,
-        )
-        pair = self._pad_and_watch(pair)
-        with self._reporting_errors(self.refine):
-            return self._select_kept(self.refine(pair), pair, image2)[-1].flow
+    def _reuse_for_backward(self, prediction: Prediction, image: Tensor) -> dict[str, Any]:
+        shortcuts: dict[str, Any] = {"with_heads": False}
+        if size_multiple_of(self) == STRIDE or not any(self._padding(image)):  # Otherwise, they were cropped.
+            shortcuts["features"] = required(prediction.features2), required(prediction.features1)
+        if self.conditioning == "decoder":
+            shortcuts["logits"] = required(prediction.segmentation2), required(prediction.segmentation1)
+        return shortcuts if accepts_keywords(self.forward, shortcuts) else {}
 
     def encode(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the features of RGB images in 0..255. In a video, two pairs can share them."""
@@ -308,9 +282,6 @@ class IterativeNetwork(NetworkWithHeads):
             features = maybe_checkpoint(self, recomputes, self.features, padded)
             require_shape("features", features, (batch, "C", height // STRIDE, width // STRIDE))
         return in_full_precision(features)
-
-    def _pad_and_watch(self, pair: EncodedPair) -> EncodedPair:
-        return watch_start(with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair)
 
     def _select_kept(self, iterations: Any, pair: EncodedPair, images: Tensor) -> list[Refinement]:
         """Check what `refine` yields, and return the iterations of `pair.keep` at the size of `images`."""

@@ -7,14 +7,15 @@ from itertools import chain
 from typing import Any, Literal, TypeVar
 
 import torch
-from jaxtyping import Float, Int64
+from jaxtyping import Float, Int64, Real
 from torch import Tensor, nn
 
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
 from semraft.models.fast.attach import attach_fast_paths
-from semraft.sample import ClassList, Prediction, required
+from semraft.models.fast.equations import has_user_hooks
+from semraft.sample import ClassList, Prediction
 from semraft.storage.user_code import PluginRecord
 from semraft.system.notices import option
 from semraft.system.shared_state import process_lock
@@ -82,20 +83,33 @@ class FlowNetwork(nn.Module):
     @torch.no_grad()
     def backward_flow(
         self,
-        image2: Float[Tensor, "B 3 H W"],
+        image2: Real[Tensor, "B 3 H W"],
         prediction: Prediction,
         num_updates: int,
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         flow_init: Float[Tensor, "B 2 h w"] | None = None,
-        image1: Float[Tensor, "B 3 H W"] | None = None,
+        *,
+        image1: Real[Tensor, "B 3 H W"],
     ) -> Float[Tensor, "B 2 H W"]:
-        """Predict the flow from image2 to image1 without gradients, given the forward `prediction`.
-
-        By default this is a second forward pass, which requires `image1`.
-        """
-        swapped: Prediction = self.forward(image2, required(image1), num_updates, flow_init)
+        """Call the network with swapped frames and without gradients, given the forward `prediction`."""
+        # A hook may treat the two frames differently, or change the features.
+        shortcuts = {} if has_user_hooks(self) else self._reuse_for_backward(prediction, image2)
+        swapped: Prediction = self(
+            image2,
+            image1,
+            num_updates,
+            flow_init=flow_init,
+            labels1=labels2,
+            labels2=labels1,
+            keep="last",
+            **shortcuts,
+        )
         return swapped.flow
+
+    def _reuse_for_backward(self, prediction: Prediction, image: Tensor) -> dict[str, Any]:
+        """Return the arguments of `forward` that reuse the work of the pass in the other direction."""
+        return {}
 
     @property
     def architecture(self) -> Architecture:

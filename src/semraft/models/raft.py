@@ -36,7 +36,6 @@ class RAFT(IterativeNetwork):
     """
 
     batches_frames = True
-    refines_from_both_images = False
 
     def __init__(
         self,

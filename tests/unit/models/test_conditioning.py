@@ -151,7 +151,7 @@ def test_backward_flow_is_that_of_the_frames_exchanged(conditioning: Conditionin
     expected = model(image2, image1, 2, labels1=labels2, labels2=labels1).flow.detach()
     calls: list[int] = []
     handle = model.feature_encoder.register_forward_hook(lambda *_: calls.append(1))
-    found = model.backward_flow(image2, prediction, 2, labels1=labels1, labels2=labels2)
+    found = model.backward_flow(image2, prediction, 2, labels1, labels2, image1=image1)
     handle.remove()
     torch.testing.assert_close(found, expected, rtol=1e-4, atol=1e-4)
     assert (found - prediction.flow).abs().max() > 0.1
@@ -170,6 +170,6 @@ def test_batch_norm_learns_nothing_of_backward_flow() -> None:
         model.eval()
         before = norm.running_mean.clone()
         expected = model(image2, image1, 1).flow
-        found = model.backward_flow(image2, prediction, 1)
+        found = model.backward_flow(image2, prediction, 1, image1=image1)
     torch.testing.assert_close(found, expected, rtol=1e-4, atol=1e-4)
     assert torch.equal(norm.running_mean, before)

@@ -14,7 +14,13 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.models import update
-from semraft.models.fast.equations import has_fast_path, is_built_in, is_edited, runs_as_written
+from semraft.models.fast.equations import (
+    has_fast_path,
+    has_user_hooks,
+    is_built_in,
+    is_edited,
+    runs_as_written,
+)
 from semraft.models.update import ConvGRU, MaskHead, MotionEncoder, UpdateBlock
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import (
@@ -66,13 +72,14 @@ def prepare_layers(layers: nn.Module, like: Float[Tensor, "B _ h w"]) -> Callabl
     return partial(run, layers, kernels=prepare_all(layers, like))
 
 
-def takes_prepared(layer: object) -> bool:
-    """Return whether calling a layer runs its fast path, which takes prepared weights. It may have hooks."""
+def takes_prepared(layer: Any) -> bool:
+    """Return whether calling a layer runs its fast path, which takes prepared weights."""
     kind: Any = type(layer)
     if not kind.__module__.startswith("semraft.models.fast.") or "forward" in layer.__dict__:
         return False
-    equations = kind.__base__.forward
-    return not runs_as_written(equations) and (torch.compiler.is_compiling() or is_built_in(kind.forward))
+    if has_user_hooks(layer) or runs_as_written(kind.__base__.forward):
+        return False
+    return torch.compiler.is_compiling() or is_built_in(kind.forward)
 
 
 def with_prepared(layer: Any, context: Float[Tensor, "B C h w"]) -> Any:
@@ -201,12 +208,10 @@ class FastUpdateBlock(UpdateBlock):
 
     def prepare(self, context: Float[Tensor, "B C h w"]) -> UpdateConstants:
         """Compute the constants of a pair from its context features."""
-        # A hook that precedes the call could change the context in place.
-        is_constant = not self._forward_pre_hooks
         return UpdateConstants(
             context,
             with_prepared(self.motion_encoder, context),
-            [prepare_gru(unit, context) if is_constant else None for unit in self.recurrent_units],
+            [prepare_gru(unit, context) for unit in self.recurrent_units],
             prepare_layers(self.flow_head, context),
         )
 
