@@ -16,14 +16,14 @@ from semraft.config import (
 )
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.recipes import RECIPES
-from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
+from semraft.config.resumable import RESUMABLE_FIELDS, differing_fields, with_settings
 from semraft.config.run import flat
 from semraft.config.values import plain_value
 from semraft.models.weights import resolve_arch
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
 from semraft.plugins.own_weights import select_own_weights
-from semraft.plugins.records import recorded_plugins, require_parts
+from semraft.plugins.records import plugin_options_of, recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG, has_results
@@ -35,7 +35,9 @@ from semraft.storage.protected import RUN_ENTRIES
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.studies.study import differing_fields, settings_of
+from semraft.studies.study import settings_of
+from semraft.system import notices
+from semraft.system.quoting import shell_command
 from semraft.training import loop
 from semraft.training.failure import require_success
 from semraft.training.records.initial_weights import has_started_from
@@ -202,9 +204,21 @@ def _recorded_config(run: Path, wanted: RunConfig, stated_fields: set[str]) -> R
         # A run records what "auto" resolved to.
         if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", stored[name]):
             added_steps = asked[name] - stored[name] if name == "optim.steps" else 0
-            extension = f" and extend={added_steps}" if added_steps > 0 else ""
-            raise OutputExists(
-                f"{run} was started with {name} {stored[name]}, not {asked[name]}: resume it with the same "
-                f"options{extension}, choose another output"
+            remedy = (
+                _describe_extension(run, added_steps)
+                if added_steps > 0
+                else "resume it with the same options"
             )
+            change = f"{run} was started with {name} {stored[name]}, not {asked[name]}"
+            raise OutputExists(f"{change}: {remedy}, choose another output")
     return recorded
+
+
+def _describe_extension(run: Path, steps: int) -> str:
+    """Name the call that trains a run for longer. The caller may be `adapt`, which has no such option."""
+    call = f"semraft.train({str(run)!r}, resume=True, extend={steps})"
+    if notices.is_command_line:
+        call = shell_command(
+            "semraft", "train", "--resume", run, "--extend", str(steps), *plugin_options_of(run)
+        )
+    return f"train for longer with `{call}`"

@@ -23,8 +23,8 @@ from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import has_begun_at_random, with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override
-from semraft.system.notices import warn
-from semraft.system.quoting import split_command
+from semraft.system.notices import inform, warn
+from semraft.system.quoting import shell_command, split_command
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -59,6 +59,8 @@ class RunOptions:
     """Print the setup, all scores and the statistics of each comparison instead of the short summary."""
     skip_loss_warmup: bool = False
     """Set `measure-after` and `ramp` of every loss term to 0, so that the terms act in a short trial."""
+    retrain: FlagCreatePairsOff[bool] = False
+    """Train the variants again whose code you have edited. Their old runs move to the subfolder `earlier`."""
     overwrite: FlagCreatePairsOff[bool] = False
     """Replace a report that you have changed, or another study, which is moved to .semraft-earlier."""
 
@@ -107,13 +109,13 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
     study = with_started_seeds(study, folder, options.seeds)
-    failed = _run(resolve_plugins(study, folder), folder, options)
+    failed = _run(resolve_plugins(study), folder, options, overrides)
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
     return 1 if failed else 0
 
 
-def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
+def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) -> dict[str, str]:
     """Run a study as the options ask, and return the error message of each failed run."""
     from semraft.studies.runner import Execution, run_study
 
@@ -121,6 +123,7 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
         launcher = split_command(options.launcher)
     except ValueError as error:
         raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
+    settings = [*overrides, *["--skip-loss-warmup"] * options.skip_loss_warmup]
     execution = Execution(
         only=options.only.split(",") if options.only else (),
         jobs=options.jobs,
@@ -130,8 +133,15 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
         extend=options.extend,
         details=options.details,
         overwrite=options.overwrite,
+        retrain=options.retrain,
+        command=shell_command("semraft", "study", "run", options.study, "--out", folder, *settings),
     )
-    return run_study(study, folder, execution)
+    try:
+        return run_study(study, folder, execution)
+    except KeyboardInterrupt:
+        report = shell_command("semraft", "report", folder)
+        inform(f"the study is unfinished: the same command resumes it, and `{report}` shows its results")
+        raise
 
 
 def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) -> None:
@@ -157,7 +167,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
         width = max(map(len, rows), default=0)
         for name, row in rows.items():
             steps = f"{row['step']:>7} of {row['steps']} steps"
-            print(f"  {name:{width}}  {row['state']:8} {steps}  {row['said']}".rstrip())
+            print(f"  {name:{width}}  {row['state']:10} {steps}  {row['said']}".rstrip())
 
 
 def shipped(json: Json = False, all: All = False) -> None:

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from semraft.cli.command_help import Argument, command_help, format_section, list_arguments, wrap
 from semraft.cli.study_commands import RunOptions
-from semraft.studies.study import Study, differing_fields, load_study, settings_of
+from semraft.config.resumable import differing_fields
+from semraft.studies.study import Study, load_study, settings_of
 from semraft.system.notices import warn
 
 

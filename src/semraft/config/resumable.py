@@ -9,6 +9,9 @@ from semraft.system.notices import option
 
 MICRO_BATCH = "optim.micro_batch"
 
+NAMES = ("recipe", "seed", "output")
+"""The fields that identify a run. A study sets them for each job."""
+
 PLACES = ("data.root", "data.workers", "tracker", "clearml_project")
 """The fields that state where the data is loaded and the curves are sent. They cannot define a variant."""
 
@@ -43,6 +46,19 @@ def machine_fields(config: Mapping[str, Any]) -> tuple[str, ...]:
     if is_frozen or not has_batch_norm:
         return RESUMABLE_FIELDS
     return tuple(name for name in RESUMABLE_FIELDS if name != MICRO_BATCH)
+
+
+def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str]:
+    """Return the fields in which two configurations with dotted keys differ, ignoring NAMES and PLACES."""
+    ignored: tuple[str, ...] = (*NAMES, *PLACES)
+    if "auto" in (one.get("model.arch"), two.get("model.arch")):  # The weights determine it.
+        ignored = (*ignored, "model.arch")
+    return [name for name in one if name not in ignored and one[name] != two.get(name, one[name])]
+
+
+def protocol_changes(was: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    """Return the `differing_fields` of two configurations of one run that would change its result."""
+    return [name for name in differing_fields(was, now) if name not in machine_fields(now)]
 
 
 def with_settings(config: RunConfig, settings: Mapping[str, Any]) -> RunConfig:

@@ -18,6 +18,7 @@ from typing import Any
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.neighbors import Neighborhood
 from semraft.plugins.plugin_code import PluginCode
+from semraft.storage.code_digests import entry_digest
 from semraft.storage.paths import PathName, user_path
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, report_errors
 from semraft.system.notices import option, warn
@@ -59,7 +60,14 @@ class Plugin:
 
     def record(self, parts: list[str]) -> PluginRecord:
         """Return the record of the plugin for a run or a network that uses these parts."""
-        return PluginRecord(name=self.name, sha256=self.sha256, parts=parts, code=self.code)
+        record = PluginRecord(name=self.name, sha256=self.sha256, parts=parts, code=self.code)
+        if self.sources and (source := self.sources.sources.get(self.sources.file)):
+            record["part_code"] = {
+                f"{KINDS[kind]} {name}": entry_digest(source, tuple(KINDS), kind, name)
+                for kind, entries in self.parts.items()
+                for name in entries
+            }
+        return record
 
     @property
     def file(self) -> str:

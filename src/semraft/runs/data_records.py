@@ -40,7 +40,7 @@ class DataRecord(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """How two records differ, with the role and the id of a pair if these are known."""
+    """How two records differ, with the numbers of pairs, or the role and the id of a pair, if known."""
 
     kind: Literal["pairs", "ground truth", "files", "classes", "encodings"]
     role: str = ""
@@ -76,7 +76,8 @@ def find_difference(record: DataRecord, other_record: DataRecord) -> Difference 
     if record == other_record:
         return None
     if (record.pairs, record.ids) != (other_record.pairs, other_record.ids):
-        return Difference("pairs")
+        counts = f"{record.pairs} and {other_record.pairs}" if record.pairs != other_record.pairs else ""
+        return Difference("pairs", counts if record.pairs and other_record.pairs else "")
     for pair, role in changed_checksums(record.checksums, other_record.checksums):
         return Difference("ground truth", role, pair)
     if record.files and other_record.files:

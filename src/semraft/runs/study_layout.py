@@ -16,6 +16,9 @@ JOBS = "jobs"
 INITIAL = "initial"
 """The subfolder of a study in which its initial weights are scored."""
 
+EARLIER = "earlier"
+"""The subfolder of a study that keeps the runs which were trained again after an edit."""
+
 START = "start"
 """The subfolder of the study that is run first. As a value of `model.weights`, it stands for that study's
 checkpoint with the same seed."""
@@ -33,6 +36,10 @@ class StudyInputs(TypedDict, total=False):
     """For each other file that has had the tensors of initial weights, the study's name of these weights."""
     changes: list[str]
     """How the files differ from those that the runs have read."""
+    outdated: str
+    """Which runs have trained with other code than the present one, and how to train them again."""
+    command: str
+    """The command that continues the study."""
 
 
 class Membership(TypedDict, total=False):

@@ -2,6 +2,7 @@
 
 import ast
 import hashlib
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 
@@ -11,7 +12,51 @@ from semraft.system.shared_state import recorded_warnings
 @lru_cache(maxsize=256)
 def code_digest(source: bytes) -> str:
     """Compute a digest that ignores comments, docstrings, formatting, and the definition of a study."""
-    statements = [statement for statement in parse_source(source).body if not _defines_study(statement)]
+    return _digest([statement for statement in parse_source(source).body if not _defines_study(statement)])
+
+
+@lru_cache(maxsize=256)
+def entry_digest(source: bytes, tables: tuple[str, ...], table: str, key: str) -> str:
+    """Compute a digest of the code that one entry of a plugin's dicts may depend on.
+
+    It leaves out the study, the other entries of `tables`, and the definitions that only those refer to.
+    """
+    kept: list[ast.stmt] = []
+    others: list[ast.stmt] = []
+    for statement in parse_source(source).body:
+        match statement:
+            case ast.Assign(targets=[ast.Name(id=name)], value=ast.Dict() as entries) if name in tables:
+                for label, value in zip(entries.keys, entries.values, strict=True):
+                    is_other = isinstance(label, ast.Constant) and (name, label.value) != (table, key)
+                    (others if is_other else kept).append(ast.Expr(value))
+            case _:
+                (others if _defines_study(statement) else kept).append(statement)
+    of_others = _follow_names(others, kept)
+    needed = _follow_names([statement for statement in kept if statement not in of_others], kept)
+    return _digest([statement for statement in kept if statement in needed])
+
+
+def _follow_names(roots: Sequence[ast.AST], statements: Sequence[ast.stmt]) -> set[ast.AST]:
+    """Return some nodes together with all top-level definitions that they refer to, however indirectly."""
+    reached = set(roots)
+    while True:
+        names = {node.id for root in reached for node in ast.walk(root) if isinstance(node, ast.Name)}
+        more = {statement for statement in statements if not names.isdisjoint(_defined_names(statement))}
+        if more <= reached:
+            return reached
+        reached |= more
+
+
+def _defined_names(statement: ast.stmt) -> list[str]:
+    match statement:
+        case ast.FunctionDef(name=name) | ast.ClassDef(name=name) | ast.Assign(targets=[ast.Name(id=name)]):
+            return [name]
+        case ast.Import(names=aliases) | ast.ImportFrom(names=aliases):
+            return [(alias.asname or alias.name).partition(".")[0] for alias in aliases]
+    return []
+
+
+def _digest(statements: Sequence[ast.stmt]) -> str:
     return hashlib.sha256(ascii(_plain(statements)).encode()).hexdigest()[:16]
 
 

@@ -32,6 +32,8 @@ class PluginRecord(TypedDict):
     """The parts that the run uses, such as "loss term mine" or "architecture mynet"."""
     code: NotRequired[dict[str, str]]
     """The digest of the statements of OWN_FILE and of each neighbor, by its path from the plugin's folder."""
+    part_code: NotRequired[dict[str, str]]
+    """For each part of the plugin, the digest of the statements of OWN_FILE that it may depend on."""
 
 
 def changed_files(plugin: PluginRecord, other: PluginRecord) -> list[str]:
@@ -44,7 +46,18 @@ def changed_files(plugin: PluginRecord, other: PluginRecord) -> list[str]:
     files = [file for file, digest in code.items() if digests.get(digest_name(file), digest) != digest]
     if not (code and other_code) and plugin["sha256"] != other["sha256"]:
         files = [OWN_FILE]
+    if OWN_FILE in files and _has_same_parts(plugin, other):
+        files.remove(OWN_FILE)
     return [_printable(PureWindowsPath(plugin["name"]).name if file == OWN_FILE else file) for file in files]
+
+
+def _has_same_parts(plugin: PluginRecord, other: PluginRecord) -> bool:
+    """Return whether an edit has spared the parts that both records use, or else one of their own parts."""
+    digests, other_digests = plugin.get("part_code", {}), other.get("part_code", {})
+    same = {part for part, digest in digests.items() if other_digests.get(part) == digest}
+    if shared := set(plugin["parts"]) & set(other["parts"]):
+        return shared <= same
+    return set(plugin["parts"]) <= same or set(other["parts"]) <= same
 
 
 def plugin_options(plugins: Sequence[PluginRecord]) -> list[str]:

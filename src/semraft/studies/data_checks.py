@@ -23,7 +23,7 @@ from semraft.sample import FlowDataset
 from semraft.storage.records import read_json
 from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
-from semraft.studies.plan import jobs_of, plugin_changes
+from semraft.studies.plan import jobs_of
 from semraft.studies.preflight import started_jobs
 from semraft.studies.study import Study
 from semraft.system.notices import option, warn
@@ -74,7 +74,7 @@ def check_data(
         )
         if not validated_on_training_pairs(release):
             opened = _separate_validation(study, opened, new)
-        changes = _find_changes(study, started, opened, unfinished) + plugin_changes(study, folder)
+        changes = _find_changes(study, started, opened, unfinished)
         if new:
             _require_same_samples(study, opened)
         for variant in new:

@@ -3,31 +3,27 @@
 import os
 import sys
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
 from semraft.config import LossConfig, RunConfig, changed, load_config, to_json
-from semraft.config.resumable import RESUMABLE_FIELDS
-from semraft.plugins.records import describe_changes, describe_new_edits, recorded_plugins, require_parts
+from semraft.config.resumable import RESUMABLE_FIELDS, protocol_changes
+from semraft.plugins.records import require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.study_file import start_of
 from semraft.results.analysis.study_runs import shared_extensions
-from semraft.runs.directory import ENVIRONMENT, has_results
-from semraft.runs.schema import Environment
+from semraft.runs.directory import has_results
 from semraft.runs.study_layout import INITIAL, START, STUDY
 from semraft.storage.atomic import write_text
-from semraft.storage.own_code import find_edits
-from semraft.storage.records import read_json
 from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
 from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
-from semraft.studies.study import Study, protocol_changes, settings_of
-from semraft.system.notices import option, warn
+from semraft.studies.study import Study, settings_of
+from semraft.system.notices import option
 from semraft.training.records.resuming import find_latest_checkpoint
 
 
@@ -57,10 +53,8 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
     ]
 
 
-def resolve_plugins(study: Study, folder: Path) -> Study:
+def resolve_plugins(study: Study) -> Study:
     """Add the active plugins to a study's plugins, under names that any process can import.
-
-    A warning is printed for each plugin that has changed since a run in `folder` started.
 
     Raises:
         ValueError: A plugin is broken, or a variant names a part that no plugin defines.
@@ -71,21 +65,8 @@ def resolve_plugins(study: Study, folder: Path) -> Study:
                 require_parts(config)
             except ValueError as error:
                 raise ValueError(f"variant {variant}: {error}") from error
-        for change in plugin_changes(study, folder):
-            warn(change)
-        start = study.start and resolve_plugins(study.start, folder / START)
+        start = study.start and resolve_plugins(study.start)
         return replace(study, plugins=tuple(plugin.name for plugin in active_plugins()), start=start)
-
-
-def plugin_changes(study: Study, folder: Path) -> list[str]:
-    """Describe the plugins and the files of semraft that have changed since a run of the study trained."""
-    changes = set()
-    edits = find_edits()
-    for job in jobs_of(study, folder):
-        changes.update(describe_changes(study.variants[job.variant], recorded_plugins(job.run)))
-        with suppress(FileNotFoundError):  # The run has not begun.
-            changes.update(describe_new_edits(edits, read_json(job.run / ENVIRONMENT, Environment)))
-    return sorted(changes)
 
 
 def prepare(

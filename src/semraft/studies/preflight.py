@@ -5,7 +5,8 @@ The checks run as soon as a run has started, so a fault is found within minutes 
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from itertools import combinations, product
+from dataclasses import replace
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
@@ -13,21 +14,21 @@ from semraft.config import load_config
 from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
+    require_settings,
     without_fingerprints,
 )
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.inputs import (
+    data_differences,
     describe_versions,
-    training_differences,
-    validation_difference,
     with_study_weights,
 )
-from semraft.results.analysis.runs import Run, have_same_truth, load_without_pairs
+from semraft.results.analysis.runs import Run, load_without_pairs
 from semraft.results.analysis.study_file import WITHIN_STUDY
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
-from semraft.studies.study import Study, protocol_changes, settings_of
+from semraft.studies.study import Study, settings_of
 from semraft.system.notices import option
 
 SETTLED = ("precision", "model.batch_norm")
@@ -103,7 +104,8 @@ def _compare(started: Sequence[Job], base: str) -> None:
                 f"{run.path / ENVIRONMENT} does not describe the run's data: restore that file, or move the "
                 "run's folder away to train it again"
             )
-    _refuse_other_data(list(runs.values()))
+    for mismatch in data_differences(list(runs.values())):
+        raise InputsChanged(f"{mismatch}: {_advice(mismatch.first, mismatch.second)}")
     groups: dict[str, list[Run]] = {}
     for job, run in runs.items():
         groups.setdefault(job.variant, []).append(run)
@@ -143,36 +145,9 @@ def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
     has_same_start = (
         job.start and job.start.parts[-WITHIN_STUDY:] == Path(settings["model.weights"]).parts[-WITHIN_STUDY:]
     )
-    for field in protocol_changes(wanted, settings):
-        is_settled = field in SETTLED and wanted[field] == "auto"
-        if not (is_settled or (field == "model.weights" and has_same_start)):
-            raise ValueError(
-                f"{job.run} was run with {field} {settings[field]}, but its study has {wanted[field]}: runs "
-                f"with different protocols cannot be compared; choose another {option('out')}"
-            )
-
-
-def _refuse_other_data(runs: Sequence[Run]) -> None:
-    """Raise InputsChanged if two runs found different data under the same dataset name."""
-    mismatches = training_differences(runs)
-    splits = dict.fromkeys(split for run in runs for split in run.environment["data"]["validation"])
-    for split in splits:
-        scored = [run for run in runs if split in run.environment["data"]["validation"]]
-        if mismatch := validation_difference(scored, split):
-            mismatches.setdefault(split, mismatch)
-    for name, (first, second, difference, (pairs, other_pairs)) in mismatches.items():
-        detail = f"other {difference}" if pairs == other_pairs else f"{pairs} and {other_pairs} pairs"
-        fault = f"{first.name} and {second.name} found different data under the name {name}, {detail}"
-        if difference.kind == "ground truth":
-            place = f"{name} ({difference.role} of {difference.pair})"
-            fault = f"{first.name} and {second.name} found different ground truth in {place}"
-        raise InputsChanged(f"{fault}: {_advice(first, second)}")
-    for split, (first, second) in product(splits, combinations(runs, 2)):
-        if not have_same_truth([first, second], split):
-            raise InputsChanged(
-                f"{first.name} and {second.name} found different ground truth in {split}: "
-                f"{_advice(first, second)}"
-            )
+    if has_same_start:
+        settings["model.weights"] = wanted["model.weights"]
+    require_settings(replace(run, config=settings), wanted)
 
 
 def _advice(run: Run, other_run: Run) -> str:

@@ -14,6 +14,7 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
+from semraft.results.analysis.conclusion import list_variants
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
@@ -25,12 +26,13 @@ from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
 from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
+from semraft.studies.outdated import find_outdated, set_aside
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import OptionalReferences, Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.system.engine.tasks import Engine
-from semraft.system.notices import collect_warnings, inform, join_some, option, warn
+from semraft.system.notices import collect_warnings, inform, join_some, option, switch, warn
 from semraft.training.records.resuming import restore_last_checkpoint
 
 
@@ -46,6 +48,9 @@ class Execution:
     extend: int | None = None
     details: bool = False
     overwrite: bool = False
+    retrain: bool = False
+    command: str = ""
+    """The command that continues the study, without the options that select or place its runs."""
 
 
 def run_study(
@@ -72,6 +77,7 @@ def run_study(
     with collect_warnings() as announced, _reporting_changes(study, folder):
         if not is_start:
             warn_of_unused_options(_all_variants(study))
+            _require_present_code(study, folder, execution)
         extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
     _warn_of_absent_references(study, variants, started_variants(folder))
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
@@ -133,6 +139,23 @@ def _reporting_changes(study: Study, folder: Path) -> Iterator[None]:
         raise
 
 
+def _require_present_code(study: Study, folder: Path, execution: Execution) -> None:
+    """Set the runs aside that an edit has outdated, or raise InputsChanged if that is not requested."""
+    if not (outdated := find_outdated(study, folder)):
+        return
+    require_same_study(folder, study)
+    if execution.retrain:
+        return set_aside(list(outdated), folder)
+    names = list_variants(job.variant for job in outdated if job.study == folder) or "the start"
+    text = (
+        f"the runs of {names} are outdated, because {next(iter(outdated.values()))}. Restore the code, or "
+        f"run the study with {switch('retrain')}, which trains them again and keeps the old runs"
+    )
+    with suppress(OSError):  # The study may be read-only.
+        record_inputs(folder, {"outdated": text, "command": execution.command})
+    raise InputsChanged(text)
+
+
 def _warn_of_absent_references(study: Study, selected: set[str], started: set[str]) -> None:
     if isinstance(study.against, OptionalReferences) and study.base in selected | started:
         return
@@ -189,6 +212,8 @@ def _check_request(
     inputs = check_data(study, folder, unfinished, is_local, is_start)
     _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
+    inputs["outdated"] = ""
+    inputs["command"] = "" if is_start else execution.command
     inputs["weights"] = {file: name for name, file in copies.items()}
     return extensions, inputs
 

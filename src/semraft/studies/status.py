@@ -8,7 +8,7 @@ from semraft.runs.study_layout import STUDY
 from semraft.storage.records import DamagedFile, read_json
 from semraft.studies.job import Attempt, Job, is_done, is_running, last_error, last_step
 
-JobState = Literal["done", "extended", "running", "failed", "stopped", "missing"]
+JobState = Literal["done", "extended", "running", "failed", "unfinished", "missing"]
 FINISHED: tuple[JobState, ...] = ("done", "extended")
 """The states of a run that has a result for its study. An extended run has trained further."""
 
@@ -43,7 +43,7 @@ def states(folder: Path) -> dict[str, JobStatus]:
 
 
 def _status_of(job: Job) -> JobStatus:
-    status = JobStatus(state="stopped", step=last_step(job), steps=job.steps, said="")
+    status = JobStatus(state="unfinished", step=last_step(job), steps=job.steps, said="")
     if is_done(job):
         status["state"] = "extended" if status["step"] > job.steps else "done"
         status["step"] = max(status["step"], job.steps)

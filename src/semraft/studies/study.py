@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import RunConfig, changed, flat, to_json
-from semraft.config.resumable import PLACES, machine_fields
+from semraft.config.resumable import NAMES, PLACES, differing_fields
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT
@@ -19,9 +19,6 @@ from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system.notices import option
-
-NAMES = ("recipe", "seed", "output")
-"""The configuration fields that identify a run. The study sets them for each job."""
 
 
 class OptionalReferences(dict[str, str]):
@@ -166,19 +163,6 @@ class Study:
 def settings_of(config: RunConfig) -> dict[str, Any]:
     """Return the fields of a configuration as JSON values under dotted names, such as `optim.batch`."""
     return flat(json.loads(to_json(config)))
-
-
-def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str]:
-    """Return the fields in which two results of `settings_of` differ, ignoring NAMES and PLACES."""
-    ignored: tuple[str, ...] = (*NAMES, *PLACES)
-    if "auto" in (one.get("model.arch"), two.get("model.arch")):  # The weights determine it.
-        ignored = (*ignored, "model.arch")
-    return [name for name in one if name not in ignored and one[name] != two[name]]
-
-
-def protocol_changes(was: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
-    """Return the `differing_fields` of two configurations of one run that would change its result."""
-    return [name for name in differing_fields(was, now) if name not in machine_fields(now)]
 
 
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:

@@ -75,7 +75,7 @@ def test_other_checksums_are_refused(kind: str, name: str, good: Sequence[Job], 
         for seed in (2, 3)
     )
     check_comparable([*good, one], "base")  # The runs of earlier releases have none.
-    with pytest.raises(ValueError, match=f"ground truth in {name}"):
+    with pytest.raises(ValueError, match=f"{name}: other ground truth"):
         check_comparable([*good, one, other], "base")
 
 

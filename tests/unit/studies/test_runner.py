@@ -62,7 +62,7 @@ def test_a_job_of_an_earlier_release_is_judged_by_its_log(tmp_path: Path) -> Non
     row = states(tmp_path)[job.name]
     assert (row["state"], row["said"]) == ("failed", "semraft train: loss not finite at step 2")
     job.log.write_text(f"{failure}\n$ python -m semraft train --resume it\n 20%|## ")
-    assert states(tmp_path)[job.name]["state"] == "stopped"
+    assert states(tmp_path)[job.name]["state"] == "unfinished"
 
 
 @pytest.mark.extended
@@ -170,7 +170,7 @@ def test_a_stopped_study_leaves_no_training_behind_and_goes_on(ending: str, tmp_
     wait_for(lambda: not any(is_running(job) for job in jobs))
     assert {path.name for path in saved.iterdir()} == {job.name for job in jobs[:2]}
     stopped = [lines(job) for job in jobs[:2]]
-    assert states(tmp_path)["base-seed0"]["state"] == "stopped"
+    assert states(tmp_path)["base-seed0"]["state"] == "unfinished"
     assert runner.run_jobs(runner.prepare(STUDY, tmp_path), "base", engine()) == {}
     assert all(is_done(job) for job in jobs)
     for job, found in zip(jobs, stopped, strict=False):
@@ -254,7 +254,7 @@ def test_the_state_of_a_job_does_not_depend_on_its_words(tmp_path, monkeypatch, 
     code = f"open({written!r}, 'w').close(); exit('semraft train: a.flo is corrupt: stopped after step 3')"
     monkeypatch.setattr("semraft.studies.job.training_command", lambda _: [sys.executable, "-c", code])
     assert run_job(job, environment={}, directory=job.run) == 1
-    assert states(tmp_path)[job.name]["state"] == ("stopped" if is_interrupted else "failed")
+    assert states(tmp_path)[job.name]["state"] == ("unfinished" if is_interrupted else "failed")
 
 
 def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(

@@ -127,6 +127,8 @@ def write_rows(numbers: Summary, endings: Mapping[tuple[str, str, str], str]) ->
 
 def answer_lines(numbers: Summary) -> list[str]:
     """Return the sentences of the answer."""
+    if outdated := numbers.get("outdated"):
+        return [f"There is no answer: {outdated}.", "All scores are from the earlier code."]
     lines = describe_runs(numbers["run_outcomes"], numbers["split_titles"])
     changes = numbers["initial"]["changes"]
     if numbers["verdict"]["checks_fit"]:

@@ -13,9 +13,8 @@ from semraft.results.analysis.conclusion import counted, list_words, name_varian
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.inputs import (
+    data_differences,
     describe_versions,
-    training_differences,
-    validation_difference,
 )
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
@@ -24,7 +23,6 @@ from semraft.results.analysis.runs import (
     Run,
     broken_losses,
     describe_dead_terms,
-    have_same_truth,
 )
 from semraft.results.analysis.variants import covers_same_pixels, quoted, variants
 from semraft.runs.data_records import validation_record
@@ -212,19 +210,14 @@ def _about_one(run: Run) -> Iterable[str]:
 
 
 def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
+    mismatches = {mismatch.name: mismatch for mismatch in data_differences(runs)}
+    yield from (
+        Caveat("stop", f"The runs are not comparable, because {text}.") for text in mismatches.values()
+    )
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         scored = [run for run in runs if split in run.splits]
-        mismatch = validation_difference(scored, split)
-        differs = ""
-        if mismatch and mismatch.difference.kind == "pairs":
-            differs = "the runs were validated on different pairs"
-        elif mismatch:
-            differs = f"the validation data differs between runs, in its {mismatch.difference}"
-        elif not have_same_truth(scored, split):
-            differs = "the ground truth differs between runs"
-        if differs:
-            yield Caveat("stop", f"{split}: {differs}. Their scores are not comparable.")
-        elif regions := _unequal_regions(scored, split):
+        differs = split in mismatches
+        if not differs and (regions := _unequal_regions(scored, split)):
             text = f"{split}: the regions {join_some(regions, MAX_NAMED)} differ between runs"
             why = "The runs used other labels, or were scored by different releases."
             yield Caveat("warning", f"{text}, so their scores are not compared. {why}")
@@ -242,9 +235,6 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
         if len(last) > 1:
             text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
             yield Caveat("warning", f"{text} The runs are not comparable, so no best value is marked.")
-    for name, (first, second, difference, _) in training_differences(runs).items():
-        text = f"The training dataset {name} differs between runs, which may explain differences"
-        yield Caveat("stop", f"{text}: {first.name} and {second.name} have other {difference}.")
 
 
 def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:

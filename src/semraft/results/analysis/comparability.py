@@ -8,11 +8,10 @@ fingerprints are still compared, and the report lists them.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from semraft.config.resumable import machine_fields
+from semraft.config.resumable import protocol_changes
 from semraft.results.analysis.inputs import (
+    data_differences,
     have_comparable_batches,
-    training_differences,
-    validation_difference,
 )
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import Counted, comparable, differences
@@ -97,49 +96,29 @@ def without_fingerprints(runs: Sequence[Run]) -> list[str]:
     return [run.name for run in runs if not FINGERPRINTS.keys() <= run.fingerprints.keys()]
 
 
-def refuse_extended(run: Run) -> None:
-    """Raise a ValueError if a run of a study was trained for more steps than the study specifies."""
-    if extensions := run.environment.get("extensions"):
-        raise ValueError(
-            f"{run.path} was extended from {extensions[0]['after_step']} to {run.steps} steps and is no "
-            f"longer a run of its study: `semraft report RUN ...` compares runs with the same extension"
-        )
+def require_settings(run: Run, protocol: Mapping[str, Any]) -> None:
+    """Raise a ValueError unless a run has the values that `protocol` gives to its dotted fields."""
+    for field in protocol_changes(protocol, run.config):
+        if protocol[field] != "auto":  # A run records the value that `auto` was resolved to.
+            raise ValueError(
+                f"{run.path} was run with {field} {run.config[field]}, but its study has {protocol[field]}: "
+                "restore that setting, or move the run's folder away to train it again"
+            )
 
 
 def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> None:
-    """Raise a ValueError if runs differ in `protocol`, in their data, or in their last validation's step.
+    """Raise a ValueError if runs differ from `protocol`, in their data, or in their last validation's step.
 
-    `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have. If it
-    leaves the steps open, validations must agree among the runs of each length.
+    If the protocol leaves the steps open, validations must agree among the runs of each length.
     """
     for run in runs:
-        if run.steps != protocol.get("optim.steps", run.steps):
-            refuse_extended(run)
-        for field, expected in protocol.items():
-            if field in machine_fields(run.config):
-                continue
-            # A run records the value that `auto` was resolved to.
-            if field in run.config and expected != "auto" and run.config[field] != expected:
-                raise ValueError(
-                    f"{run.path} has a different protocol: "
-                    f"{field} is {run.config[field]}, expected {expected}"
-                )
+        require_settings(run, protocol)
+    for mismatch in data_differences(runs):
+        raise ValueError(f"cannot compare the runs, because {mismatch}")
     by_length = [[run for run in runs if run.steps == steps] for steps in {run.steps for run in runs}]
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         if not all(comparable(group, split) for group in by_length):
-            mismatch = validation_difference([run for run in runs if split in run.splits], split)
-            raise ValueError(
-                f"cannot compare the runs: their last validations on {split} differ in pairs, data or step"
-                + (
-                    f": {mismatch.first.name} and {mismatch.second.name} have other {mismatch.difference}"
-                    if mismatch
-                    else ""
-                )
-            )
-    for name, (first, second, difference, _) in training_differences(runs).items():
-        raise ValueError(
-            f"the training dataset {name} differs between {first.name} and {second.name}: {difference}"
-        )
+            raise ValueError(f"the last validations of the runs on {split} differ in pairs or step")
 
 
 def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:

@@ -13,7 +13,7 @@ from typing import Any
 
 from semraft.results.analysis.conclusion import judged, with_unit
 from semraft.results.analysis.inputs import (
-    have_same_validation,
+    validation_difference,
     with_study_weights,
 )
 from semraft.results.analysis.joint_tests import answer_metrics, find_joint_tests
@@ -41,7 +41,7 @@ def scored_starts(study: Path) -> list[Run]:
 def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
     """Return the scores of a run's initial weights on a validation set, as a run that ends at step 0."""
     for other in scored:
-        same_data = split in other.splits and have_same_validation([run, other], split)
+        same_data = split in other.splits and not validation_difference([run, other], split)
         if same_data and _has_same_start(run, other):
             return other
     if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:

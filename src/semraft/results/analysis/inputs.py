@@ -1,12 +1,14 @@
 """The differences between what runs have read: their data, their initial weights and their code."""
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import combinations, product, zip_longest
+from operator import itemgetter
 from typing import NamedTuple, TypeVar
 
 from semraft.config.run import read_settings
-from semraft.results.analysis.runs import Run, have_same_truth
+from semraft.results.analysis.runs import Run
 from semraft.runs.data_records import (
     DataRecord,
     Difference,
@@ -14,7 +16,9 @@ from semraft.runs.data_records import (
     training_records,
     validation_record,
 )
+from semraft.runs.evidence import ZERO_FLOW_TOLERANCE
 from semraft.runs.schema import edits_of
+from semraft.runs.scores import EPE, zero_flow_name
 from semraft.runs.study_layout import JOBS, read_inputs, study_of
 from semraft.storage.own_code import differing_files
 from semraft.storage.paths import absolute_path
@@ -28,17 +32,28 @@ class DataDifference(NamedTuple):
 
     first: Run
     second: Run
+    name: str
     difference: Difference
-    pairs: tuple[int | None, int | None]
+
+    def __str__(self) -> str:
+        runs = f"{self.first.name} and {self.second.name}"
+        return f"{runs} found different data in {self.name}: other {self.difference}"
 
 
-def training_differences(runs: Sequence[Run]) -> dict[str, DataDifference]:
-    """Return a difference for each training set that has one."""
+def data_differences(runs: Sequence[Run]) -> list[DataDifference]:
+    """Return a difference for each validation set and each training set that has one."""
     by_name: dict[str, list[tuple[Run, DataRecord]]] = {}
     for run in runs:
         for name, record in training_records(run.environment.get("data", {})).items():
-            by_name.setdefault(training_set_name(run, name), []).append((run, record))
-    return {name: mismatch for name, records in by_name.items() if (mismatch := _first_difference(records))}
+            by_name.setdefault(f"the training set {training_set_name(run, name)}", []).append((run, record))
+    splits = dict.fromkeys(split for run in runs for split in _validation_sets(run))
+    mismatches = [validation_difference(runs, split) for split in splits]
+    mismatches += [_first_difference(name, records) for name, records in by_name.items()]
+    return list(filter(None, mismatches))
+
+
+def _validation_sets(run: Run) -> list[str]:
+    return [*run.splits, *run.environment.get("data", {}).get("validation", {})]
 
 
 def training_set_name(run: Run, name: str) -> str:
@@ -48,23 +63,31 @@ def training_set_name(run: Run, name: str) -> str:
 
 
 def validation_difference(runs: Sequence[Run], split: str) -> DataDifference | None:
-    """Return a difference between the runs' records of a validation set."""
-    return _first_difference((run, validation_record(run.environment.get("data", {}), split)) for run in runs)
+    """Return a difference in the pairs, the files or the ground truth of a validation set."""
+    scored = [run for run in runs if split in _validation_sets(run)]
+    records = ((run, validation_record(run.environment.get("data", {}), split)) for run in scored)
+    if mismatch := _first_difference(split, records):
+        return mismatch
+    # The error of zero flow depends only on the ground truth, so it reveals changes without checksums.
+    finals = [(run, run.final(split)[1]) for run in scored]
+    errors = [
+        (run, scores.get(zero_flow_name(EPE), math.nan))
+        for run, scores in finals
+        if not scores.get("skipped")
+    ]
+    known = sorted((entry for entry in errors if math.isfinite(entry[1])), key=itemgetter(1))
+    if known and not math.isclose(known[0][1], known[-1][1], rel_tol=ZERO_FLOW_TOLERANCE):
+        return DataDifference(known[0][0], known[-1][0], split, Difference("ground truth"))
+    return None
 
 
-def have_same_validation(runs: Sequence[Run], split: str) -> bool:
-    """Return whether the runs that were validated on a split had the same pairs, files and ground truth."""
-    scored = [run for run in runs if split in run.splits]
-    return not validation_difference(scored, split) and have_same_truth(scored, split)
-
-
-def _first_difference(records: Iterable[tuple[Run, DataRecord]]) -> DataDifference | None:
+def _first_difference(name: str, records: Iterable[tuple[Run, DataRecord]]) -> DataDifference | None:
     distinct: list[tuple[Run, DataRecord]] = []
     for run, record in records:
         if all(record != known for _, known in distinct):
             for earlier, known in distinct:
                 if difference := find_difference(known, record):
-                    return DataDifference(earlier, run, difference, (known.pairs, record.pairs))
+                    return DataDifference(earlier, run, name, difference)
             distinct.append((run, record))
     return None
 

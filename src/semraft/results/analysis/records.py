@@ -377,6 +377,8 @@ class Summary(TypedDict):
     """A sentence for each file of code or of initial weights that differs between the runs."""
     changes: NotRequired[list[str]]
     """How the files of a study differed from those of its runs at its last command."""
+    outdated: NotRequired[str]
+    """Which runs of a study had trained with other code at its last command. It then has no answer."""
     dead_terms: list[str]
     """A line for each run and each of its loss terms that trains nothing."""
     broken: list[BrokenRun]

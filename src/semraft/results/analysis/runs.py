@@ -19,7 +19,7 @@ from semraft.metrics import OBJECTS, metric_name, split_metric_name
 from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
-from semraft.runs.evidence import ZERO_FLOW_TOLERANCE, group_by_split, read_fixed_pairs
+from semraft.runs.evidence import group_by_split, read_fixed_pairs
 from semraft.runs.pair_scores import read_pair_scores
 from semraft.runs.schema import (
     PAIR_LAYOUT,
@@ -31,7 +31,6 @@ from semraft.runs.schema import (
     VerdictFile,
     condition_of,
 )
-from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.npz import read_npz
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
@@ -223,17 +222,6 @@ def complete_objects(runs: Sequence[Run], deciding: str) -> None:
     if is_measured or split_metric_name(deciding)[1] == OBJECTS:
         for scores in (*validations, *(row for run in runs for row in run.per_sample.values())):
             add_objects(scores)
-
-
-def have_same_truth(runs: Sequence[Run], split: str) -> bool:
-    """Return whether the error of zero flow, which depends only on the ground truth, is equal in all runs.
-
-    It reveals most changes during a run, and between runs without checksums.
-    """
-    finals = [run.final(split)[1] for run in runs]
-    errors = [scores.get(zero_flow_name(EPE), math.nan) for scores in finals if not scores.get("skipped")]
-    known = list(filter(math.isfinite, errors))
-    return not known or math.isclose(min(known), max(known), rel_tol=ZERO_FLOW_TOLERANCE)
 
 
 def describe_dead_terms(run: Run) -> list[str]:

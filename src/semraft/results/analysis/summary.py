@@ -33,7 +33,7 @@ from semraft.results.analysis.initial import (
 )
 from semraft.results.analysis.inputs import (
     describe_versions,
-    have_same_validation,
+    validation_difference,
 )
 from semraft.results.analysis.introduction import default_question, describe_setup
 from semraft.results.analysis.joint_tests import JointTest, find_joint_tests
@@ -124,7 +124,9 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
     for entry in numbers["runs"]:
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     numbers["missing"] = list(selection.missing)
-    numbers["changes"] = read_inputs(study).get("changes", [])
+    inputs = read_inputs(study)
+    numbers["outdated"] = inputs.get("outdated", "")
+    numbers["changes"] = [change for change in inputs.get("changes", []) if change != numbers["outdated"]]
     conclude(runs, numbers)
     if store:
         _store(study / SUMMARY, numbers)
@@ -321,7 +323,7 @@ def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) ->
 
 def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     """Return the validation sets that have the same pairs, data and ground truth in all runs."""
-    return [split for split in splits if have_same_validation(runs, split)]
+    return [split for split in splits if not validation_difference(runs, split)]
 
 
 def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:

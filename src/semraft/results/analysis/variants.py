@@ -14,7 +14,7 @@ from semraft.metrics import ALL, METRICS, Metric, metric_name, split_metric_name
 from semraft.results.analysis.inputs import (
     group_versions,
     have_other_code,
-    have_same_validation,
+    validation_difference,
     version_differences,
 )
 from semraft.results.analysis.runs import Run
@@ -146,7 +146,7 @@ def comparable(runs: Sequence[Run], split: str) -> bool:
     """Return whether all runs were last validated on the same pairs and data, and at the same step."""
     finals = [run.final(split) for run in runs if split in run.splits]
     recorded = [(step, metrics.get("pairs")) for step, metrics in finals]
-    return all(entry == recorded[0] for entry in recorded) and have_same_validation(runs, split)
+    return all(entry == recorded[0] for entry in recorded) and not validation_difference(runs, split)
 
 
 def covers_same_pixels(metric: str, scores: Sequence[Mapping[str, float | None]]) -> bool:

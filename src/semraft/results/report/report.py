@@ -61,7 +61,7 @@ from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_compared_runs
-from semraft.runs.study_layout import RUNS, STUDY
+from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
 from semraft.system.notices import option, warn
 from semraft.system.quoting import shell_command
@@ -149,6 +149,8 @@ def write_report(
         numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)
     out.parent.mkdir(parents=True, exist_ok=True)
+    if suffix not in PAGE_SUFFIXES and numbers.get("outdated"):
+        raise ValueError(f"{out} would show old scores: {numbers['outdated']}")
     if suffix in TABLE_FORMATS:
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
@@ -156,7 +158,8 @@ def write_report(
     elif suffix in FIGURE_FORMATS:
         write_figure(variants([*runs, *unfinished]), tables(numbers), scored, out)
     else:
-        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from)
+        command = read_inputs(paths[0]).get("command", "")
+        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, command)
     return full_text(numbers) if details else short_summary(numbers)
 
 
@@ -180,11 +183,12 @@ def write_page(
     scored: Sequence[Run] = (),
     unfinished: Sequence[Run] = (),
     served_from: Path | None = None,
+    command: str = "",
 ) -> None:
     """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
 
     `scored` holds the runs that have only scored the initial weights. The runs in `unfinished` appear only
-    in the curves and in the table of health.
+    in the curves and in the table of health. `command` continues the study.
     """
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
     groups, score_tables = variants(runs), tables(numbers)
@@ -249,6 +253,7 @@ def write_page(
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
+        "command": command,
         "health": health,
         "curves": curve_grid(numbers),
         "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],

@@ -72,8 +72,8 @@ def test_different_validation_pairs_and_data_stop_the_comparison(tmp_path: Path)
     base = load_run(make_run(tmp_path / "base"))
     draw = load_run(make_run(tmp_path / "a", seed=1, environment=make_environment(ids=("scene/9",))))
     data = load_run(make_run(tmp_path / "b", seed=2, environment=make_environment(fingerprint="f1")))
-    assert re.search("world-val: .*different pairs", texts([base, draw], "stop"))
-    assert re.search("world-val: .*data differs", texts([base, data], "stop"))
+    assert re.search("world-val: other pairs", texts([base, draw], "stop"))
+    assert re.search("world-val: other files", texts([base, data], "stop"))
     assert caveats([base, draw])[0].level == "stop"
 
 
@@ -87,7 +87,7 @@ def test_different_training_data_of_one_name_stops_the_comparison(tmp_path: Path
     environment = make_environment()
     environment["data"]["train"][0]["fingerprint"] = "t1"
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", environment=environment))]
-    assert "dataset world differs" in texts(runs, "stop")
+    assert "training set world" in texts(runs, "stop")
 
 
 def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:

@@ -255,14 +255,14 @@ def test_runs_of_another_protocol_are_refused(tmp_path: Path, what: str) -> None
     if what == "setting":
         config = dataclasses.replace(make_config("v1", 1), optim=OptimConfig(steps=400, batch=5))
         (path / "config.json").write_text(json.dumps(dataclasses.asdict(config)))
-        expected = "v1-seed1 .* optim.batch is 5, expected 6"
+        expected = "v1-seed1 .* optim.batch 5, .* has 6"
     elif what == "pairs":
         (path / "environment.json").write_text(json.dumps(make_environment(seed=1)))
-        expected = "world-val differ in pairs"
+        expected = "world-val: other pairs"
     else:
         text = (path / "environment.json").read_text("utf-8").replace('"t0"', '"t1"')
         (path / "environment.json").write_text(text)
-        expected = "world differs between base-seed0 and v1-seed1"
+        expected = "base-seed0 and v1-seed1 found different data in the training set world"
     with pytest.raises(ValueError, match=expected):
         summarize_study(study)
 
