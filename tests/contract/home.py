@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from semraft import Instances, SemraftWarning
-from semraft.cli import demo_command, demo_drive, demo_helper
+from semraft.cli import demo_command, demo_drive
 from semraft.config import changed
 from semraft.labels.pretrained.labeler import Labeler
 from semraft.results.report.viewer import Server
@@ -78,7 +78,6 @@ def shrink_commands(patch):
     patch.setattr(demo_command, "SHORTER", ("--model.freeze", "features"))
     patch.setattr(demo_command, "PAIRS", {"train": 1, "val": 1})
     patch.setattr(demo_command, "SIZE", (64, 72))
-    patch.setattr(demo_helper, "usable_cores", lambda: 1)
     patch.setattr(demo_drive, "FRAMES", 2)
     patch.setattr(demo_drive, "SIZE", (64, 96))
     for module in (adapt, targets):

@@ -3,17 +3,15 @@
 import json
 import shutil
 import subprocess
-import time
 from dataclasses import replace
 from pathlib import Path
 
 import cv2
 import numpy as np
-import psutil
 import pytest
 
 from semraft import open_dataset
-from semraft.cli import data_commands, demo_command, demo_drive, demo_helper
+from semraft.cli import data_commands, demo_command, demo_drive
 from semraft.cli.main import run
 from semraft.config import changed
 from semraft.data.frames import frame_pairs
@@ -25,10 +23,8 @@ from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.plan import prepare
 from semraft.studies.study import override
 from semraft.system.engine.local import share_cores
-from semraft.system.engine.worker import Worker, WorkerLost
 from semraft.system.quoting import split_command
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.patience import PATIENCE_S
 
 ROOT = Path(__file__).parents[2]
 
@@ -72,7 +68,6 @@ def studies(monkeypatch):
         (folder / demo_drive.SCORES).write_bytes(b'{"pairs": 2, "epe_px": 0.5, "dis_epe_px": 1.5}')
 
     monkeypatch.setattr(demo_command, "predict_drive", write_scores)
-    monkeypatch.setattr(demo_helper, "usable_cores", lambda: 1)
     monkeypatch.setenv("OMP_NUM_THREADS", "4")
     monkeypatch.setattr(demo_command, "PAIRS", {"train": 2, "val": 1})
     monkeypatch.setattr(demo_command, "SIZE", (64, 72))
@@ -145,39 +140,6 @@ def test_a_demo_that_was_stopped_after_its_drive_resumes(tmp_path, studies, caps
     assert len(studies) == 1
 
 
-def test_the_demo_writes_its_data_itself_if_its_helper_is_lost(tmp_path, studies, monkeypatch):
-    def crash(*arguments):
-        raise WorkerLost("its process was ended by SIGKILL")
-
-    monkeypatch.setattr(demo_helper, "usable_cores", lambda: 2)
-    monkeypatch.setattr(Worker, "call", crash)
-    assert run(["demo", "--out", str(tmp_path)]) == 0
-    assert len(open_dataset("viper", tmp_path / demo_command.DATA, "train")) == 2
-
-
-@pytest.mark.extended
-def test_a_demo_that_is_stopped_while_its_helper_renders_leaves_nothing_behind(
-    tmp_path, studies, monkeypatch
-):
-    earlier = set(psutil.Process().children())
-    helpers = set()
-
-    def stop_during_the_rendering(folder, device):
-        until_s = time.monotonic() + PATIENCE_S
-        while not any(tmp_path.glob("*partial*/train")):
-            assert time.monotonic() < until_s
-            time.sleep(0.05)
-        helpers.update(set(psutil.Process().children()) - earlier)
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr(demo_helper, "usable_cores", lambda: 2)
-    monkeypatch.setattr(demo_command, "PAIRS", {"train": 10_000, "val": 1})
-    monkeypatch.setattr(demo_command, "predict_drive", stop_during_the_rendering)
-    assert run(["demo", "--out", str(tmp_path)]) == 1
-    assert [helper.is_running() for helper in helpers] == [False]
-    assert not list(tmp_path.iterdir())
-
-
 @pytest.mark.extended
 def test_the_true_flow_of_the_drive_matches_its_video(tmp_path):
     size = (96, 192)
@@ -215,7 +177,6 @@ def test_the_demo_predicts_a_drive_and_then_trains(tmp_path, monkeypatch, capsys
     monkeypatch.setattr(demo_command, "SIZE", (80, 96))
     monkeypatch.setattr(demo_drive, "FRAMES", 3)
     monkeypatch.setattr(demo_drive, "SIZE", (96, 192))
-    monkeypatch.setattr(demo_helper, "usable_cores", lambda: 2)
     run_at_toy_size("viper-demo", demo_command.VARIANTS, tmp_path, monkeypatch)
     overlay = tmp_path.resolve() / "drive" / "flow.mp4"
     printed, notices = capsys.readouterr()
@@ -223,7 +184,6 @@ def test_the_demo_predicts_a_drive_and_then_trains(tmp_path, monkeypatch, capsys
     assert str(overlay) in plan
     assert str(tmp_path.resolve() / "report.html") in plan
     assert not [text for text in ("times of", "disk", ".partial") if text in later]
-    assert "data: " not in printed  # The helper has written it.
     assert printed.index(str(overlay)) < printed.index("base-seed0")
     assert overlay.is_file()
     assert demo_drive.read_drive_scores(overlay.parent)["pairs"] == 2

@@ -2,15 +2,13 @@
 
 import os
 import re
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from semraft.cli import data_commands, fast_imports, study_commands
 from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_drive_scores
-from semraft.cli.demo_helper import working_ahead
-from semraft.cli.options import Device, StartAgain, run_config
-from semraft.config import RunConfig, changed
+from semraft.cli.options import Device, StartAgain
 from semraft.runs.study_layout import INITIAL, JOBS, RUNS, START, STUDY
 from semraft.storage.output_places import require_output_folder, require_unused
 from semraft.storage.output_tree import replace_if_asked
@@ -59,20 +57,14 @@ def _run_demo(out: Path, device: str, options: list[str]) -> int:
         inform(f"resuming the demo in the folder {out}; to start again, delete it or choose another --out")
     else:
         require_unused(out / name for name in OUTPUTS)
-    write_data = partial(
-        data_commands.synthesize, out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED
-    )
-    needs_drive = read_drive_scores(out / DRIVE) is None
-    if needs_drive:
+    if read_drive_scores(out / DRIVE) is None:
         require_unused([out / DRIVE])
         inform(_describe_plan(out.resolve()))
-    with working_ahead(write_data, _trial_config(out)) if needs_drive and not is_begun else nullcontext():
-        if needs_drive:
-            predict_drive(out / DRIVE, device)
-        print(f"{describe_drive(out / DRIVE)}\n", flush=True)
-        inform("preparing the study")
-    if _stored_pairs(out / DATA) is None:
-        write_data()
+        predict_drive(out / DRIVE, device)
+    print(f"{describe_drive(out / DRIVE)}\n", flush=True)
+    inform("preparing the study")
+    if not is_begun:
+        data_commands.synthesize(out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED)
     arguments = [STUDY_NAME, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
     code = _run_study([*arguments, *SHORTER, "--only", ",".join(VARIANTS), *options])
     if code == 0 and CONTROL not in started_variants(out):
@@ -88,14 +80,6 @@ def _describe_plan(out: Path) -> str:
         f"2. It trains with three losses for a few minutes, and writes the report {out / REPORT}\n"
         "The first use on a machine also compiles kernels, which takes about a minute.\n"
     )
-
-
-def _trial_config(out: Path) -> RunConfig:
-    """Return the study's last variant, which is V1 and needs the most kernels."""
-    from semraft.studies.experiments.catalog import STUDIES
-
-    *_, config = STUDIES[STUDY_NAME].variants.values()
-    return changed(run_config(config, SHORTER, "demo"), data={"root": str(out / DATA)})
 
 
 def _run_study(arguments: list[str]) -> int:

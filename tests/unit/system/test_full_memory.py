@@ -78,7 +78,6 @@ def test_other_errors_pass(error):
 def test_a_command_names_its_own_remedy(command, failing, remedy, error, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("semraft.cli.demo_drive.FRAMES", 2)
-    monkeypatch.setattr("semraft.cli.demo_helper.usable_cores", lambda: 1)
     for number, name in enumerate("ab"):
         write_image(tmp_path / f"{name}.png", frame(number))
         write_clip(tmp_path / f"{name}.mp4", [frame(0), frame(1)])

@@ -13,7 +13,7 @@ import semraft
 from semraft import SceneOptions
 from semraft.cli.main import run
 from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.cars import fit, stage
+from semraft.drive.scene.cars import stage
 from semraft.drive.scene.cars.shape import build_faces, build_solids
 from semraft.drive.scene.cars.view import find_view
 from semraft.drive.scene.foreground.boxes import rate_boxes
@@ -70,13 +70,6 @@ def seen(rng):
     state = np.zeros(at.SIZE)
     state[[at.X, at.Y, at.Z, at.TRAVEL, at.SPEED]] = 3, 1.6, 7, 0.4, -0.5
     return view, state, view.rays(rng.uniform((280, 80), (470, 175), (400, 2)).T)
-
-
-def test_the_fit_is_compiled_in_advance_for_the_types_that_it_gets(fits):
-    fit.compile_fit()
-    refine(PARKED, render_car(0, *PARKED).objects())
-    assert fits
-    assert len(fit.fit_state.signatures) == 1
 
 
 def test_the_kernel_sees_the_hulls_of_the_vertices(seen):

@@ -111,15 +111,6 @@ def fit_hypotheses(
     return [fit for fit in fitted[: effort.max_count] if fit.cost <= fitted[0].cost + effort.max_excess]
 
 
-def compile_fit() -> None:
-    """Compile the kernel of the fit before the first car appears. It takes longer than any other kernel."""
-    state = np.zeros(at.SIZE)
-    matrix = np.eye(3)
-    outline = NO_MATCHES.rays, NO_MATCHES.targets, NO_MATCHES.weights
-    arguments = state, state, state, (tuple(build_faces()), matrix, outline, tuple(NO_MATCHES)), 1, matrix
-    fit_state.compile(tuple(map(fit_state.typeof_pyval, arguments)))
-
-
 def fit_outline(
     pair: ImagePair, view: RoadView, label: Label, poses: list[Hypothesis]
 ) -> tuple[float, list[Hypothesis], OutlineTerm]:
