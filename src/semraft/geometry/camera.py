@@ -86,11 +86,6 @@ class Camera:
         return self.scale_std <= MAX_SCALE_STD
 
     @property
-    def has_assumed_lens(self) -> bool:
-        """Whether speeds and distances depend on an assumed focal length."""
-        return self.focal_certainty.source == "assumed" and self.measured_scale_std is None
-
-    @property
     def has_only_known_speed(self) -> bool:
         """Whether a known speed has given the focal length times the height, but neither of the two."""
         std = min(self.focal_certainty.std, self.height_certainty.std)

@@ -65,7 +65,7 @@ def test_weak_evidence_adds_up_and_a_similar_lens_replaces_none():
 
 def test_the_bending_leaves_the_focal_length_assumed_and_survives_its_correction():
     camera = with_bending(assumed(corridor().frames[0]), 20)
-    assert camera.has_assumed_lens
+    assert camera.focal_certainty.source == "assumed"
     corner = np.full((1, 2), -0.5)
     straight_px = np.hypot(*SIZE) / 2 * np.tan(CORNER_ANGLES[20]) / CORNER_ANGLES[20]
     for one in (camera, scale_focal_length(camera, 1.3)):
@@ -257,7 +257,7 @@ def test_a_job_reports_its_lens_and_resumes_exactly(tmp_path, caplog, monkeypatc
     assert len(whole) == 10
     assert "upright edges" in caplog.text
     camera = read_camera(tmp_path / "whole/drive_camera.yaml")
-    assert camera.has_assumed_lens
+    assert camera.focal_certainty.source == "assumed"
     assert not camera.is_pinhole
 
     def publish_some(publisher, *given, publish=Publisher.publish):

@@ -93,7 +93,7 @@ def test_a_file_keeps_what_is_assumed_until_the_user_edits_it(tmp_path):
     again = read_camera(tmp_path / "camera.yaml")
     np.testing.assert_array_equal(again.intrinsics, camera.intrinsics)
     assert again.describe() == camera.describe()
-    assert (again.scale_std, again.has_assumed_lens) == (0.04, False)
+    assert (again.scale_std, again.measured_scale_std) == (0.04, 0.04)
 
     edited = read(tmp_path, format_camera(camera).replace(f"_m: {camera.height_m}", "_m: 2.1"))
     assert (edited.height_m, edited.height_certainty.source) == (2.1, "stated")
@@ -171,7 +171,7 @@ def test_a_kitti_drive_brings_its_calibration_unless_its_frames_were_cropped(tmp
     assert (camera.intrinsics[1, 1], camera.height_m, camera.scale_std) == (722, 1.65, 0)
     assert camera_for((375, 1242), file=file, field_of_view=90).intrinsics[0, 0] == pytest.approx(621)
     with pytest.warns(SemraftWarning, match="calib_cam_to_cam"):
-        assert camera_for((375, 800), file=file).has_assumed_lens
+        assert camera_for((375, 800), file=file).focal_certainty.source == "assumed"
 
 
 @pytest.mark.parametrize(

@@ -295,7 +295,7 @@ def test_a_stream_says_once_that_it_is_upside_down():
 def test_a_real_gentle_bend_leaves_the_lens_assumed():
     with pytest.warns(semraft.SemraftWarning, match="lens is not known"):
         camera = semraft.calibrate(REAL_DATA / "dashcams/gentle_bend.mp4", cut=Cut(0, 300), camera_height=1.7)
-    assert camera.has_assumed_lens
+    assert camera.focal_certainty.source == "assumed"
 
 
 @needs_symlinks

@@ -31,6 +31,8 @@ from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 from tests.unit.video.sequence.drives import drive_frames, turning_pairs, write_folder
 from tests.unit.video.sequence.pair_facts import FLOW, IMAGE, facts_of
 
+DERIVED = {"compares", "device", "read_files", "unscaled_camera", "is_for_training"}
+
 
 def row_of(facts):
     return dict(zip(TABLES["pairs"].columns.split(), *TABLES["pairs"].rows(facts), strict=True))
@@ -48,12 +50,8 @@ def trace(pairs):
     ("function", "options", "others"),
     [
         (semraft.Stream, StreamOptions, {"objects", "finish"}),
-        (semraft.predict_files, JobOptions, {"compares", "device", "mask_file", "is_for_training"}),
-        (
-            predict,
-            JobOptions,
-            {"compares", "cut", "object_options", "device", "mask_file", "is_for_training"},
-        ),
+        (semraft.predict_files, JobOptions, DERIVED),
+        (predict, JobOptions, DERIVED | {"cut", "object_options"}),
     ],
 )
 def test_each_option_is_an_argument_with_the_same_default(function, options, others):
