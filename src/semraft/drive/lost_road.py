@@ -10,6 +10,7 @@ import numpy as np
 from semraft.drive.camera.fixed_parts import outline_hood
 from semraft.drive.hints import RoadMotion
 from semraft.drive.imaging.levels import standardize
+from semraft.drive.road_evidence import is_road_refuted
 from semraft.drive.scene.choice.overrides import find_still_strip
 from semraft.drive.scene.choice.proposals import MatchedPair, match_pair
 from semraft.drive.scene.correspondence.corners import MIN_SIDE_PX, WORKING_PIXELS
@@ -33,7 +34,7 @@ _SOME = np.s_[::3, ::3]
 
 
 def adopt_likely_road(picture: Picture, matched: MatchedPair) -> tuple[Picture, MatchedPair]:
-    """Treat the likely road as known, and the hood as fixed, if the matches have lost that road."""
+    """Treat the likely road as known, and the hood as fixed, if the matches have lost a true road."""
     likely = picture.working.hints.likely_road
     if likely is None or not picture.options.road:
         return picture, matched
@@ -44,7 +45,10 @@ def adopt_likely_road(picture: Picture, matched: MatchedPair) -> tuple[Picture, 
     if is_only_noise(matched.pair, matched.matches.targets, matched.matches.voters):
         return picture, matched
     hood = _find_hood(picture, matched, likely, road)
-    if not _is_lost(matched, geometry, road, matched.fixed | resize_mask(hood, matched.fixed.shape)):
+    hidden = matched.fixed | resize_mask(hood, matched.fixed.shape)
+    if not _is_lost(matched, geometry, road, hidden):
+        return picture, matched
+    if is_road_refuted(picture, matched, geometry, road, hidden):
         return picture, matched
 
     hints = replace(picture.uncropped.hints, road=picture.uncropped.hints.likely_road)

@@ -125,7 +125,7 @@ def estimate_two_view(
     may_be_stationary = may_fit_traffic and barely_moving.sum() > MIN_STATIONARY_VOTES * voters.sum()
     direction = required(geometry.motion).translation if geometry.status == "driving" else None
     if may_be_stationary and is_background_stationary(
-        pair, direction, _find_street(pair, geometry, matches, flowing)
+        pair, direction, find_street(pair, geometry, matches, flowing)
     ):
         stationary = _fit_stationary(matched, barely_moving)
         return stationary._replace(reason="the texture beside the moving things is motionless")
@@ -148,7 +148,7 @@ def is_only_noise(pair: ImagePair, matches: Positions, voters: Region) -> bool:
     return bool(np.mean(gains > NOISE_GAIN) < MAX_GAINING_FRAC)
 
 
-def _find_street(pair: ImagePair, geometry: TwoView, matches: Positions, flowing: Region) -> Region | None:
+def find_street(pair: ImagePair, geometry: TwoView, matches: Positions, flowing: Region) -> Region | None:
     """Return the flowing matches that fit a drive. Return None if nothing suggests a drive along a road."""
     if geometry.status != "driving" or (
         geometry.road is None and is_across(required(geometry.motion).translation)

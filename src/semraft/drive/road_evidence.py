@@ -1,0 +1,99 @@
+"""The comparison of a likely road with the matches that it would replace, on the texture of the images.
+
+Matches lag behind a road that they have lost, but also behind a road that does not exist. Traffic before a
+fixed camera suggests such a road, and any texture does by chance. Only the images can tell the two apart.
+"""
+
+import numpy as np
+
+from semraft.drive.scene.choice.proposals import MatchedPair
+from semraft.drive.scene.correspondence.matches import can_distinguish
+from semraft.drive.scene.correspondence.matching import (
+    CLEAR_GAIN,
+    MATCHED_COST,
+    Positions,
+    Region,
+    dilate,
+    length,
+)
+from semraft.drive.scene.cropping import Picture
+from semraft.drive.scene.ego_motion.known_road import NEAR_FRAC
+from semraft.drive.scene.ego_motion.lag import is_lagging
+from semraft.drive.scene.ego_motion.stationary import TEXT_FRAC, is_background_stationary
+from semraft.drive.scene.ego_motion.two_view import MIN_FLOWING_PX, TwoView, estimate_two_view, find_street
+from semraft.sample import required
+
+APART_PX = 2.0
+"""The matching cost distinguishes flows that differ by more."""
+MAX_TRAFFIC_FRAC = 0.05
+"""The fraction of the ground on which textured traffic may beat the road, beyond the road's own wins."""
+EXACT_COST = 0.2
+MAX_EXACT_FRAC = 0.5
+"""The fraction of the near road on which faint texture may match with that cost. An encoder drags less along."""
+MAX_STILL_FRAC = 0.01
+"""The fraction of the ground that may have motionless texture. The ends of a few lane marks cover more."""
+HOOD_TOP_FRAC = 0.75
+"""Motionless texture below this fraction of the height may belong to a hood that was not found."""
+AHEAD_FRAC = 0.1
+"""The scenery within this fraction of the width around the heading hardly moves in a drive."""
+MIN_SCENERY_FRAC, MAX_STILL_SCENERY_FRAC = 0.01, 0.4
+"""The scenery shows a drive if its texture covers this much of the image, and at most this much of it rests."""
+
+
+def is_road_refuted(
+    picture: Picture, matched: MatchedPair, geometry: TwoView, road: Positions, hidden: Region
+) -> bool:
+    """Return whether the images favor the matches over the targets `road` of a geometry.
+
+    `hidden` marks the points that are fixed to the camera if the geometry is right.
+    """
+    pair, matches = matched.pair, matched.matches
+    parallax = required(geometry.road) * ~hidden
+    is_ground = parallax > 0
+    flow_px = length(matches.targets - pair.pixels)
+    road_cost = pair.local_cost(road)
+    still_cost = pair.local_cost(pair.pixels)
+    shows_road = can_distinguish(pair, road, pair.pixels) & (road_cost < MATCHED_COST)
+    shows_road &= road_cost < still_cost - CLEAR_GAIN / 2
+
+    # A surface that moves more slowly than the road matches all over, and not only on some vehicles.
+    is_slower = is_lagging(matches.targets - pair.pixels, road - pair.pixels) & (flow_px > 2 * MIN_FLOWING_PX)
+    is_slower &= (length(matches.targets - road) > APART_PX) & (matches.cost < road_cost - CLEAR_GAIN)
+    is_textured = can_distinguish(pair, matches.targets, road) & (matches.cost < MATCHED_COST)
+    if _cover(is_slower & is_textured, is_ground) > _cover(shows_road, is_ground) + MAX_TRAFFIC_FRAC:
+        return True
+    if _cover(is_slower & (matches.cost < EXACT_COST), parallax > NEAR_FRAC * parallax.max()) > MAX_EXACT_FRAC:
+        return True
+
+    # Traffic matches as well as a road does, so no number of such wins outweighs a motionless background.
+    street = find_street(pair, geometry, matches.targets, matches.voters & (flow_px > MIN_FLOWING_PX))
+    if is_background_stationary(pair, required(geometry.motion).translation, street):
+        return True
+    is_still = (flow_px < MIN_FLOWING_PX) & (length(road - pair.pixels) > APART_PX)
+    is_still &= can_distinguish(pair, pair.pixels, road)
+    is_still &= still_cost < np.minimum(road_cost - CLEAR_GAIN, MATCHED_COST)
+    is_clear_of_hood = (pair.pixels[1] < HOOD_TOP_FRAC * pair.size[0]) & ~dilate(hidden, 9)
+    # Reflections in a windshield are motionless too, but they need a camera that is seen to move.
+    has_still_ground = _cover(is_still, is_ground & is_clear_of_hood) > MAX_STILL_FRAC
+    return has_still_ground and not _is_scenery_passing(picture, matched, geometry)
+
+
+def _is_scenery_passing(picture: Picture, matched: MatchedPair, geometry: TwoView) -> bool:
+    """Return whether the texture above the horizon moves, and the matches alone show no stationary camera."""
+    pair, matches = matched.pair, matched.matches
+    height, width = pair.size
+    x, y, z = geometry.camera.epipole
+    outward = pair.pixels - np.array([x / z, y / z], np.float32)[:, None, None]
+    is_scenery = (required(geometry.road) <= 0) & (pair.pixels[1] > TEXT_FRAC * height)
+    is_scenery &= (length(outward) > AHEAD_FRAC * width) & (matches.cost < MATCHED_COST)
+    is_scenery &= can_distinguish(pair, pair.pixels, pair.pixels + outward)
+    is_still = length(matches.targets - pair.pixels) < MIN_FLOWING_PX
+    if is_scenery.mean() < MIN_SCENERY_FRAC or _cover(is_still, is_scenery) > MAX_STILL_SCENERY_FRAC:
+        return False
+    fitted = estimate_two_view(pair, matches.targets, matches.voters, picture.working.hints, picture.options)
+    return fitted.status != "standing"
+
+
+def _cover(mask: Region, region: Region) -> float:
+    """Return the fraction of a region that a mask covers."""
+    return np.count_nonzero(mask & region) / max(np.count_nonzero(region), 1)
