@@ -58,7 +58,7 @@ def test_the_grain_of_a_dark_hood_does_not_crowd_out_the_lane_marks():
     pair = GrayPair(grays, np.zeros((180, 320), bool), intrinsics, None, 1 / 30, 1.3)
     images = [cv2.GaussianBlur(gray.astype(np.float32), (5, 5), 0.8) for gray in grays]
     camera = CameraMotion(intrinsics, np.eye(3), FORWARD.translation)
-    plain, strict = (match_road(images, pair, camera, Tilt(), graininess) for graininess in (0.0, 1.0))
+    plain, strict = (match_road(images, pair, camera, None, Tilt(), graininess) for graininess in (0.0, 1.0))
     plain_rows, strict_rows = (80 + 190 / matches.places[:, 0] for matches in (plain, strict))
     assert np.mean(plain_rows > 140) > 0.5
     assert not (strict_rows > 140).any()

@@ -82,7 +82,7 @@ def measure_pair(
     if faces_road and not may_be_traffic:
         # An encoder keeps noise as grain. The little that a filter leaves matters only if no drive is seen.
         graininess = max(pair.levels.copied_texture, pair.levels.noisiness if odometry is None else 0.0)
-        road = match_road(_subtract_mean(pair, exposure), pair, camera, tilt, graininess)
+        road = match_road(_subtract_mean(pair, exposure), pair, camera, odometry, tilt, graininess)
         has_landmarks = before.below(speed.DRAG_M_S) > speed.CERTAIN and still + moving >= KEPT_LANDMARKS
         may_be_drag = odometry is None and not has_landmarks
         evidence += _weigh_road(road, pair, lowest, may_be_drag)

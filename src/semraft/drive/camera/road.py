@@ -3,7 +3,8 @@
 The camera travels parallel to the road, so the road plane has two unknowns: its tilt about the line of
 travel, and the distance in camera heights. Each road patch with contrast along its flow is matched at all
 distances. A patch may also show traffic, a reflection or a raindrop, so it can support a distance but never
-rule one out. A patch that matches everywhere or at zero flow gives no evidence.
+rule one out. A patch that matches everywhere or at zero flow gives no evidence. Neither does a match at the
+depth of the scenery above the patch, which a wet road reflects.
 """
 
 from collections.abc import Sequence
@@ -14,6 +15,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
+from semraft.drive.camera.odometry import CLEAR_PX, Odometry
 from semraft.drive.drive_numba import match_patches, smooth_rows
 from semraft.drive.hints import RoadMotion
 from semraft.drive.imaging.noise import GROUPS, QUIET_FRAC
@@ -52,6 +54,10 @@ TILT_MEMORY_S = 5.0
 """The correlation time of the tilt."""
 MIN_FORWARD_COSINE = 0.8
 """A side camera sees little road and much traffic and paint, so it measures no distance."""
+MIRROR_WIDTH = 0.15
+"""A patch may mirror the corners within this angle to either side, in radians."""
+MIRROR_MARGIN = 1.5
+"""It may mirror corners up to this multiple of its dip above the horizon, and of their inverse depth."""
 
 
 class RoadMatches(NamedTuple):
@@ -121,7 +127,12 @@ def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
 
 
 def match_road(
-    images: Sequence[Map], pair: GrayPair, camera: CameraMotion, tilt: Tilt, graininess: float
+    images: Sequence[Map],
+    pair: GrayPair,
+    camera: CameraMotion,
+    odometry: Odometry | None,
+    tilt: Tilt,
+    graininess: float,
 ) -> RoadMatches:
     """Match the patches of the road of two smoothed gray images at all `LEVELS`.
 
@@ -158,10 +169,32 @@ def match_road(
     *ground, dip = to_ground @ to_homogeneous(centers).T
     places = np.transpose(ground / dip)
     odds = _odds_of_road(costs, patches, unmoved, dip, priors)
+    if odometry is not None:
+        may_be_mirrored = np.outer(dip, LEVELS) < _find_mirrored_depth(odometry, to_ground, places, dip)
+        np.minimum(odds, odds[:, :1].copy(), out=odds, where=may_be_mirrored)
     # This is the relative error of each patch's distance. The verges are seldom in the road's plane.
     errors = np.sqrt((0.004 * places[:, 0]) ** 2 + (0.025 * places[:, 1] ** 2) ** 2 + 0.015**2)
     smooth_rows(odds, errors / LEVEL_STEP)
     return RoadMatches(odds, places)
+
+
+def _find_mirrored_depth(
+    odometry: Odometry, to_ground: Matrix, places: Float[np.ndarray, "P 2"], dip: Values
+) -> Float[np.ndarray, "P 1"]:
+    """Return the inverse depth up to which each patch may show a reflection in a wet road.
+
+    A reflection is as far away as the scenery above it, whereas the road lies in front of that scenery.
+    """
+    corners, inverse_depth = odometry.starts, odometry.inverse_depth
+    if (forward := odometry.camera.translation[2]) < 0:  # The patches lie in image 2.
+        corners, inverse_depth = odometry.ends, inverse_depth / np.maximum(1 + forward * inverse_depth, 0.1)
+    ahead, aside, corner_dip = to_ground @ to_homogeneous(corners).T
+    off_axis_px = odometry.camera.intrinsics[0, 0] * np.hypot(aside, corner_dip)
+    least_depth = inverse_depth - CLEAR_PX / (off_axis_px + 1)
+    is_mirrored = np.abs(aside / ahead - places[:, 1:] / places[:, :1]) < MIRROR_WIDTH
+    is_mirrored &= (corner_dip < 0) & (corner_dip > -MIRROR_MARGIN * dip[:, None])
+    # The nearest corner may be a false track.
+    return np.asarray(MIRROR_MARGIN * np.sort(least_depth * is_mirrored)[:, -2:-1])
 
 
 def _odds_of_road(
