@@ -29,7 +29,7 @@ MAX_TRAFFIC_FRAC = 0.05
 """The fraction of the ground on which textured traffic may beat the road, beyond the road's own wins."""
 EXACT_COST = 0.2
 MAX_EXACT_FRAC = 0.5
-"""The fraction of the near road on which faint texture may match with that cost. An encoder drags less along."""
+"""The fraction of the near road on which faint texture may match with that cost. Encoders drag less."""
 MAX_STILL_FRAC = 0.01
 """The fraction of the ground that may have motionless texture. The ends of a few lane marks cover more."""
 HOOD_TOP_FRAC = 0.75
@@ -37,7 +37,7 @@ HOOD_TOP_FRAC = 0.75
 AHEAD_FRAC = 0.1
 """The scenery within this fraction of the width around the heading hardly moves in a drive."""
 MIN_SCENERY_FRAC, MAX_STILL_SCENERY_FRAC = 0.01, 0.4
-"""The scenery shows a drive if its texture covers this much of the image, and at most this much of it rests."""
+"""The scenery shows a drive if its texture covers this much of the image, and this much at most rests."""
 
 
 def is_road_refuted(
@@ -62,7 +62,10 @@ def is_road_refuted(
     is_textured = can_distinguish(pair, matches.targets, road) & (matches.cost < MATCHED_COST)
     if _cover(is_slower & is_textured, is_ground) > _cover(shows_road, is_ground) + MAX_TRAFFIC_FRAC:
         return True
-    if _cover(is_slower & (matches.cost < EXACT_COST), parallax > NEAR_FRAC * parallax.max()) > MAX_EXACT_FRAC:
+    if (
+        _cover(is_slower & (matches.cost < EXACT_COST), parallax > NEAR_FRAC * parallax.max())
+        > MAX_EXACT_FRAC
+    ):
         return True
 
     # Traffic matches as well as a road does, so no number of such wins outweighs a motionless background.

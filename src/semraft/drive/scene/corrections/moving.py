@@ -14,6 +14,8 @@ MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
 """A moving camera needs more evidence, because errors of the flow and the road also look like motion."""
 MIN_GROUNDED_FRAC = 0.1
 """The fraction of a moving region that must lie below the horizon, or off its epipolar lines."""
+MAX_SUNKEN_FRAC = 1 / 3
+"""Slower traffic covers a smaller fraction of a row of the road."""
 _MIN_REGION = 3
 _MAX_GAP = 7
 
@@ -30,6 +32,9 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     parallax, px_per_unit = proposals.geometry.camera.parallax(targets)
     deviates = is_not_static(proposals.pair, proposals.geometry, targets)
     unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
+    if road is not None and unlabeled.any():
+        visible = proposals.geometry._replace(road=_cut_at_crest(proposals, targets, road))
+        unlabeled &= is_not_static(proposals.pair, visible, targets)
     if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
         unlabeled = close_gaps(unlabeled, _MAX_GAP)
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
@@ -42,6 +47,21 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
         if moves:
             moving[box] |= mask
     return np.asarray(moving)
+
+
+def _cut_at_crest(proposals: Proposals, targets: Positions, road: Map) -> Map:
+    """Return the road's parallax, with 0 from the row upward in which the flow contradicts its plane.
+
+    What stands beyond a crest lies below the plane, as slower traffic does, but it has no road beside it.
+    """
+    parallax, px_per_unit, on_line = static_matches(proposals.pair.pixels, proposals.geometry.camera, targets)
+    flow_px = parallax * px_per_unit
+    ground_px = (1 - FOOT_FRAC) * road * px_per_unit
+    is_measurable = (ground_px > 1.5 * MOVING_PX) & ~proposals.fixed
+    is_sunken = is_measurable & on_line & (flow_px > -MOVING_PX) & (flow_px < ground_px - MOVING_PX)
+    is_contradicted = is_sunken.sum(axis=1) > MAX_SUNKEN_FRAC * is_measurable.sum(axis=1)
+    is_beyond = np.logical_or.accumulate(is_contradicted[::-1])[::-1]
+    return np.where(is_beyond[:, None], np.float32(0), road)
 
 
 def _drop_beyond_sky(proposals: Proposals, targets: Positions, moving: Region, road: Map) -> Region:
