@@ -62,3 +62,20 @@ def test_a_camera_that_stops_tells_its_pairs_and_can_back_up():
     assert [steps[at].hints.is_stationary for at in (0, 9, -1)] == [False, True, False]
     assert steps[-1].travel.camera.translation[2] > 0.9
     assert steps[-1].travel.speed_m_s == pytest.approx(2.2, abs=0.7)
+
+
+@pytest.mark.extended
+def test_a_long_freeze_is_not_made_up_for_in_one_step():
+    frames = film("turn")[1]
+    steps = observe([*frames[:6], *30 * [frames[5]], np.roll(frames[14], 40, axis=1)], rate=10)
+    assert steps[4].travel.distance_m is not None
+    assert steps[-1].travel.duration_s in (None, pytest.approx(0.1))
+    assert steps[-1].hints.road is None
+
+
+@pytest.mark.extended
+def test_a_blank_frame_is_a_cut_without_a_speed():
+    frames = film("turn")[1]
+    steps = observe([*frames[:6], *2 * [np.zeros_like(frames[0])], frames[8]], rate=10)
+    assert [step.is_cut for step in steps[4:]] == [False, True, False, True]
+    assert all(step.travel.distance_m is None and step.hints.road is None for step in steps[5:])

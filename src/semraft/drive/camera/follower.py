@@ -12,7 +12,7 @@ from semraft.data.frames.scene_change import is_in_margin, is_scene_change
 from semraft.drive.camera import speed
 from semraft.drive.camera.cadence import Cadence
 from semraft.drive.camera.fixed_parts import FixedParts
-from semraft.drive.camera.repeats import ASSUMED_STEP_S, Repeats, measure_change
+from semraft.drive.camera.repeats import ASSUMED_STEP_S, SAME_LEVELS, Repeats, measure_change
 from semraft.drive.camera.state import DriveState, Step, find_road, suggest_road, update_speed, update_state
 from semraft.drive.hints import Hints
 from semraft.drive.imaging.levels import Levels, standardize
@@ -38,6 +38,8 @@ WARM_UP_PAIRS = 90
 """The maximum number of pairs that `warm_up` reads."""
 CUT_FRAC = 0.25
 """A pair is tested for a cut if at most this fraction of its corners is found again."""
+BLANK_STEP_LEVELS = 32
+"""A blank frame next to one with this range of gray levels is a cut, and not the end of a fade."""
 
 
 @dataclass
@@ -88,7 +90,7 @@ class CameraFollower:
             stated_hints = Hints(fixed=self.fixed, intrinsics=self.intrinsics)
             return Step(stated_hints, is_repeated=np.array_equal(image1, image2))
         state, pair = self._track(image1, image2, follows, duration_s)
-        if _is_cut(pair, image1, image2):
+        if _has_one_blank_frame(pair) or _is_cut(pair, image1, image2):
             self.state = _reset_after_gap(state, pair.grays[1], is_cut=True)
             step = Step(Hints(), is_cut=True)
         else:
@@ -160,7 +162,11 @@ class CameraFollower:
                 frame_pair.image1, frame_pair.image2, True, frame_pair.duration_s
             )
             is_resized = self.state is not None and self.state.parts.fixed.shape != pair.ignored.shape
-            if is_resized or _is_cut(pair, frame_pair.image1, frame_pair.image2):
+            if (
+                is_resized
+                or _has_one_blank_frame(pair)
+                or _is_cut(pair, frame_pair.image1, frame_pair.image2)
+            ):
                 break
             self.state, step = update_state(previous_state, pair)
             if not step.is_repeated:
@@ -207,6 +213,12 @@ class CameraFollower:
             rectifier=self.rectifier,
             levels=self.levels,
         )
+
+
+def _has_one_blank_frame(pair: GrayPair) -> bool:
+    """Return whether the picture vanishes or returns. Such a pair shows nothing of the drive."""
+    lower, higher = sorted(np.ptp(gray[len(gray) // 4 : -len(gray) // 4]) for gray in pair.grays)
+    return bool(lower <= SAME_LEVELS and higher > BLANK_STEP_LEVELS)
 
 
 def _is_cut(gray_pair: GrayPair, image1: Image, image2: Image) -> bool:

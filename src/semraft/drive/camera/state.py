@@ -148,6 +148,11 @@ def update_speed(
 
     With `is_backward`, the pair precedes the state's last pair.
     """
+    # After a long freeze, the frames may share no road, so that no match could refute its whole distance.
+    is_gap = _rough_distance_m(state, state.repeats.frozen_s) > pair.height_m * LEVELS[-1]
+    if is_gap and not state.is_stationary:
+        repeats = replace(state.repeats, frozen_s=0.0)
+        state = replace(state, belief=speed.Belief(), repeats=repeats, odometry=None)
     distance_m = _rough_distance_m(state, pair.step_s)
     may_reverse = state.belief.below(SLOW_M_S) > 0.05
     prior = Prior(state.heading.direction, state.heading.std, distance_m, may_reverse)
