@@ -35,7 +35,11 @@ class View(NamedTuple):
 
 def read_view(file: Path, last: int) -> View:
     """Read the frames that end with this one."""
-    images, rate = read_video(file, 0, last + 30)
+    return to_view(file.stem, *read_video(file, 0, last + 30), last)
+
+
+def to_view(name: str, images: list[Image], rate: float, last: int) -> View:
+    """Return the view that ends with one of a video's frames. All frames give the background."""
     size = reduced_size(images[0].shape, PIXELS)
     step = max(round(rate / RATE), 1)
     frames = [resize(images[last - step * back], size) for back in reversed(range(FRAMES))]
@@ -50,4 +54,4 @@ def read_view(file: Path, last: int) -> View:
     ends = cv2.calcOpticalFlowPyrLK(first, second, starts, None, winSize=(9, 9))[0]
     returned = cv2.calcOpticalFlowPyrLK(second, first, ends, None, winSize=(9, 9))[0]
     is_kept = (np.hypot(*(returned - starts).T) < 0.2) & (np.hypot(*(ends - starts).T) > 1)
-    return View(frames, near_traffic == 0, MatchedClip(file.stem, frames, starts[is_kept], ends[is_kept]))
+    return View(frames, near_traffic == 0, MatchedClip(name, frames, starts[is_kept], ends[is_kept]))

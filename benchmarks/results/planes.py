@@ -54,9 +54,9 @@ class PlanePair(NamedTuple):
         return f"{self.clip.stem}-{self.frame}"
 
 
-def read_pairs(data: Path) -> list[PlanePair]:
-    """Read the pairs from the folder of real data."""
-    entries = json.loads((data / "dashcams/planes.json").read_text("utf-8"))
+def read_pairs(data: Path, name: str = "planes") -> list[PlanePair]:
+    """Read the pairs from the folder of real data. The file "vehicles" has the same form."""
+    entries = json.loads((data / f"dashcams/{name}.json").read_text("utf-8"))
     return [
         PlanePair(data / entry["clip"], entry["frame"], list(map(_read_region, entry["regions"])))
         for entry in entries
