@@ -23,6 +23,8 @@ from semraft.cli.main import run as run_command
 from semraft.config import RunConfig, changed, to_json, with_terms
 from semraft.config.recipes import WORLD
 from semraft.results.diagnosis.diagnose import Diagnosis, diagnose
+from semraft.results.diagnosis.record import read_record
+from semraft.runs.evidence import read_evidence
 from semraft.studies.job import Job, training_command
 from semraft.studies.repetitions import FailedRun, train_repetitions
 
@@ -92,6 +94,10 @@ def train_here(job: Job) -> Future[int]:
     return future
 
 
+def has_ended(run: Path) -> bool:
+    return read_record(run).is_finished or read_evidence(run).halt is not None
+
+
 def examine(run: Path) -> Diagnosis:
     """Train the missing experiments of a run, and return its diagnosis."""
     if (diagnosis := diagnose(run)).command:
@@ -119,15 +125,13 @@ def main(out: Path, first: int = 200, groups: int = 3, kinds: tuple[str, ...] = 
     for number in range(first, first + groups):
         for kind in kinds:
             run = out / f"{kind}-{number}"
-            if not run.with_suffix(".done").exists():
-                config = run.with_suffix(".json")
-                config.write_text(to_json(draw_run(kind, number)), "utf-8")
-                source = (
-                    ["--resume", str(run)] if run.exists() else ["--from", str(config), "--out", str(run)]
-                )
-                run_quietly(["train", *source])
-                run.with_suffix(".done").touch()
-            diagnosis = examine(run)
+            if not run.exists():
+                run.with_suffix(".json").write_text(to_json(draw_run(kind, number)), "utf-8")
+                run_quietly(["train", "--from", str(run.with_suffix(".json")), "--out", str(run)])
+            elif not has_ended(run):
+                run_quietly(["train", "--resume", str(run)])
+            if not has_ended(run) or (diagnosis := examine(run)).command:
+                raise SystemExit(f"{run} or its experiments are unfinished")
             verdict, cures = score(diagnosis, KINDS[kind])
             counts[kind, verdict] += 1
             stretch = diagnosis.experiments and diagnosis.experiments.stretch
