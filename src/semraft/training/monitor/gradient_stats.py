@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Float
+from jaxtyping import Float
 from torch import Tensor, nn
 from torch.utils.hooks import RemovableHandle
 
@@ -20,7 +20,7 @@ from semraft.config import LossConfig, RunConfig
 from semraft.evaluation.strata import place_masks
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.terms import TERMS
-from semraft.metrics import SPEED_EDGES_PX, SPEEDS, metric_name, pool
+from semraft.metrics import metric_name, pool
 from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
@@ -147,30 +147,6 @@ def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[
     return values
 
 
-@torch.no_grad()
-def refinement_statistics(
-    prediction: Prediction, batch: FlowBatch, config: LossConfig
-) -> dict[str, Float[Tensor, ""]]:
-    """Compare predicted and true flow lengths by speed, and measure how the iterations change the error.
-
-    `shrinkage_SPEED` is the mean predicted length divided by the mean true length, or NaN if no pixel has
-    that speed. `gained_px` is the error after the first iteration minus the error after the last. `undone_px`
-    is the mean over pixels of the final error minus the smallest error of any iteration.
-    """
-    trusted = batch.trusted(config.max_flow_px)
-    true_px, found_px = (_length_px(flow) for flow in (batch.flow, prediction.flow))
-    speed = torch.stack([true_px >= edge for edge in SPEED_EDGES_PX]).sum(dim=0)
-    values = {}
-    for number, name in enumerate(SPEEDS):
-        among = trusted & (speed == number)
-        length = _mean(true_px, among).clamp(min=SMALLEST)
-        values[f"shrinkage_{name}"] = _mean(found_px, among) / length
-    errors = torch.stack([_length_px(flow - batch.flow) for flow in prediction.flows])
-    values["gained_px"] = _mean(errors[0] - errors[-1], trusted)
-    values["undone_px"] = _mean(errors[-1] - errors.amin(dim=0), trusted)
-    return values
-
-
 def shared_weights(model: nn.Module) -> dict[str, Tensor]:
     """Return a copy of the trainable weights, without the heads."""
     return {
@@ -232,15 +208,6 @@ def read_statistics(
         )
     wanted = {metric_name("epe", stratum) for stratum in (*PLACES, *names)}
     return values | {name: value for name, value in pool(records).items() if name in wanted}
-
-
-def _length_px(flow: Float[Tensor, "B 2 H W"]) -> Float[Tensor, "B H W"]:
-    return torch.hypot(*flow.float().unbind(dim=1))  # A norm over two channels takes 80 times as long.
-
-
-def _mean(values: Float[Tensor, "B H W"], among: Bool[Tensor, "B H W"]) -> Float[Tensor, ""]:
-    """Return the mean over the selected pixels, or NaN if there are none. This does not synchronize."""
-    return torch.where(among, values, 0).sum() / among.sum()
 
 
 def _norm(tensors: Sequence[Tensor], device: torch.device) -> Float[Tensor, ""]:

@@ -211,9 +211,7 @@ class Monitor:
         of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
 
         def write() -> None:
-            numbers = (
-                statistics | gradient_stats.refinement_statistics(prediction, batch, loss) | compute_floors()
-            )
+            numbers = statistics | compute_floors()
             if result.gradients.loss_scale is not None:
                 numbers |= gradient_stats.gradient_statistics(result.gradients, names)
                 for name in gradient_stats.terms_of_frozen_features(self.config):
