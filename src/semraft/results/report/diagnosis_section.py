@@ -183,7 +183,7 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
         "title": f"diagnosis of {names[0]}",
         "state": state_of(diagnosis),
         "reasons": _reasons(diagnosis),
-        "style": "ill" if _has_fault(diagnosis) else "better" if diagnosis.outcome == "sound" else "",
+        "tone": "ill" if _has_fault(diagnosis) else "better" if diagnosis.outcome == "sound" else "",
         "diagnosis": diagnosis,
         "names": names,
         "findings": _findings(diagnosis),

@@ -214,6 +214,7 @@ def test_the_terminal_the_page_and_the_report_show_the_result(tmp_path, capsys):
     assert first == {"change": TERM, "epe": 1.9, "cures": True}
     assert second == {"change": RATE, "epe": 2.05, "cures": False}
     page = Page((run / "diagnosis.html").read_text("utf-8"))
+    assert ("div", {"class": "verdict ill"}) in page.tags
     chart = json.loads(
         next(attributes["data-chart"] for _, attributes in page.tags if "data-chart" in attributes)
     )
