@@ -63,7 +63,7 @@ def write_archives(downloads):
         root = downloads.parent / f"synthetic-{dataset}"
         size = ["--train", "2", "--val", "1", "--size", "96", "160"]
         assert main.run(["data", "synthesize", str(root), "--layout", dataset, *size]) == 0
-        for file in sorted(path.relative_to(root) for path in root.rglob("*") if path.is_file()):
+        for file in sorted(path.relative_to(root) for path in root.rglob("[!.]*") if path.is_file()):
             name = archive_name(dataset, file)
             if f"`{name}`" not in GUIDE.read_text("utf-8"):
                 continue

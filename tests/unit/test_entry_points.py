@@ -62,7 +62,7 @@ def test_completion(tmp_path: Path) -> None:
     assert set(GROUPS) <= set(completed(script, ""))
     assert completed(script, "data", "ch") == ["check"]
     assert completed(script, "data", "check", "--list") == ["--list-bad"]
-    assert completed(script, "predict", "a.png", "--ov") == ["--overlay", "--overlay-scale"]
+    assert completed(script, "predict", "a.png", "--ov") == ["--overlay", "--overlay-scale", "--overwrite"]
     assert "world-base" in completed(script, "train", "world-")
     assert "--model.weights" in completed(script, "train", "world-base", "--model.")
     assert completed(script, "train", "--resume", "run", "--ext") == ["--extend"]

@@ -114,7 +114,7 @@ def test_a_copy_that_differs_replaces_no_file(
     earlier = (tmp_path / "out.pth").read_bytes()
     with pytest.raises(RuntimeError, match="differs by"):
         run(["convert", str(small), str(tmp_path / "out.pth"), "--layout", "torchvision"])
-    assert [file.read_bytes() for file in tmp_path.iterdir()] == [earlier]
+    assert [file.read_bytes() for file in tmp_path.glob("*.pth*")] == [earlier]
 
 
 def test_weights_that_diverged_are_refused_and_no_source_is_written_over(

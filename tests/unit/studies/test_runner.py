@@ -311,7 +311,7 @@ def test_the_last_step_of_a_file_that_is_being_written(tmp_path: Path) -> None:
 def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     reported: list[list[str]] = []
 
-    def report(folder: Path, study: Study, details: bool) -> str:
+    def report(folder: Path, study: Study, details: bool, overwrite) -> str:
         reported.append(sorted(job.name for job in runner.jobs_of(study, folder) if is_done(job)))
         return study.base
 

@@ -1,4 +1,4 @@
-"""The index of the drives of a folder, which it reads from the start of their pages."""
+"""The viewer's list of the drives of a folder, which it reads from the start of their pages."""
 
 import html
 import math
@@ -17,7 +17,6 @@ from semraft.results.report.figures import format_clock
 from semraft.results.report.page import read_head, render_html
 from semraft.storage.output_folder import OutputFolder
 
-INDEX = "index.html"
 PAGE_ENDING = FORMATS["report"].ending
 TABLES = {kind.ending: name for name, kind in FORMATS.items() if kind.is_table and name != "report"}
 """The format of a drive's table, by the ending of its file."""

@@ -10,7 +10,7 @@ import numpy as np
 from torch import nn
 
 from semraft.config.data import IdTable
-from semraft.config.formats import FORMATS, Format
+from semraft.config.formats import Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
 from semraft.geometry.camera import Camera
@@ -18,13 +18,11 @@ from semraft.inference.identity.networks import identify_network
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
-from semraft.results.report.drive_index import INDEX, find_drives, read_failures, record_failure, render_index
-from semraft.storage.atomic import write_text
+from semraft.results.report.drive_index import record_failure
 from semraft.storage.output_file import OutputFile
-from semraft.storage.output_folder import OutputFolder
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
-from semraft.system.notices import inform, join_some, option, switch, warn
+from semraft.system.notices import inform, join_some, option
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -238,8 +236,6 @@ def run_jobs(
     if options.out is None:  # Without an output folder, nothing but the overlays remains.
         for workspace in filter(None, workspaces):
             remove_workspace(workspace)
-    elif "report" in options.formats:
-        _write_index(OutputFolder(options.out, options.overwrite), is_needed=len(recordings) > 1)
 
 
 def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
@@ -249,18 +245,3 @@ def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
         is_created = options.home.resolve().is_relative_to(options.overlay.parent.resolve())
         overlay = OutputFile(options.overlay, "overlay", options.overwrite, argument="overlay")
         overlay.check(*inputs, creates_folder=is_created)
-
-
-def _write_index(folder: OutputFolder, is_needed: bool) -> None:
-    """List the pages of all calls that have written to a folder, if there are several."""
-    out = folder.path
-    ending = FORMATS["report"].ending
-    drives = find_drives(out, (out / file for file in folder.lines if file.endswith(ending)))
-    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.lines):
-        return
-    if not folder.overwrite and (obstacle := folder.describe_obstacle(INDEX)):
-        warn(f"{out / INDEX} {obstacle}, so it stays: {switch('overwrite')} replaces it")
-        return
-    write_text(folder.claim(INDEX), render_index(out, drives, read_failures(out)))
-    folder.confirm(INDEX)
-    inform(f"index: {out / INDEX}")

@@ -13,6 +13,7 @@ from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED
 from semraft.geometry.lens import centered_intrinsics
 from semraft.results.report.drive_index import read_summary
 from semraft.results.report.drive_log import CAUSES, ROW
+from semraft.results.report.viewer import Pages
 from semraft.system.notices import SemraftWarning
 from semraft.video.sequence.writers import logbook
 from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
@@ -119,22 +120,18 @@ def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, heig
 
 @pytest.mark.filterwarnings("ignore:.*no rigid scene")
 @pytest.mark.extended
-def test_several_videos_get_an_index_that_never_replaces_a_file_of_the_user(tmp_path):
-    def predict():
+def test_the_viewer_lists_several_videos_and_one_that_failed_until_it_is_repaired(tmp_path):
+    def list_drives():
         semraft.predict_files(semraft.load(), tmp_path / "in", out, formats=["report"], fast=True)
+        page = Page(Pages(out).current())
+        return [tag["href"] for name, tag in page.tags if name == "a"], "a.mp4 can't be decoded" in page.text
 
     out = tmp_path / "out"
     (tmp_path / "in" / "day").mkdir(parents=True)
-    for name in ("a.mp4", "day/b #1.mp4"):
-        write_clip(tmp_path / "in" / name, drive_frames()[:3])
-    out.mkdir()
-    (out / "index.html").write_text("mine")
-    with pytest.warns(SemraftWarning, match="index.html"):
-        predict()
-    assert (out / "index.html").read_text("utf-8") == "mine"
-    (out / "index.html").unlink()
-    (out / "a_report.html").unlink()
-    predict()
-    links = [tag["href"] for name, tag in Page((out / "index.html").read_text("utf-8")).tags if name == "a"]
-    assert links == ["a_report.html", "day/b%20%231_report.html"]
+    (tmp_path / "in" / "a.mp4").write_text("not a video")
+    write_clip(tmp_path / "in" / "day/b #1.mp4", drive_frames()[:3])
+    with pytest.warns(SemraftWarning, match="a.mp4"):
+        assert list_drives() == (["day/b%20%231_report.html"], True)
+    write_clip(tmp_path / "in" / "a.mp4", drive_frames()[:3])
+    assert list_drives() == (["a_report.html", "day/b%20%231_report.html"], False)
     assert read_summary(out / "a_report.html").pairs == 2
