@@ -230,7 +230,7 @@ def test_the_report_and_its_diagnosis_name_the_same_heavy_term(browser, tmp_path
     assert main.run([*command.split(), "--out", str(tmp_path / "run")]) == 1
     with serving(tmp_path / "run") as site:
         for page in opened(browser, site):
-            expect(page.locator("#health tbody")).to_contain_text(
+            expect(page.locator("#health tbody").first).to_contain_text(
                 re.compile("term dominant.*--experiments", re.S)
             )
             page.locator("#health a").click()
