@@ -42,7 +42,6 @@ from semraft.sample import (
 )
 from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
-from semraft.system.clocks import Cost, read_clocks
 from semraft.system.memory import SHARED_MEMORY
 from semraft.system.notices import option, warn
 from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked
@@ -74,12 +73,6 @@ class TrainingBatch(NamedTuple):
 
     batch: FlowBatch
     skipped: tuple[Skipped, ...]
-
-
-class TimedBatch(TrainingBatch):
-    """A batch that also knows what loading it has cost. It still unpacks into two values."""
-
-    cost: Cost
 
 
 def training_sample(
@@ -262,7 +255,6 @@ class _Loaded(NamedTuple):
 
     block: Block
     skipped: Sequence[Skipped]
-    cost: Cost
 
 
 _Result = _Loaded | DamagedFile | PluginError | OSError
@@ -280,7 +272,6 @@ class _Steps(Dataset[_Result]):
     """The optional fields that are included in a batch."""
 
     def __getitem__(self, step: int) -> _Result:
-        started = read_clocks()
         try:
             loaded = [self.sample(step * self.batch + place) for place in self.part]
         except (DamagedFile, PluginError, OSError) as error:
@@ -297,7 +288,7 @@ class _Steps(Dataset[_Result]):
                     f"a loader worker cannot put its batch into {SHARED_MEMORY} ({reason}): "
                     f"free some of it, {shared_memory.REMEDY}, or use {option('data.workers', 0)}"
                 )
-        return _Loaded(block, skipped, read_clocks().since(started))
+        return _Loaded(block, skipped)
 
 
 def _load_with_fallback(
@@ -339,6 +330,4 @@ def _batches_on_device(
             if isinstance(loaded, DamagedFile | PluginError | OSError):
                 raise loaded
             batch = dataclasses.replace(loaded.block.on(device), classes=classes)
-            timed = TimedBatch(batch, tuple(loaded.skipped))
-            timed.cost = loaded.cost
-            yield timed
+            yield TrainingBatch(batch, tuple(loaded.skipped))

@@ -51,7 +51,7 @@ from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.progress.clearml_tracker import ClearMLSession, check_credentials
-from semraft.training.progress.run_timer import Feeding, RunTimer
+from semraft.training.progress.run_timer import RunTimer, loading_remedy
 from semraft.training.records.code_changes import record_code_changes
 from semraft.training.records.data_changes import record_changes, require_same_data
 from semraft.training.records.extended_runs import (
@@ -156,7 +156,7 @@ class _Prepared:
     source: Generator[TrainingBatch, None, None]
     first: TrainingBatch | None
     is_asked: Callable[[], bool]
-    feeding: Feeding
+    workers: int
     record: dict[str, Any] | None
     """The content of environment.json for a new run. None for a resumed run and in all other processes."""
     changes: list[str]
@@ -250,7 +250,7 @@ def _prepare(
         source=source,
         first=first,
         is_asked=is_asked,
-        feeding=Feeding(datasets=training, workers=workers, device=device),
+        workers=workers,
         record=record,
         changes=changes,
     )
@@ -273,7 +273,7 @@ def _begin(
     # A function may have imported further files in the trial.
     state.plugins = used_plugins(replace(config, loss=asked.loss))
     if processes.is_main:
-        inform(runtime.describe_device(device, config.precision, processes, prepared.feeding.workers))
+        inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
         if prepared.record is not None and config.model.weights:
             inform(f"initial weights: {config.model.weights}")
         if prepared.record is None:
@@ -307,7 +307,8 @@ def _begin(
         backlog=Backlog(device),
     )
     held.enter_context(closing(monitor))
-    timer = RunTimer(run if processes.is_main else None, prepared.feeding)
+    remedy = loading_remedy(prepared.fixed_pairs.datasets, prepared.workers, device)
+    timer = RunTimer(run if processes.is_main else None, remedy)
     if state.step < config.optim.steps:  # A finished run keeps its file.
         held.callback(timer.write)
     progress = ProgressBar(

@@ -84,7 +84,7 @@ class Session:
             # Read one batch ahead, so that all processes learn of a read error during this step.
             with self.timer.timing("data"):
                 self.upcoming = next_batch(self.source)
-            self.timer.count_batch(self.upcoming)
+            self.timer.check_if_settled()
             yield batch
 
     def local_stop_reason(self) -> StopReason:

@@ -6,10 +6,10 @@ number.
 """
 
 import os
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, field, replace
-from itertools import islice
+from dataclasses import dataclass, replace
 from statistics import median
 from typing import Any
 
@@ -21,13 +21,10 @@ from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.models.kernel_choice import use_kernels
-from semraft.runs.times import format_shares, format_total, shares_pct
 from semraft.training import run_data
 from semraft.training.checks.decoder_classes import settle_classes
 from semraft.training.checks.plugin_checks import try_plugin_parts
 from semraft.training.decoded_fields import for_training
-from semraft.training.progress.run_timer import MAX_WAITING_PCT, Feeding
-from semraft.training.progress.time_estimate import TIMED_STEPS, estimate_run
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
 
@@ -54,10 +51,10 @@ class Profile:
     clock: str
     """The kind of time that was measured: wall time on the CPU, or kernel time on the device."""
     parts: Seconds
-    run: Seconds = field(default_factory=dict)
-    """The estimated wall time of each activity of the whole run, named as in `runs.times`."""
-    remedy: str = ""
-    """What helps if the run would wait for its data, or else empty."""
+    data_s: float
+    """The wall time in which one process loads a batch."""
+    workers: int
+    """The number of loader workers that would share the loading in a run."""
 
     @property
     def step_s(self) -> float:
@@ -87,15 +84,12 @@ class Profile:
                 part: {"seconds": seconds, "share_pct": 100 * seconds / self.step_s}
                 for part, seconds in self.parts.items()
             },
-            "run": {
-                name: {"seconds": self.run[name], "share_pct": share_pct}
-                for name, share_pct in shares_pct(self.run).items()
-            },
-            "remedy": self.remedy,
+            "data_s": self.data_s,
+            "workers": self.workers,
         }
 
     def table(self) -> str:
-        """Format one line per part, followed by the cost of the terms relative to the base step."""
+        """Format one line per part, followed by the relative cost of the terms and the cost of the data."""
         width = max(map(len, self.parts))
         rows = [
             f"{part:{width}}  {1000 * seconds:10.1f} ms  {100 * seconds / self.step_s:5.1f} %"
@@ -108,14 +102,8 @@ class Profile:
             f"{values['terms_of_base_pct']:.1f} %, or {values['added_of_base_pct']:.1f} % with the heads and "
             "extra network passes that they need."
         )
-        return "\n".join([head, *rows, base, *self._describe_run()])
-
-    def _describe_run(self) -> Iterator[str]:
-        if self.run:
-            shares = ", ".join(f"{words} {share}" for words, share in format_shares(self.run).items())
-            yield f"The whole run would take roughly {format_total(self.run)}: {shares}."
-        if self.remedy:
-            yield f"{self.remedy}."
+        data = f"One process loads a batch in {1000 * self.data_s:.1f} ms. Loader workers: {self.workers}."
+        return "\n".join([head, *rows, base, data])
 
 
 def profile(config: RunConfig) -> Profile:
@@ -132,8 +120,7 @@ def profile(config: RunConfig) -> Profile:
 def _profile(config: RunConfig) -> Profile:
     device = runtime.choose_device(config.device)
     runtime.keep_freed_memory()
-    planned = config.optim
-    optim = replace(planned, steps=WARM_UP_STEPS + STEPS + TIMED_STEPS, restarts=())
+    optim = replace(config.optim, steps=WARM_UP_STEPS + STEPS, restarts=())
     # A term with a share has no weight in these first steps, so its backward pass would not be measured.
     terms = tuple(replace(term, share=None, measure_after=0, measure_again=0) for term in config.loss.terms)
     config = replace(config, loss=replace(config.loss, terms=terms))
@@ -146,28 +133,31 @@ def _profile(config: RunConfig) -> Profile:
     if on_cpu:  # The profiler logs every start and stop. On a GPU, its log also explains missing kernels.
         os.environ.setdefault("KINETO_LOG_LEVEL", "6")
     activities = [ProfilerActivity.CPU] if on_cpu else [ProfilerActivity.CPU, ProfilerActivity.CUDA]
-    workers = runtime.loader_workers(config.data.workers, device)
-    data = replace(config.data, workers=workers)
-    feeding = Feeding(datasets=training, workers=workers, device=device)
+    data = replace(
+        config.data, workers=0
+    )  # A worker would load these few batches ahead, and hide their cost.
     decoded = for_training(training, config)
+    names = {*BASE, *READ, APART, *(chosen.name for chosen in config.loss.terms)}
     steps: list[Seconds] = []
-    with closing(training_batches(decoded, weights, data, config.seed, optim, device=device)) as batches:
-        with heads_named(state.model):
-            for batch, _ in islice(batches, WARM_UP_STEPS + STEPS):
-                if not steps:
-                    try_plugin_parts(state, batch, config)
-                with torch.profiler.profile(activities=activities) as profiler:
-                    training_step(state, batch, config)
-                    runtime.synchronize(device)
-                names = {*BASE, *READ, APART, *(chosen.name for chosen in config.loss.terms)}
-                steps.append(parts_of(profiler.events(), names, on_cpu))
-        run = estimate_run(state, replace(config, optim=planned), batches, feeding)
+    loading_s = []
+    batches = training_batches(decoded, weights, data, config.seed, optim, device=device)
+    with closing(batches), heads_named(state.model):
+        for _ in range(optim.steps):
+            started_s = time.monotonic()
+            batch = next(batches).batch
+            loading_s.append(time.monotonic() - started_s)
+            if not steps:
+                try_plugin_parts(state, batch, config)
+            with torch.profiler.profile(activities=activities) as profiler:
+                training_step(state, batch, config)
+                runtime.synchronize(device)
+            steps.append(parts_of(profiler.events(), names, on_cpu))
     counted = steps[WARM_UP_STEPS:]
     return Profile(
         clock="wall time on the CPU" if on_cpu else f"time on {device}",
         parts={part: median(seconds[part] for seconds in counted) for part in counted[0]},
-        run=run,
-        remedy=feeding.remedy() if shares_pct(run)["data"] > MAX_WAITING_PCT else "",
+        data_s=median(loading_s[WARM_UP_STEPS:]),
+        workers=runtime.loader_workers(config.data.workers, device),
     )
 
 

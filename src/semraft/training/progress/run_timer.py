@@ -1,17 +1,14 @@
 """Timing of a run's activities, and the warning that it waits for its data."""
 
-import math
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 import torch
 
 from semraft import runtime
 from semraft.data import MADE
-from semraft.data.loader import TimedBatch
 from semraft.runs.times import ACTIVITIES, Activity, read_times, shares_pct, write_times
 from semraft.sample import FlowDataset
 from semraft.system.notices import option, warn
@@ -24,56 +21,34 @@ SETTLED_S = 120.0
 """The time after which the share is first checked, unless the run ends earlier."""
 
 
-@dataclass(kw_only=True, slots=True)
-class Feeding:
-    """How a run loads its data, and what that has cost so far."""
-
-    datasets: Sequence[FlowDataset]
-    workers: int
-    device: torch.device
-    cpu_s: float = 0.0
-    blocked_s: float = 0.0
-
-    def count(self, batch: object) -> None:
-        """Add the cost of a batch, if its loader has measured it."""
-        if isinstance(batch, TimedBatch):
-            self.cpu_s += batch.cost.cpu_s
-            self.blocked_s += batch.cost.blocked_s
-
-    def remedy(self) -> str:
-        """Return the cause of the waiting and what helps against it, or "" if nothing is idle meanwhile."""
-        stored = [dataset for dataset in self.datasets if dataset.name not in MADE]
-        if not stored and not self.workers and self.device.type == "cpu":
-            return ""  # Rendering is part of the work of the cores that train.
-        more_workers = f"raise {option('data.workers')} from {self.workers}"
-        local_disk = "copy the data to a local disk"
-        if stored and self.blocked_s > self.cpu_s:
-            return f"Loading mostly waits for the files: {local_disk}, or {more_workers}"
-        cores = runtime.own_cores()
-        remedies = [more_workers if self.workers < cores - 1 else f"give the run more cores than {cores}"]
-        if any(dataset.origin is None for dataset in stored):
-            remedies.append("train on a pack (`semraft data pack`)")
-        if stored and (math.isnan(self.blocked_s) or not self.cpu_s):
-            return f"If the cores are busy, {', or '.join(remedies)}. Otherwise, {local_disk}"
-        return f"Loading is limited by the CPU: {', or '.join(remedies)}"
+def loading_remedy(datasets: Sequence[FlowDataset], workers: int, device: torch.device) -> str:
+    """Return what helps a run that waits for its data, or "" if nothing is idle meanwhile."""
+    stored = [dataset for dataset in datasets if dataset.name not in MADE]
+    if not stored and not workers and device.type == "cpu":
+        return ""  # Rendering is part of the work of the cores that train.
+    cores = runtime.own_cores()
+    more_workers = f"raise {option('data.workers')} from {workers}"
+    remedy = more_workers if workers < cores - 1 else f"give the run more cores than {cores}"
+    if not stored:
+        return f"Loading is limited by the CPU: {remedy}"
+    if any(dataset.origin is None for dataset in stored):
+        remedy += ", or train on a pack (`semraft data pack`)"
+    return f"If the cores are busy, {remedy}. Otherwise, copy the data to a local disk"
 
 
 class RunTimer:
     """Divides the time of the training thread among its activities. Unmarked time belongs to the steps.
 
-    Only a timer with a `run` writes times.json and warns.
+    Only a timer with a `run` writes times.json. It warns if it also has a `remedy` against waiting.
     """
 
     def __init__(
-        self,
-        run: Path | None = None,
-        feeding: Feeding | None = None,
-        clock: Callable[[], float] = time.monotonic,
+        self, run: Path | None = None, remedy: str = "", clock: Callable[[], float] = time.monotonic
     ) -> None:
         self.seconds: dict[str, float] = dict.fromkeys(ACTIVITIES, 0.0)
         """The time since the latest start. A resumed run may be on another machine."""
         self._run = run
-        self._feeding = feeding
+        self._remedy = remedy
         self._clock = clock
         self._activity: Activity = "step"
         self._since_s = clock()
@@ -91,20 +66,18 @@ class RunTimer:
         finally:
             self._switch(outer)
 
-    def count_batch(self, batch: object) -> None:
-        """Note that a batch has arrived, and check the waiting once the run has settled."""
-        if self._feeding is not None:
-            self._feeding.count(batch)
+    def check_if_settled(self) -> None:
+        """Check the waiting, if the run has lasted long enough."""
         if sum(self.seconds.values()) >= SETTLED_S:
             self.warn_if_waiting()
 
     def warn_if_waiting(self) -> None:
         """Warn once if the run has waited for its data for too much of its time."""
-        if self._notice or self._run is None or self._feeding is None or self.seconds["data"] < MIN_WAITING_S:
+        if self._notice or self._run is None or not self._remedy or self.seconds["data"] < MIN_WAITING_S:
             return
         share_pct = shares_pct(self.seconds)["data"]
-        if share_pct > MAX_WAITING_PCT and (remedy := self._feeding.remedy()):
-            self._notice = f"training waits for its data {share_pct:.0f} % of the time. {remedy}"
+        if share_pct > MAX_WAITING_PCT:
+            self._notice = f"training waits for its data {share_pct:.0f} % of the time. {self._remedy}"
             self.write()
             warn(self._notice)
 

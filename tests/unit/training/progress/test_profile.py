@@ -109,14 +109,16 @@ def test_a_backward_operation_counts_for_the_range_that_recorded_it() -> None:
 
 def test_the_printed_profile() -> None:
     seconds = {"network forward": 3.0, "flow loss": 1.0, "network backward": 5.0, "optimiser": 1.0}
-    found = Profile(clock="wall time", parts=seconds | {"heads": 2.0, "smoothness": 4.0, "matching": 1.0})
+    seconds |= {"heads": 2.0, "smoothness": 4.0, "matching": 1.0}
+    found = Profile(clock="wall time", parts=seconds, data_s=0.25, workers=3)
     values = found.to_json()
     assert (values["clock"], values["steps"]) == ("wall time", profile.STEPS)
     assert (values["step_s"], values["base_s"]) == (17, 10)
     assert values["terms_of_base_pct"] == pytest.approx(50)
     assert values["added_of_base_pct"] == pytest.approx(70)
     assert sum(part["share_pct"] for part in values["parts"].values()) == pytest.approx(100)
-    table = found.table().splitlines()
+    *table, data = found.table().splitlines()
+    assert re.findall(r"\d+(?:\.\d)?", data) == ["250.0", "3"]
     assert re.findall(r"[\d.]+ (?:ms|%)", table[-1]) == ["10000.0 ms", "50.0 %", "70.0 %"]
     assert [line.split("  ")[0] for line in table[1:-2]] == list(found.parts)
 
@@ -135,8 +137,7 @@ def test_from_the_command_line(
     assert found["clock"] == "wall time on the CPU"
     assert set(found["parts"]) == {*BASE, "matching", "semantic-v1"}
     assert found["step_s"] > found["base_s"] > 0
-    assert list(found["run"]) == ["data", "step", "statistics", "validation", "checkpoints"]
-    assert sum(part["share_pct"] for part in found["run"].values()) == pytest.approx(100)
+    assert found["data_s"] > 0
     assert not list(tmp_path.iterdir())
     for arguments, says in (
         (["--resume", "run", "--profile"], "use --from RUN"),

@@ -1,6 +1,5 @@
 """A run records where its time goes, and warns once if it waits for its data. The clocks are fake."""
 
-import math
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,18 +12,16 @@ from semraft.distributed import OutOfTime
 from semraft.results.report.report import write_report
 from semraft.runs.times import read_times
 from semraft.sample import FlowDataset
-from semraft.system.clocks import Cost
 from semraft.training import loop, open_session, session
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.progress import run_timer
-from semraft.training.progress.run_timer import Feeding, RunTimer
-from semraft.training.progress.time_estimate import waiting_s
+from semraft.training.progress.run_timer import RunTimer, loading_remedy
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
 from tests.unit.training.tiny_run import CONFIG
 
 FILES = FlowDataset(name="viper", split="train", pairs=(), read=Mock())
-FEEDING = Feeding(datasets=[FILES], workers=3, device=torch.device("cuda"), cpu_s=9.0, blocked_s=1.0)
+LOADING = {"datasets": [FILES], "workers": 3, "device": torch.device("cuda")}
 
 
 @pytest.fixture(autouse=True)
@@ -46,7 +43,9 @@ def test_the_times_of_a_resumed_run_reach_its_report(tmp_path: Path, monkeypatch
 
         return call
 
-    monkeypatch.setattr(open_session, "RunTimer", lambda run, _: RunTimer(run, replace(FEEDING), clock))
+    monkeypatch.setattr(
+        open_session, "RunTimer", lambda run, _: RunTimer(run, loading_remedy(**LOADING), clock)
+    )
     monkeypatch.setattr(session, "next_batch", taking(2, session.next_batch))
     monkeypatch.setattr(session, "validate", taking(5, session.validate))
     monkeypatch.setattr(Monitor, "observe", taking(0.25, Monitor.observe))
@@ -69,11 +68,11 @@ def test_the_times_of_a_resumed_run_reach_its_report(tmp_path: Path, monkeypatch
 def test_only_waiting_for_more_than_a_fifth_warns(tmp_path: Path, warn: Mock, waited_s, warnings) -> None:
     (tmp_path / "times.json").write_text("{", "utf-8")
     clock = Mock(return_value=0.0)
-    timer = RunTimer(tmp_path, FEEDING, clock)
+    timer = RunTimer(tmp_path, loading_remedy(**LOADING), clock)
     for _ in range(300):
         with timer.timing("data"):
             clock.return_value += waited_s
-        timer.count_batch(None)
+        timer.check_if_settled()
         clock.return_value += 1 - waited_s
     assert warn.call_count == warnings
 
@@ -81,20 +80,13 @@ def test_only_waiting_for_more_than_a_fifth_warns(tmp_path: Path, warn: Mock, wa
 @pytest.mark.parametrize(
     ("changes", "named"),
     [
-        ({}, {"more cores", "pack"}),
-        ({"workers": 1}, {"workers", "pack"}),
-        ({"datasets": [replace(FILES, origin=Mock())]}, {"more cores"}),
-        ({"blocked_s": 20.0}, {"local disk", "workers"}),
-        ({"blocked_s": math.nan}, {"more cores", "pack", "local disk"}),
+        ({}, {"more cores", "pack", "local disk"}),
+        ({"workers": 1}, {"workers", "pack", "local disk"}),
+        ({"datasets": [replace(FILES, origin=Mock())]}, {"more cores", "local disk"}),
         ({"datasets": [replace(FILES, name="world")]}, {"more cores"}),
         ({"datasets": [replace(FILES, name="world")], "workers": 0, "device": torch.device("cpu")}, set()),
     ],
 )
 def test_the_remedy_fits_the_cause(changes, named: set[str]) -> None:
-    remedy = replace(FEEDING, **changes).remedy()
+    remedy = loading_remedy(**LOADING | changes)
     assert {word for word in ("more cores", "workers", "pack", "local disk") if word in remedy} == named
-
-
-@pytest.mark.parametrize(("workers", "cores", "expected_s"), [(0, 4, 8), (2, 4, 3), (8, 2, 1), (16, 8, 0)])
-def test_the_estimated_wait_is_limited_by_workers_and_cores(workers, cores, expected_s) -> None:
-    assert waiting_s([Cost(8.0, 4.0, 4.0)], workers, cores, step_s=1.0) == expected_s
