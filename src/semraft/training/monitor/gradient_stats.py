@@ -1,4 +1,4 @@
-"""Periodic statistics of gradients, flow, activations and weight updates, written to health.jsonl.
+"""Periodic statistics of gradients, activations and weight updates, written to health.jsonl.
 
 Each value describes one batch. Gradient statistics cover the batch of all processes, and the others cover
 rank 0's part. Each loss term costs an extra backward pass (the gradient of the flow loss is the total minus
@@ -10,25 +10,19 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 from torch.utils.hooks import RemovableHandle
 
-from semraft.config import LossConfig, RunConfig
-from semraft.evaluation.strata import place_masks
+from semraft.config import RunConfig
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.terms import TERMS
-from semraft.metrics import metric_name, pool
-from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
-from semraft.ops.classes import CLASSES
 from semraft.ops.fetch import copy_to_cpu
 from semraft.runtime import widen
-from semraft.sample import FlowBatch, Prediction
 
 STEPS_PER_TERM = 60
 """The interval between statistics, in steps per loss term. A term's backward pass costs 0.6 of a step."""
@@ -46,8 +40,6 @@ OTHER_MODULE = "network"
 MODULE_NAMES = tuple(dict.fromkeys([*MODULES.values(), OTHER_MODULE]))
 SMALLEST = 1e-20
 """The lower limit of a norm that is used as a divisor."""
-PLACES = ("boundary", "interior", "static", "moving")
-"""The regions whose EPE is recorded in addition to the classes."""
 
 
 def module_of(parameter: str) -> str | None:
@@ -176,38 +168,11 @@ def update_sizes(
     return values
 
 
-@torch.no_grad()
-def read_statistics(
-    numbers: Mapping[str, Float[Tensor, ""]], prediction: Prediction, batch: FlowBatch, config: LossConfig
-) -> dict[str, float]:
-    """Copy the statistics to the CPU with one synchronization, drop NaNs, and add the EPE by region."""
-    known = {
-        "flow": prediction.flow.float(),
-        "truth": batch.flow,
-        "trusted": batch.trusted(config.max_flow_px),
-        "labels": batch.labels1,
-        "moving": batch.moving1,
-        "class_ids": batch.class_ids1,
-    }
-    maps = {name: value for name, value in known.items() if value is not None}
-    stacked, *arrays = copy_to_cpu([torch.stack([n.float() for n in numbers.values()]), *maps.values()])
+def read_statistics(numbers: Mapping[str, Float[Tensor, ""]]) -> dict[str, float]:
+    """Copy the statistics to the CPU with one synchronization, and drop NaNs."""
+    (stacked,) = copy_to_cpu([torch.stack([number.float() for number in numbers.values()])])
     read = zip(numbers, stacked.tolist(), strict=True)
-    values = {name: value for name, value in read if not math.isnan(value)}
-    names = tuple(entry.name for entry in CLASSES)
-    records = []
-    for pair in zip(*(array.numpy() for array in arrays), strict=True):
-        pair_maps = dict(zip(maps, pair, strict=True))
-        labels = pair_maps["labels"].astype(np.uint8) if "labels" in pair_maps else None
-        flow, flow_gt = (pair_maps[name].transpose(1, 2, 0) for name in ("flow", "truth"))
-        class_ids = pair_maps["class_ids"].astype(np.uint8) if "class_ids" in pair_maps else None
-        masks = place_masks(labels, pair_maps.get("moving"), class_ids)
-        records.append(
-            measure_in_one_pass(
-                flow, flow_gt, pair_maps["trusted"], masks=masks, labels=labels, class_names=names
-            )
-        )
-    wanted = {metric_name("epe", stratum) for stratum in (*PLACES, *names)}
-    return values | {name: value for name, value in pool(records).items() if name in wanted}
+    return {name: value for name, value in read if not math.isnan(value)}
 
 
 def _norm(tensors: Sequence[Tensor], device: torch.device) -> Float[Tensor, ""]:

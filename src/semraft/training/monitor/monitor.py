@@ -195,12 +195,9 @@ class Monitor:
 
     def _record_gradients(self, result: StepResult, batch: FlowBatch, statistics: StepStatistics) -> None:
         """Compute the gradient statistics of a step and append them to health.jsonl."""
-        loss, prediction = self.config.loss, result.prediction
         # A user's term may have state, or draw from the generators that the next step seeds.
-        compute_floors = postponed(
-            partial(floors, prediction, batch, loss, by_class=result.step == 1),
-            may_wait=not has_custom_terms(self.config),
-        )
+        may_wait = not has_custom_terms(self.config)
+        compute_floors = postponed(partial(floors, result.prediction, batch, self.config.loss), may_wait)
         if (tracker := self.tracker) is None:
             return
         parameters = dict(self.model.named_parameters())
@@ -217,7 +214,7 @@ class Monitor:
                 for name in gradient_stats.terms_of_frozen_features(self.config):
                     numbers.pop(f"gradient_norm_{name}", None)  # It is 0 by design, which is not a dead term.
             numbers |= gradient_stats.update_sizes(before, after) | {"loss_scale": loss_scale}
-            values = gradient_stats.read_statistics(numbers, prediction, batch, loss)
+            values = gradient_stats.read_statistics(numbers)
             tracker.log_health(result.step, values | of_run)
 
         self.backlog.add(result.step, write)

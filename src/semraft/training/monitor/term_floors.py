@@ -13,8 +13,6 @@ from semraft.distributed import mean_over_processes, process_count
 from semraft.losses.known_flow import complete_windows, reading_only
 from semraft.losses.objective import term_values
 from semraft.losses.terms import TERMS
-from semraft.ops.classes import CLASSES
-from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch, Prediction
 
 MARGINS_PX = (1, 3)
@@ -36,56 +34,33 @@ class TermMeasurement(NamedTuple):
 
 
 @torch.no_grad()
-def floors(
-    prediction: Prediction, batch: FlowBatch, config: LossConfig, by_class: bool = False
-) -> dict[str, Float[Tensor, ""]]:
+def floors(prediction: Prediction, batch: FlowBatch, config: LossConfig) -> dict[str, Float[Tensor, ""]]:
     """Evaluate each loss term that acts on the flow at the ground truth and at the final prediction.
 
     The results are `floor_TERM` and `value_TERM`. If the floor is above the value, the term pulls the flow
     away from the ground truth. Both cover only the `pixels_TERM` pixels whose loss reads no gap of the ground
     truth. All three are NaN if too few pixels remain, or if the term cannot be kept from reading the gaps.
-    With `by_class`, the result also has `floor_TERM_CLASS` for each class in the batch that the term acts on.
     """
     trusted = batch.trusted(config.max_flow_px)
     flow = prediction.flow.float()
     truths = [torch.where(trusted[:, None], batch.flow, filling) for filling in (flow, flow + PROBE_PX)]
     compared = replace(prediction, flows=[*truths, flow])
-    places = _places_of_classes(batch, trusted) if by_class and config.terms else {}
     values: dict[str, Tensor] = {}
     for chosen in config.terms:
         name = chosen.name
         term = TERMS[name]
         if term.acts_on != "flow" or term.weights_flow_loss:  # A flow loss is lowest on the ground truth.
             continue
-        measurement, known = _measure_with_least_margin(chosen, compared, batch, trusted)
+        measurement = _measure_with_least_margin(chosen, compared, batch, trusted)
         values |= {f"{quantity}_{name}": value for quantity, value in measurement._asdict().items()}
-        for label, place in places.items():
-            if "where" not in term.options:
-                of_class = _measure(chosen, compared, batch, trusted & place, known)
-            elif chosen.where in ("all", label) and chosen.labels != "none":  # A control has no classes.
-                of_class = _measure(replace(chosen, where=label), compared, batch, trusted, known)
-            else:
-                continue
-            values[f"floor_{name}_{label}"] = of_class.floor
     return values
-
-
-def _places_of_classes(batch: FlowBatch, trusted: Bool[Tensor, "B H W"]) -> dict[str, Bool[Tensor, "B H W"]]:
-    """Return the mask of each class that has ground truth in any process, because all evaluate it."""
-    if batch.labels1 is None:
-        return {}
-    places = [batch.labels1 == entry.id for entry in CLASSES]
-    seen = torch.stack([(place & trusted).any() for place in places]).float()
-    (seen,) = copy_to_cpu([mean_over_processes(seen)])
-    return {entry.name: place for entry, place, some in zip(CLASSES, places, seen, strict=True) if some}
 
 
 def _measure_with_least_margin(
     chosen: TermConfig, compared: Prediction, batch: FlowBatch, trusted: Bool[Tensor, "B H W"]
-) -> tuple[TermMeasurement, Bool[Tensor, "B H W"]]:
-    """Measure a term as close to the gaps as it allows, and also return the pixels that were used."""
-    known = trusted
-    measurement = _measure(chosen, compared, batch, trusted, known)
+) -> TermMeasurement:
+    """Measure a term as close to the gaps as it allows."""
+    measurement = _measure(chosen, compared, batch, trusted, trusted)
     for margin_px in MARGINS_PX:
         is_missing = measurement.floor.isnan()
         if is_missing.device.type == "cpu" and not is_missing:  # Asking a GPU would wait for it.
@@ -96,8 +71,7 @@ def _measure_with_least_margin(
         measurement = TermMeasurement(
             *torch.where(is_missing, torch.stack(with_margin), torch.stack(measurement))
         )
-        known = torch.where(is_missing, inner, known)
-    return measurement, known
+    return measurement
 
 
 def _measure(

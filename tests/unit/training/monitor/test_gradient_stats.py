@@ -157,20 +157,6 @@ def test_a_term_without_weight_has_no_gradient(model: RAFT, batch: FlowBatch) ->
     assert not any("semantic-v1" in name for name in values)
 
 
-def test_flow_against_the_truth(batch: FlowBatch) -> None:
-    invalid = batch.flow + 1e6 * (~batch.valid[:, None]).float()
-    flows = [torch.zeros_like(batch.flow), invalid, 0.5 * invalid]
-    prediction = Prediction(flows=flows, features1=batch.flow, features2=batch.flow)
-    known = replace(batch, flow=invalid)
-    numbers = {"known": torch.tensor(2.0), "unknown": torch.tensor(torch.nan)}
-    values = gradient_stats.read_statistics(numbers, prediction, known, LossConfig())
-    assert (values["known"], "unknown" in values) == (2.0, False)
-    road = batch.valid & (batch.labels1 == 0)
-    expected = 0.5 * float(batch.flow.norm(dim=1)[road].mean())
-    assert values["epe_road"] == pytest.approx(expected, rel=1e-4)
-    assert {"epe_boundary", "epe_interior", "epe_moving"} <= values.keys()
-
-
 @pytest.fixture(scope="module")
 def one_pair() -> FlowBatch:
     return collate([open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=1))[0]])
@@ -261,3 +247,8 @@ def test_when_there_are_statistics() -> None:
     for config, every in ((RunConfig(loss=LOSS), 120), (RunConfig(loss=LOSS, health_every=7), 7)):
         separated = [step for step in range(1, 2 * every + 1) if gradient_stats.separates_terms(config, step)]
         assert separated == [every, 2 * every]
+
+
+def test_a_statistic_that_was_not_measured_is_left_out() -> None:
+    numbers = {"known": torch.tensor(2.0), "unknown": torch.tensor(torch.nan)}
+    assert gradient_stats.read_statistics(numbers) == {"known": 2.0}

@@ -49,8 +49,8 @@ def thinned(batch, kept_frac):
     return replace(batch, valid=kept[:, 0], flow=batch.flow * kept)
 
 
-def measured(term, prediction, batch, by_class=False):
-    found = floors(prediction, batch, LossConfig(terms=(parse_term(term),)), by_class)
+def measured(term, prediction, batch):
+    found = floors(prediction, batch, LossConfig(terms=(parse_term(term),)))
     return {name: float(value) for name, value in found.items() if not math.isnan(value)}
 
 
@@ -71,14 +71,10 @@ def test_floors_are_the_terms_on_the_true_flow(prediction, dense):
         losses = objective(Prediction(flows=[flow]), replace(dense, valid=valid), config)
         return pytest.approx(float(losses.values["semantic_loss"]))
 
-    found = measured("semantic-v1:1", prediction, dense, by_class=True)
+    found = measured("semantic-v1:1", prediction, dense)
     assert found["floor_semantic-v1"] == v1(dense.flow, dense.valid)
     assert found["value_semantic-v1"] == v1(prediction.flow, dense.valid)
-    assert found["floor_semantic-v1_road"] == v1(dense.flow, dense.labels1 == 0)
     assert found["pixels_semantic-v1"] == (dense.labels1 == dense.labels2)[:, 1:, 1:].sum()
-    on_cars = measured("smoothness:1,where=car", prediction, dense, by_class=True)
-    assert on_cars["floor_smoothness_car"] == on_cars["floor_smoothness"]
-    assert "floor_smoothness_road" not in on_cars
 
 
 @pytest.mark.extended
