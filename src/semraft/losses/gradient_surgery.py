@@ -43,8 +43,6 @@ class StepGradients:
     gradient is not finite. It is empty without surgery."""
     loss_scale: Float[Tensor, ""] | None = None
     """The factor of the gradient scaler, or None if the losses were not separated."""
-    separation_s: float = 0.0
-    """The time in seconds that separating the losses added to the step."""
     norm: Float[Tensor, ""]
     """The norm of the total gradient before clipping, without the loss scale."""
 

@@ -1,6 +1,5 @@
 """The backward passes of a training step, and the sums of their gradients over the micro-batches."""
 
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -9,7 +8,6 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.profiler import record_function
 
-from semraft import runtime
 from semraft.config import RunConfig
 from semraft.distributed import TrainingFailed
 from semraft.losses.gradient_surgery import (
@@ -49,7 +47,6 @@ class GradientSums:
     terms: dict[str, Gradients] = field(default_factory=dict)
     of_shares: dict[str, Gradients] = field(default_factory=dict)
     kept_frac: Mapping[str, Float[Tensor, ""]] = field(default_factory=dict)
-    separation_s: float = 0.0
 
     @property
     def trained(self) -> list[nn.Parameter]:
@@ -70,13 +67,9 @@ class GradientSums:
         """Run the backward passes of a micro-batch."""
         config = self.config.loss
         scale = self.state.scaler.scale
-        device = losses.total.device
-        started = _now(device) if self.separate_terms else 0.0
         if self.separate_terms or config.has_surgery:
             with record_function("terms apart"):
                 _add_by_name(self.terms, term_gradients(losses, self.weights, self.trained, config, scale))
-        if self.separate_terms and not config.has_surgery:
-            self.separation_s += _now(device) - started
         with record_function("network backward"):
             if config.has_surgery:
                 flow_loss = refinement_sum(losses.values["flow_loss"], config.gamma)
@@ -119,7 +112,6 @@ class GradientSums:
             terms=self.terms,
             kept_frac=self.kept_frac,
             loss_scale=loss_scale,
-            separation_s=self.separation_s,
             norm=norm,
         )
 
@@ -163,9 +155,3 @@ def clip_gradients(state: TrainingState, clip_norm: float) -> Float[Tensor, ""]:
 def clip(model: nn.Module, clip_norm: float) -> Float[Tensor, ""]:
     """Clip the gradient to `clip_norm` (0 disables clipping), and return its norm before clipping."""
     return torch.nn.utils.clip_grad_norm_(model.parameters(), clip_norm if clip_norm > 0 else float("inf"))
-
-
-def _now(device: torch.device) -> float:
-    """Wait for the device, and return the time in seconds."""
-    runtime.synchronize(device)
-    return time.perf_counter()

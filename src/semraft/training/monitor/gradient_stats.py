@@ -6,7 +6,6 @@ the terms), so the interval grows with the number of terms. This keeps the cost 
 """
 
 import math
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -73,7 +72,6 @@ class ActivationRanges:
     """
 
     def __init__(self, model: nn.Module) -> None:
-        self.spent_s = 0.0
         self._largest: Tensor | None = None
         self._hook: RemovableHandle | None = None
         if isinstance(model, RAFT | SeaRAFT):
@@ -93,10 +91,8 @@ class ActivationRanges:
     def _see(self, module: nn.Module, inputs: Any, outputs: Any) -> None:
         if not module.training:  # This is a validation pass or the pass for the backward flow.
             return
-        started = time.perf_counter()
         top = inputs[0].detach().abs().amax().float()  # This is an order of magnitude faster than a norm.
         self._largest = top if self._largest is None else torch.maximum(self._largest, top)
-        self.spent_s += time.perf_counter() - started
 
 
 @torch.no_grad()

@@ -1,6 +1,5 @@
 """The training monitor, which records step statistics and checks the run's health while it trains."""
 
-import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import InitVar, dataclass, field, replace
@@ -18,7 +17,7 @@ from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.storage.atomic import append_line
-from semraft.system.notices import inform, warn
+from semraft.system.notices import warn
 from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
 from semraft.training.monitor.backlog import Backlog, postponed
@@ -81,22 +80,10 @@ class Monitor:
         self._reported: set[tuple[str, str]] = set()
         self._unreported: deque[Verdict] = deque()
         self._first_step = step + 1
-        self._began_s, self._spent_s = time.perf_counter(), 0.0
         self._prepare(step + 1)
-
-    @property
-    def spent_s(self) -> float:
-        """The time that the training thread has spent on monitoring so far, in seconds."""
-        return self._spent_s + self.ranges.spent_s
-
-    @property
-    def share_pct(self) -> float:
-        """The time spent on monitoring so far, as a percentage of the training time."""
-        return 100 * self.spent_s / (time.perf_counter() - self._began_s)
 
     def observe(self, result: StepResult, batch: FlowBatch) -> None:
         """Record the statistics of the step that has just finished, and periodically update the verdict."""
-        started = time.perf_counter()
         is_done = result.ending is not StopReason.NOT_FINITE
         maxima = self.ranges.take()
         self._record_step(result, batch, maxima | self._masks.take())
@@ -111,7 +98,6 @@ class Monitor:
             self.backlog.wait()
         self._report_findings()
         self._prepare(result.step + 1)
-        self._spent_s += time.perf_counter() - started + result.gradients.separation_s
 
     def wait(self) -> None:
         """Wait until the records of all observed steps are written, or raise the error that prevents it."""
@@ -151,9 +137,6 @@ class Monitor:
         self.judge()
         for rollback in read_rollbacks(self.run):
             warn(f"{self.run} {rollback.text()}")
-        part = f"{self.share_pct:.1f} % of the time"
-        written = directory.PULSE if self.config.model.has_frozen_flow else directory.HEALTH
-        inform(f"monitoring took {part}: {self.run / written}")
 
     def close(self) -> None:
         """Remove the monitor's hooks from the model, and end its thread."""
@@ -205,7 +188,7 @@ class Monitor:
         before = self._before
         after = {name: parameters[name].detach().clone() for name in before}
         loss_scale = self.scaler.scale(torch.ones((), device=batch.image1.device))
-        of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
+        of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"]}
 
         def write() -> None:
             numbers = statistics | compute_floors()

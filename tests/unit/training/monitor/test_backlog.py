@@ -1,7 +1,6 @@
 """Statistics in a second thread leave a run's records as they are, and do not hold up its steps."""
 
 import errno
-import re
 import threading
 from dataclasses import replace
 from pathlib import Path
@@ -30,8 +29,7 @@ def spare_thread(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def records(run: Path) -> list[str]:
-    texts = [(run / f"{name}.jsonl").read_text("utf-8") for name in ("metrics", "pulse", "health")]
-    return [re.sub(r'"watching_pct": [^,}]+', "", text) for text in texts]
+    return [(run / f"{name}.jsonl").read_text("utf-8") for name in ("metrics", "pulse", "health")]
 
 
 @pytest.mark.extended

@@ -1,13 +1,10 @@
 """Gradient statistics against a direct computation on a small network."""
 
-import itertools
-import time
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
 from unittest.mock import Mock
 
-import numpy as np
 import pytest
 import torch
 
@@ -197,26 +194,6 @@ def monitor_of(state: TrainingState, config: RunConfig, run: Path) -> Monitor:
         statistics=state.statistics,
         tracker=Mock(spec=directory.Tracker),
     )
-
-
-def test_all_that_monitoring_costs_is_counted(
-    batch: FlowBatch, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    """The fake clock advances by one second per reading, so each timed section counts as one second."""
-    base = RECIPES["world-base"].config
-    data = replace(base.data, crop=(64, 104))
-    config = replace(base, data=data, num_updates=3, precision="float32", health_every=3)
-    config = replace(config, optim=replace(config.optim, steps=9000))
-    state = initial_state(config, CPU)
-    state.model.train()
-    monkeypatch.setattr(time, "perf_counter", itertools.count(0.0).__next__)
-    monitor = monitor_of(state, config, tmp_path)
-    spent = [0.0]
-    for step in (1, 2, 3):
-        separates = gradient_stats.separates_terms(config, step)
-        monitor.observe(training_step(state, batch, config, separates), batch)
-        spent.append(monitor.spent_s)
-    assert np.diff(spent).tolist() == [3 + 2, 3 + 1, 3 + 2 + 1]
 
 
 def test_activations_and_updates(model: RAFT, batch: FlowBatch) -> None:

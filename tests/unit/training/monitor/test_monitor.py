@@ -49,14 +49,13 @@ def test_each_line_is_the_mean_of_its_steps(run: Path, state: TrainingState) -> 
     monitor = monitor_of(run, state, replace(CONFIG, health_every=3))
     tracker = cast(Mock, monitor.tracker)
     for step in range(1, 5):
-        plain = StepGradients(norm=torch.ones(()), separation_s=5e7)
+        plain = StepGradients(norm=torch.ones(()))
         observe(monitor, step, float(step), gradients=separated(state) if step == 3 else plain)
     lines = lines_of(run)
     assert [(line["step"], line["epe_px"]) for line in lines] == [(2, 1.5), (4, 3.5)]
     assert [call.args[0] for call in tracker.log_health.call_args_list] == [1, 3]
     values = [call.args[1] for call in tracker.log_health.call_args_list]
     assert ["gradient_norm_flow" in line for line in values] == [False, True]
-    assert monitor.spent_s == pytest.approx(15e7, rel=1e-3)  # The fake clock makes this independent of load.
     assert not (run / "verdict.json").exists()
 
 
@@ -93,9 +92,8 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
     found = json.loads((run / "verdict.json").read_text("utf-8"))
     assert "rolled back from step 2 to 1" in found["rollbacks"][0]
     monitor.end()
-    first, last = capsys.readouterr().err.splitlines()
+    (first,) = capsys.readouterr().err.splitlines()
     assert "rolled back from step 2 to 1" in first
-    assert "monitoring took" in last
 
 
 def test_a_step_that_moved_no_weight_leaves_its_line(run: Path, state: TrainingState) -> None:

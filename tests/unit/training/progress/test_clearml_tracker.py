@@ -119,7 +119,7 @@ def test_project_hyperparameters_and_console_are_recorded(online):
     assert task["hyperparams"]["optim"]["steps"]["value"] == str(STEPS)
     assert task["hyperparams"]["loss"]["terms.matching.weight"]["value"] == "0.5"
     assert task["hyperparams"]["General"]["seed"]["value"] == "0"
-    assert any("monitoring took" in event["msg"] for event in events_of(online, "a", "log"))
+    assert any(f"step {STEPS}: " in event["msg"] for event in events_of(online, "a", "log"))
 
 
 def test_every_validation_has_flow_images(online):
