@@ -5,12 +5,10 @@ from typing import Literal
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-from semraft.distributed import lockstep, mean_over_processes
 from semraft.losses import known_flow
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
-from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
-from semraft.ops.classes import PLANAR, RIGID
+from semraft.losses.reduction import Flows, Loss, PixelValues, over_refinements
 from semraft.ops.motion_models import RIDGE, PlaneModel, model_residuals, model_segments
 
 MIN_PIXELS = 64
@@ -85,26 +83,3 @@ MOTION_MODEL = Term(
     place=SEGMENTS,
     has_fixed_mask=True,
 )
-
-
-@lockstep()
-def motion_model_by_class(
-    flow: Float[Tensor, "B 2 H W"],
-    segments1: Int64[Tensor, "B H W"],
-    mask: Bool[Tensor, "B H W"],
-    plane_model: PlaneModel = "homography",
-) -> dict[int, float]:
-    """Compute the mean residual of one flow, in pixels, for each class that has a segment with a model.
-
-    The mean is over all processes, so every process must call this function.
-    """
-    pixels = model_segments(segments1, MIN_PIXELS, MAX_SEGMENTS)
-    left = model_residuals(at_least_float32(flow)[None], pixels, plane_model)[0].abs().sum(dim=1)
-    label = pixels.label[pixels.segment, None]
-    counted = mask.flatten()[pixels.pixel] & pixels.counts
-    means = {}
-    for label_id in (*PLANAR, *RIGID):
-        of_class = counted & (label == label_id)
-        if mean_over_processes(of_class.sum().float()) > 0:
-            means[label_id] = float(mean_over_processes(masked_mean(left, of_class)))
-    return means

@@ -8,7 +8,7 @@ import torch
 from scipy.ndimage import label as connected
 
 from semraft.losses import motion_model
-from semraft.losses.motion import FitGradient, motion_model_by_class
+from semraft.losses.motion import FitGradient
 from semraft.ops.labels import segment_ids
 from semraft.ops.motion_models import PlaneModel
 from tests.unit.losses.tiny import gradient_is_right, mean
@@ -48,9 +48,6 @@ def test_an_exact_homography_leaves_nothing() -> None:
     assert motion_model([homography(dtype=torch.float64)], labels, road, ridge=1e-12) < 1e-6
     assert motion_model([flow], labels, road, plane_model="quadratic") > 0.01
     assert motion_model([flow], labels, labels == CAR) > 0.01
-    by_class = motion_model_by_class(flow, labels, labels != TREE)
-    assert by_class.keys() == {ROAD, CAR}
-    assert by_class[ROAD] < 1e-3 < by_class[CAR]
 
 
 def test_each_segment_has_a_motion_of_its_own() -> None:

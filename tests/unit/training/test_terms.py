@@ -74,18 +74,6 @@ def test_a_term_that_needs_a_head_is_refused_before_the_first_step(tmp_path: Pat
     assert not (tmp_path / "run").exists()
 
 
-def test_the_motion_model_is_logged_per_class(tmp_path: Path) -> None:
-    loop.train(config_of("motion-model:1", steps=1), tmp_path / "with")
-    first, _ = lines(tmp_path / "with" / "metrics.jsonl")
-    told = {name: value for name, value in first.items() if name.startswith("motion_model_loss_")}
-    assert "motion_model_loss_road" in told
-    assert not {"motion_model_loss_vegetation", "motion_model_loss_sky"} & told.keys()
-    assert min(told.values()) <= first["motion_model_loss"] <= max(told.values())
-    loop.train(config_of("smoothness:1", steps=1), tmp_path / "without")
-    first, _ = lines(tmp_path / "without" / "metrics.jsonl")
-    assert not any(name.startswith("motion_model_loss") for name in first)
-
-
 def test_a_head_stands_still_until_its_term_weighs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The head still needs a zero gradient, because other processes would wait for it."""
     seen: list[list[torch.Tensor | None]] = []

@@ -8,16 +8,12 @@ from torch import Tensor
 
 from semraft.config import LossConfig, RunConfig
 from semraft.distributed import all_gather_objects, mean_over_processes
-from semraft.losses.auxiliary_term import option_values
-from semraft.losses.motion import MOTION_MODEL, motion_model_by_class
-from semraft.losses.objective import term_inputs
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.schedules import changing_weights
 from semraft.losses.terms import TERMS
-from semraft.metrics import metric_name, pool
+from semraft.metrics import pool
 from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.models.iterative import IterativeNetwork
-from semraft.ops.classes import CLASSES
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch, Prediction
@@ -97,7 +93,6 @@ def metrics_of(window: EndedWindow, config: RunConfig) -> dict[str, float]:
     values = window_means(window.sums, config.loss.gamma, window.skipped)
     if not config.model.has_frozen_flow:
         values |= batch_metrics(Prediction(flows=prediction.flows[window.skipped :]), window.batch)
-    values |= motion_by_class(prediction, window.batch, config.loss)
     return values | window.rates | changing_weights(config.loss, window.result.weights)
 
 
@@ -113,22 +108,3 @@ def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
     epes = [math.fsum(refinement) / valid_pixels for refinement in sums_px]
     metrics = {name: pooled[name] for name in ("epe", "1px", "3px", "5px", "fl")}
     return metrics | {f"epe_iter_{t:03d}": epe for t, epe in enumerate((*epes, pooled["epe"]))}
-
-
-def motion_by_class(prediction: Prediction, batch: FlowBatch, config: LossConfig) -> dict[str, float]:
-    """Compute the motion-model loss per class, in pixels, over all processes (`motion_model_loss_road`, ...).
-
-    The result is empty if the configuration does not use that term.
-    """
-    for chosen in config.terms:
-        term = TERMS[chosen.name]
-        if term is MOTION_MODEL:
-            inputs = term_inputs(chosen, prediction, batch, batch.trusted(config.max_flow_px))
-            model = option_values(term, chosen)["plane_model"]
-            class_losses = motion_model_by_class(
-                prediction.flow.detach(), inputs.segments1, inputs.acting, model
-            )
-            return {
-                metric_name(term.scalar, CLASSES[label].name): loss for label, loss in class_losses.items()
-            }
-    return {}
