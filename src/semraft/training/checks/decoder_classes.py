@@ -26,7 +26,6 @@ from semraft.ops.class_lists import (
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
 from semraft.system.notices import inform, option, warn
 from semraft.training.checks.weighted_classes import (
-    describe_weighted_classes,
     named_classes,
     require_kept_classes,
 )
@@ -47,9 +46,6 @@ def settle_classes(
     Raises:
         ValueError: Native classes are requested, but there are none, or too many, or no decoder learns them.
     """
-    if reports and not resume:
-        for line in describe_weighted_classes(config.loss, datasets):
-            inform(line)
     before = state.model.class_list
     if not _trains_decoder(config):
         if config.data.classes == "native":
