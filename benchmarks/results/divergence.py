@@ -20,7 +20,8 @@ the two gradients are nearly orthogonal.
 None makes V1 significantly worse, although `broadcast-flow-mask` harms even without V1. Their combination and
 `v1-mean-all` ran at V1's original strength, and the others at half of it.
 
-The replacement loss of the study `divergence-cured` gave no significant gain. The runs of 6,000 steps are
+Replacing V1 with `motion-model:0.25,where=static` and `boundary-weight:0.02,where=things` gave no significant
+gain on moving objects, with eight seeds on the world of seed 7. The runs of 6,000 steps are
 `semraft study run late --weights raft-small.pth`, without its base. Their curves are in
 benchmarks/results/stored/late.json.
 """

@@ -6,7 +6,7 @@ from typing import Any
 from semraft.config import RunConfig, changed
 from semraft.config.recipes import RECIPES
 from semraft.studies.experiments.answer import ANSWER, LATE, REAL
-from semraft.studies.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
+from semraft.studies.experiments.divergence import DIVERGENCE, DIVERGENCE_SEEDS
 from semraft.studies.experiments.objects import OBJECTS, objects_and_control
 from semraft.studies.experiments.original import ORIGINAL_STUDIES
 from semraft.studies.experiments.real_drives import REAL_DRIVES
@@ -63,7 +63,6 @@ STUDIES = {
         LATE,
         DIVERGENCE,
         DIVERGENCE_SEEDS,
-        DIVERGENCE_CURED,
         _study(
             name="files",
             about="base against signed-distance and census losses on your own files, and optionally "

@@ -123,28 +123,3 @@ DIVERGENCE_SEEDS = replace(
     against={},
     start=_start("divergence-seeds-start", _BASE, _EIGHT),
 )
-
-_UNSEEN = changed(_BASE, data={"world": {"seed": 7}})
-"""The terms and weights were chosen on world seeds 4 and 5. World seed 7 was not used for any choice."""
-_PLANES, _THINGS = "motion-model:0.25,where=static", "boundary-weight:0.02,where=things"
-
-DIVERGENCE_CURED = Study(
-    name="divergence-cured",
-    about="a replacement for V1 on unseen scenes: motion models, boundary weights on objects, and both "
-    "together; an hour; the remedy for the divergence is in docs/findings.md",
-    question="Do motion models and boundary weights improve the flow of moving objects?",
-    metric="epe_moving",
-    experiment=True,
-    variants={
-        "base": _UNSEEN,
-        "cured": with_terms(_UNSEEN, _PLANES, _THINGS),
-        "planes": with_terms(_UNSEEN, _PLANES),
-        "things": with_terms(_UNSEEN, _THINGS),
-    },
-    base="base",
-    seeds=_EIGHT,
-    may_differ=("loss",),
-    start=_start("divergence-cured-start", _UNSEEN, _EIGHT),
-)
-"""A replacement for V1 without its bias: planar motion models, and more weight on objects, whose error rises
-with any added term. The scenes, seeds, variants and deciding metric were fixed before the first run."""

@@ -108,7 +108,7 @@ def test_the_study_and_its_start_are_of_the_scenes_for_reporting() -> None:
         configs = [*study.variants.values(), *study.start.variants.values()]
         (world,) = {config.data.world for config in configs}
         seeds[name] = world.seed
-    assert seeds == {"divergence": 5, "divergence-seeds": 5, "divergence-cured": 7}
+    assert seeds == {"divergence": 5, "divergence-seeds": 5}
     assert not any("fixed-draws" in config.altered for config in STUDY.variants.values())
 
 
@@ -120,20 +120,6 @@ def test_more_seeds_are_of_the_same_runs() -> None:
     assert seeds.start.variants == STUDY.start.variants
     added = {variant for variant, config in seeds.variants.items() if config != STUDY.variants.get(variant)}
     assert added == {"v1-exact-static"}
-
-
-def test_the_cure_differs_only_by_its_terms() -> None:
-    cured = STUDIES["divergence-cured"]
-    base = cured.variants[cured.base]
-    planes, things = ("motion-model", "static"), ("boundary-weight", "things")
-    places = {}
-    for name, config in cured.variants.items():
-        assert replace(config.loss, terms=()) == base.loss
-        assert replace(config, loss=base.loss) == base
-        places[name] = [(term.name, term.where) for term in config.loss.terms]
-    assert places == {"base": [], "cured": [planes, things], "planes": [planes], "things": [things]}
-    world = replace(base.data.world, seed=5)
-    assert replace(base, data=replace(base.data, world=world)) == STUDY.variants["base"]
 
 
 @pytest.mark.extended
