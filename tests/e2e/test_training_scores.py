@@ -22,7 +22,6 @@ from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.quoting import split_command
 from semraft.training.loop import train
-from semraft.training.progress import score_lines
 from semraft.training.state import link_checkpoint
 
 pytestmark = pytest.mark.extended
@@ -72,22 +71,14 @@ def test_every_validation_is_printed(trained):
     assert "train EPE=" in err
 
 
-def test_the_suggested_evaluation_repeats_the_last_validation(trained):
+def test_an_evaluation_repeats_the_last_validation(trained):
     run, out, _ = trained
-    command, *arguments = next_command(out)
-    evaluated = json.loads(run_command(command, "zero", *arguments, "--json", "-")[0])
+    assert next_command(out)[:4] == ["predict", "FRAMES", "--weights", str(run)]
+    arguments = ["--dataset", "world", "--split", "val", "--pairs", 2, "--size", 64, 96]
+    evaluated = json.loads(run_command("evaluate", "zero", run, *arguments, "--json", "-")[0])
     (last,) = read_scores(run)[4]
     assert evaluated[str(run)]["metrics"]["epe"] == pytest.approx(last.error, rel=1e-4)
     assert evaluated["zero"]["metrics"]["epe"] == pytest.approx(last.zero_flow_error)
-
-
-@pytest.mark.parametrize("step", [2, 4])
-def test_the_suggested_evaluation_adds_the_best_checkpoint_of_another_step(trained, step, monkeypatch):
-    run, *_ = trained
-    monkeypatch.setattr(score_lines, "best_score", lambda _: read_scores(run)[step][0])
-    lines = score_lines.summary_lines(run, load_config(run / "config.json"))
-    evaluated = json.loads(run_command(*next_command(lines[-1]), "--json", "-")[0])
-    assert (str(run / "checkpoints" / "best.pt") in evaluated) == (step == 2)
 
 
 def test_load_takes_a_run_folder_but_not_a_folder_of_runs(trained):

@@ -4,9 +4,8 @@ import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from semraft.config import DECODERS, DataConfig, RunConfig
+from semraft.config import DECODERS, RunConfig
 from semraft.config.formats import IMAGE_FORMATS
-from semraft.config.per_dataset import parse_roots
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.directory import VERDICT
@@ -14,7 +13,6 @@ from semraft.runs.schema import VerdictFile
 from semraft.runs.scores import (
     EPE,
     HEAD_TITLES,
-    PHOTOMETRIC,
     ValidationScore,
     best_score,
     error_text,
@@ -39,7 +37,6 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
     scores = read_scores(run)
     best, last_file = best_score(scores.values()), run / CHECKPOINTS / "last.pt"
     checkpoint = str(last_file)
-    rivals = []
     lines = [f"last: {validation_line(scores, max(scores)) if scores else 'not validated'}"]
     if best is not None:
         lines.append(f"best: {validation_line(scores, best.step)}")
@@ -47,13 +44,12 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
             checkpoint += " (best.pt holds the initial weights: no validation was better)"
         elif best.step != max(scores):
             checkpoint += f" (best.pt holds step {best.step})"
-            rivals.append(last_file.with_name("best.pt"))
     lines.append(f"checkpoint: {checkpoint}")
     if config.model.has_frozen_flow and not supervised_heads(config).isdisjoint(DECODERS):
         predict = ["semraft", "predict", "IMAGES", "--weights", str(run), "--out", "classes"]
         predict += ["--formats", *IMAGE_FORMATS, *plugin_options_of(run)]
         lines.append(f"segment an image or a folder: {shell_command(*predict)}")
-    return [*lines, f"next: {_next_command(run, config, best, rivals)}"]
+    return [*lines, f"next: {_next_command(run)}"]
 
 
 def _score_text(score: ValidationScore, first: ValidationScore | None) -> str:
@@ -72,33 +68,10 @@ def _flow_text(score: ValidationScore, first: ValidationScore | None) -> str:
     return text
 
 
-def _next_command(run: Path, config: RunConfig, best: ValidationScore | None, rivals: list[Path]) -> str:
-    """Suggest `diagnose` for a run with a finding, `evaluate` if there is ground truth, or else `predict`."""
+def _next_command(run: Path) -> str:
+    """Suggest `diagnose` for a run with a finding, or else `predict`."""
     if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
         return shell_command("semraft", "diagnose", run)
-    if best is not None and best.metric != PHOTOMETRIC:
-        model = config.model
-        is_tuned = model.weights and not (model.has_plugin_weights or model.has_frozen_flow)
-        initial = [Path(model.weights)] if is_tuned else []
-        return _evaluate_command(config.data, best.split.removesuffix("-val"), run, [*rivals, *initial])
     return shell_command(
         "semraft", "predict", "FRAMES", "--weights", run, "--out", "flow", *plugin_options_of(run)
     )
-
-
-def _evaluate_command(data: DataConfig, name: str, run: Path, others: Sequence[Path]) -> str:
-    """Return the command that evaluates a run and other weights on one of its validation sets."""
-    options: list[str | int | Path] = ["--dataset", name]
-    synthetic_sizes = {"world": data.world.size, "shapes": data.shapes.size}
-    if name not in synthetic_sizes and (root := parse_roots(data.root, [*data.training_sets, name])[name]):
-        options += ["--root", root]
-    held_out = data.split_of(name)
-    options += ["--held-out", held_out] if held_out else ["--split", "val"]
-    if table := data.table_of(name):
-        options += ["--label-table", table]
-    options += ["--pairs", data.validation_pairs]
-    if name in synthetic_sizes:
-        options += ["--size", *synthetic_sizes[name]]
-    if name == "world" and data.world.photographs:
-        options += ["--photographs"]
-    return shell_command("semraft", "evaluate", run, *others, *options, *plugin_options_of(run))
