@@ -3,9 +3,8 @@
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, nullcontext, suppress
-from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 from semraft.config import flat, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
@@ -149,32 +148,23 @@ def scalar_name(split: str, metric: str) -> str:
     return f"{split}-{metric}"
 
 
-@runtime_checkable
-class ScalarWriter(Protocol):
-    """A destination for scalars other than metrics.jsonl, such as TensorBoard's writer or another tracker."""
+class GroupedWriter(Protocol):
+    """A further tracker, which arranges the scalars by their split or their group of statistics."""
 
-    def add_scalar(self, name: str, value: float, step: int, /) -> None:
+    def add_to_group(self, group: str, name: str, value: float, step: int, /) -> None:
         """Record one scalar."""
 
     def close(self) -> None:
         """Flush any pending scalars and close the writer."""
 
 
-@runtime_checkable
-class GroupedWriter(Protocol):
-    """A `ScalarWriter` that arranges the scalars by their split or their group of statistics."""
-
-    def add_to_group(self, group: str, name: str, value: float, step: int, /) -> None:
-        """Record one scalar."""
-
-
 class Tracker:
     """Writes the metrics of one run to metrics.jsonl, TensorBoard and any additional trackers."""
 
-    def __init__(self, run: Path, first_step: int, others: Sequence[ScalarWriter] = ()) -> None:
+    def __init__(self, run: Path, first_step: int, others: Sequence[GroupedWriter] = ()) -> None:
         self._metrics, self._health = run / METRICS, run / HEALTH
         self._events = EventFile(run, first_step)
-        self._writers: list[ScalarWriter] = [self._events, *others]
+        self._others = others
 
     def log(self, step: int, split: str, values: Mapping[str, float]) -> None:
         """Write one split's metrics at one step to metrics.jsonl and to all trackers."""
@@ -191,14 +181,10 @@ class Tracker:
         self._send(step, group, {f"{group}-{name}": value for name, value in values.items()})
 
     def _send(self, step: int, group: str, scalars: Mapping[str, float]) -> None:
-        for writer in self._writers:
-            add = (
-                partial(writer.add_to_group, group)
-                if isinstance(writer, GroupedWriter)
-                else writer.add_scalar
-            )
-            for name, value in scalars.items():
-                add(name, value, step)
+        for name, value in scalars.items():
+            self._events.add_scalar(name, value, step)
+            for writer in self._others:
+                writer.add_to_group(group, name, value, step)
         self._events.flush()
 
     def __enter__(self) -> "Tracker":
@@ -207,5 +193,6 @@ class Tracker:
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         # On a full disk, closing fails too. That must not hide the error that ended training.
         with suppress(OSError) if error else nullcontext(), ExitStack() as writers:
-            for writer in self._writers:
+            writers.enter_context(closing(self._events))
+            for writer in self._others:
                 writers.enter_context(closing(writer))

@@ -1,6 +1,5 @@
 """The presentation of a run in ClearML: tags, plot titles, hyperparameters and flow images."""
 
-import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -18,8 +17,6 @@ from semraft.storage.records import read_json
 
 HEADLINE_SCALARS = ("1px", "kitti-epe", "kitti-f1")
 """The curves that the original study compared. Each keeps its own plot, as in that study's tasks."""
-_PREFIXED = re.compile(r"(health|pulse|[\w-]+?-(?:val|train)|kitti-2012|kitti)-(.+)")
-"""The name of a scalar that starts with a validation split or with a group of monitoring statistics."""
 _ERRORS = ("epe", "epe-pooled", "epe_image_mean", "fl", "f1", "outliers_3px_pct")
 _ACCURACIES = ("1px", "3px", "5px")
 
@@ -33,21 +30,19 @@ def study_tags(run: Path) -> list[str]:
     return list(dict.fromkeys([name, folder.name]))
 
 
-def plot_title(scalar: str, group: str = "") -> str:
+def plot_title(scalar: str, group: str) -> str:
     """Return the title of the plot that shows a scalar. Within the plot, the series keeps the scalar's name.
 
     Args:
         scalar: The name of the scalar.
-        group: Its split, `health` or `pulse`. By default this is read from the name, which can be ambiguous.
+        group: Its split, `health` or `pulse`.
 
     Examples:
-        >>> [plot_title(name) for name in ("flow_loss", "viper-val-3px", "viper-val-epe_road", "kitti-f1")]
-        ['train loss', 'viper-val accuracy', 'viper-val details', 'kitti-f1']
+        >>> plot_title("flow_loss", "train"), plot_title("viper-val-3px", "viper-val")
+        ('train loss', 'viper-val accuracy')
     """
     if scalar in HEADLINE_SCALARS:
         return scalar
-    if not group:
-        group = prefixed[1] if (prefixed := _PREFIXED.fullmatch(scalar)) else "train"
     metric = scalar.removeprefix(f"{group}-")
     if group in ("health", "pulse"):
         return group

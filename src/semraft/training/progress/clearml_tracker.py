@@ -21,8 +21,7 @@ from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMP
 from semraft.runs.schema import VerdictFile
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, read_text
-from semraft.system.extras import install_command
-from semraft.system.notices import option, warn
+from semraft.system.notices import warn
 from semraft.training.progress.clearml_layout import flow_image, hyperparameters, plot_title, study_tags
 
 PROJECT = "semraft"
@@ -57,12 +56,8 @@ class ClearMLSession:
     """
 
     def __init__(self, run: Path, first_step: int, project: str = PROJECT) -> None:
-        try:
-            from clearml import Task
-        except ImportError as error:
-            raise ValueError(
-                f"{option('tracker', 'clearml')} needs ClearML: {install_command('clearml')}"
-            ) from error
+        from clearml import Task
+
         self._run = run
         self._status: Status = "completed"
         self._reason = ""
@@ -105,10 +100,6 @@ class ClearMLSession:
             write_text(id_file, task.id)
             task.register_abort_callback(self._stop_training, ABORT_S)
         return task
-
-    def add_scalar(self, name: str, value: float, step: int) -> None:
-        """Report one value of a curve whose split is not known."""
-        self.add_to_group("", name, value, step)
 
     def add_to_group(self, group: str, name: str, value: float, step: int) -> None:
         """Report one value of a curve. Non-finite values are skipped, because ClearML would show 0."""

@@ -222,7 +222,7 @@ def test_rejected_credentials_are_one_line(online):
     ],
 )
 def test_plot_titles(scalar, title):
-    assert plot_title(scalar) == title
+    assert plot_title(scalar, title.split()[0]) == title
 
 
 @pytest.mark.parametrize("split", ["kitti-raw-val", "my_data-val", "pulse-val", "night-train-val"])
@@ -230,7 +230,6 @@ def test_a_curve_is_drawn_under_its_split(split, tmp_path):
     titles = []
     writer = SimpleNamespace(
         add_to_group=lambda group, name, *_: titles.append(plot_title(name, group)),
-        add_scalar=print,
         close=list,
     )
     with Tracker(tmp_path, 1, [writer]) as tracker:
