@@ -28,13 +28,12 @@ from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.schema import CodeEdits, Environment, RunData, warnings_of
+from semraft.runs.schema import CodeEdits, RunData, warnings_of
 from semraft.runs.study_layout import study_of
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.own_code import find_edits
-from semraft.storage.records import read_json
 from semraft.system.extras import install_command
 from semraft.system.notices import collect_warnings, inform, option, warn
 from semraft.system.progress_bar import ProgressBar
@@ -53,7 +52,8 @@ from semraft.training.monitor.monitor import Monitor
 from semraft.training.progress.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.progress.run_timer import RunTimer, loading_remedy
 from semraft.training.records.code_changes import record_code_changes
-from semraft.training.records.data_changes import record_changes, require_same_data
+from semraft.training.records.data_changes import record_new_files, require_same_data
+from semraft.training.records.environment import add_warnings, editing_environment, read_environment
 from semraft.training.records.extended_runs import (
     keep_planned_weights,
     record_extension,
@@ -64,7 +64,6 @@ from semraft.training.records.provenance import fingerprints
 from semraft.training.records.refused_files import read_refused_files
 from semraft.training.records.release import describe_other_release, release_of_run, selected_other_pairs
 from semraft.training.records.resuming import restore_last_checkpoint
-from semraft.training.records.start_warnings import record_warnings
 from semraft.training.records.video_encoders import record_video_encoder
 from semraft.training.recovery import keep_start
 from semraft.training.required_roles import roles_of_run
@@ -127,7 +126,8 @@ def open_session(
         starting.close()
         with by_all(processes):
             if processes.is_main and session.state.step < session.config.optim.steps:
-                record_warnings(run, [*device_warnings, *issued])
+                with editing_environment(run) as environment:
+                    add_warnings(environment, [*device_warnings, *issued])
         session.state.share(device)
         session.state.model.train()
         try:
@@ -184,9 +184,7 @@ def _prepare(
     required = roles_of_run(run, config, resume)
     training, weights = run_data.checked_training_data(config, required)
     validation, left_out = run_data.checked_validation_data(config, required)
-    recorded: RunData = {}
-    if resume and (run / directory.ENVIRONMENT).exists():
-        recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
+    recorded: RunData = read_environment(run).get("data", {}) if resume else {}
     validation = separate_validation(run, config.data, training, validation, recorded)
     if recorded and config.data.root != load_config(run / directory.CONFIG).data.root:
         run_data.require_same_roots(config.data, validation, recorded)
@@ -278,18 +276,22 @@ def _begin(
             inform(f"initial weights: {config.model.weights}")
         if prepared.record is None:
             state.truncate_records(run)
-            record_code_changes(run, state, config, prepared.without_gradient)
-            record_changes(run, prepared.changes, prepared.validation, config)
+            with editing_environment(run) as environment:
+                record_code_changes(environment, state, config, prepared.without_gradient)
+                add_warnings(environment, prepared.changes)
+                record_new_files(environment, prepared.validation, config)
             keep_planned_weights(run, asked, state.step)
             record_extension(run, asked, device, processes)
         else:
             _write_run(run, config, prepared.record | _describe_code(state, prepared.without_gradient))
-        if state.step < config.optim.steps:
-            record_video_encoder(run, config.data, state.step)
+        with editing_environment(run) as environment:
+            if state.step < config.optim.steps:
+                record_video_encoder(environment, config.data, state.step)
+            if has_other_ids(state.model.class_list):  # A report draws the saved pairs with these classes.
+                environment["classes"] = class_records(state.model.class_list)
         state._history = portable_history(history_of_run(run))
         if prepared.record is not None:
             keep_start(state, run, config)
-        _record_classes(run, state)
         if config.tracker == "clearml":
             clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
         tracker = held.enter_context(directory.Tracker(run, state.step + 1, [clearml] if clearml else []))
@@ -386,11 +388,3 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
     for warning in warnings_of(record):
         warn(warning)
-
-
-def _record_classes(run: Path, state: TrainingState) -> None:
-    """Write a decoder's own classes to environment.json, with which a report draws the saved pairs."""
-    path = run / directory.ENVIRONMENT
-    if has_other_ids(state.model.class_list) and path.exists():
-        record = read_json(path, dict) | {"classes": class_records(state.model.class_list)}
-        write_text(path, json.dumps(record, indent=2))

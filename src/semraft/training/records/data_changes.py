@@ -1,8 +1,6 @@
 """The check that a run's datasets still have the files that it has recorded."""
 
-import json
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 from typing import Literal, NamedTuple
 
 from semraft.config import RunConfig
@@ -15,12 +13,9 @@ from semraft.runs.data_records import (
     training_records,
     validation_record,
 )
-from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment, RunData, changed_checksums
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, OwnTable
-from semraft.storage.atomic import write_text
 from semraft.storage.checksums import FRAME_ROLES
-from semraft.storage.records import read_json
 from semraft.system.notices import warn
 from semraft.training.records.data_fingerprints import (
     Use,
@@ -200,14 +195,8 @@ def require_same_data(
     return changes
 
 
-def record_changes(run: Path, changes: Sequence[str], validation: Validation, config: RunConfig) -> None:
-    """Add the accepted changes to a resumed run's record, and the new files that it will be scored on."""
-    if not (run / ENVIRONMENT).exists():
-        return
-    environment = read_json(run / ENVIRONMENT, Environment)
-    before = json.dumps(environment, indent=2)
-    if changes:
-        environment["warnings"] = list(dict.fromkeys([*environment.get("warnings", []), *changes]))
+def record_new_files(environment: Environment, validation: Validation, config: RunConfig) -> None:
+    """Add the new files that a resumed run will be scored on to its record."""
     for subset in _sets(environment.get("data", {}), [], validation, config):
         checksums = subset.recorded.checksums
         for index in subset.indices if subset.recorded.files else ():
@@ -215,5 +204,3 @@ def record_changes(run: Path, changes: Sequence[str], validation: Validation, co
             known = {*FRAME_ROLES, *subset.use.unread, *checksums.get(pair.id, ())}
             if pair.id in checksums and subset.dataset.roles_of(pair) - known:
                 checksums[pair.id] |= truth_checksums(subset.dataset, [index], known)[pair.id]
-    if (text := json.dumps(environment, indent=2)) != before:
-        write_text(run / ENVIRONMENT, text)

@@ -25,6 +25,7 @@ from semraft.storage.records import read_json, read_lines
 from semraft.system.files import link_file, when_closed
 from semraft.system.notices import inform, option, warn
 from semraft.system.quoting import copy_command, shell_command
+from semraft.training.records.environment import read_environment
 
 Resumption = Literal["finished", "continue", "restart"]
 
@@ -41,7 +42,7 @@ def logged_splits(run: Path) -> dict[int, set[str]]:
 def has_finished(run: Path, steps: int) -> bool:
     """Return whether a run has completed its validation after `steps`, whichever checkpoints it has kept."""
     logged = logged_splits(run)
-    environment = read_json(run / ENVIRONMENT, Environment) if (run / ENVIRONMENT).exists() else Environment()
+    environment = read_environment(run)
     if not logged.get(steps, set()).issuperset(environment.get("data", {}).get("validation", ())):
         return False
     if is_last_validated(run, steps) or max(logged, default=0) > steps:
@@ -72,9 +73,9 @@ def check_initial_weights(run: Path, weights: str, steps: int) -> None:
         ValueError: The run is finished, so it would pass for the result of the new weights.
     """
     file = own_weights_file(weights)
-    if file is None or not (run / ENVIRONMENT).exists() or not has_results(run):
+    if file is None or not has_results(run):
         return
-    if read_json(run / ENVIRONMENT, Environment).get("weights_sha256") in (None, file_sha256(file)):
+    if read_environment(run).get("weights_sha256") in (None, file_sha256(file)):
         return
     from semraft.training.records.initial_weights import has_started_from
 
