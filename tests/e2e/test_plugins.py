@@ -51,7 +51,7 @@ run(sys.argv[1:])
 
 
 def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
-    assert "correlation_abs_max" in call(f"{TRAIN} --output whole")
+    call(f"{TRAIN} --output whole")
     assert "--resume parts --plugin" in call(f"{TRAIN} --output parts --max-minutes 0", 75)
     torch.rand(3)  # The resumed run must not depend on the state of the global generator.
     assert f"--plugin {Path('mine.py').resolve()}" in call("train --resume parts", 2)

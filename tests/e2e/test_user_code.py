@@ -140,7 +140,7 @@ def test_a_term_without_a_gradient_is_named_first_and_a_zero_term_at_the_end(cap
 
 def test_a_built_in_term_is_named_if_its_encoder_is_frozen():
     folder = train("run", model={"freeze": ["features"]}, loss={"terms": ["matching:1"]})
-    assert any("'matching' has no gradient" in text for text in environment(folder)["warnings"])
+    assert any("'matching' has no effect" in text for text in environment(folder)["warnings"])
 
 
 def test_the_summary_of_a_study_repeats_its_dead_terms(monkeypatch, capsys):

@@ -19,8 +19,6 @@ from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
 from semraft.export.private_names import portable_history
 from semraft.losses.terms import TERMS
-from semraft.models.raft import RAFT
-from semraft.models.sea_raft import SeaRAFT
 from semraft.models.training_history import history_of, history_of_run
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts, used_plugins
@@ -39,7 +37,7 @@ from semraft.system.notices import collect_warnings, inform, option, warn
 from semraft.system.progress_bar import ProgressBar
 from semraft.training import run_data
 from semraft.training.checks.decoder_classes import label_warnings, settle_classes
-from semraft.training.checks.gradient_checks import terms_on_frozen_encoder, try_shares
+from semraft.training.checks.gradient_checks import try_shares
 from semraft.training.checks.plugin_checks import try_plugin_parts, try_validation_pair
 from semraft.training.checks.validation_pairs import separate_validation
 from semraft.training.checks.weight_warnings import weight_warnings
@@ -364,12 +362,6 @@ def _add_setup(
     record["warnings"] += describe_idle_terms(config.loss.terms, config.optim.steps)
     record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
-    for name in terms_on_frozen_encoder(config):
-        frozen = option("model.freeze", "features")
-        record["warnings"].append(f"loss term {name!r} has no gradient with {frozen}, so it trains nothing")
-    if not isinstance(state.model, RAFT | SeaRAFT):
-        skipped = "the check of correlation_abs_max is skipped"
-        record["warnings"].append(f"network {state.model.arch!r} is not RAFT: {skipped}")
     if state.plugins:
         names = [chosen.name for chosen in config.loss.terms]
         record["label_terms"] = [name for name in names if {"labels1", "labels2"} & {*TERMS[name].needs}]

@@ -46,12 +46,6 @@ def has_finite_gradient(model: nn.Module) -> bool:
     )
 
 
-def terms_on_frozen_encoder(config: RunConfig) -> list[str]:
-    """Return the weighted terms that read only the features of a frozen encoder, as a recipe's may."""
-    weighted = [chosen.name for chosen in config.loss.terms if chosen.weight]
-    return [name for name in weighted if "features" in config.model.freeze and TERMS[name] is MATCHING]
-
-
 def find_terms_without_gradient(state: TrainingState, losses: Objective, config: RunConfig) -> list[str]:
     """Warn of each weighted term that is not zero and reaches no trained parameter, and list these terms."""
     trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
@@ -61,7 +55,8 @@ def find_terms_without_gradient(state: TrainingState, losses: Objective, config:
         if not (chosen.weight or chosen.share) or not values.any():  # A batch may lack the term's pixels.
             continue
         is_inseparable = values.requires_grad and not state.can_separate_terms
-        if is_inseparable or chosen.name in terms_on_frozen_encoder(config):  # These have their own warnings.
+        is_frozen = "features" in config.model.freeze and TERMS[chosen.name] is MATCHING
+        if is_inseparable or is_frozen:  # These have their own warnings.
             continue
         # The loss scale keeps a small gradient from vanishing in float16.
         gradients = gradients_of(state.scaler.scale(values.sum()), trained)
