@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import torch
 
@@ -26,7 +26,7 @@ from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.schema import CodeEdits, RunData, warnings_of
+from semraft.runs.schema import ClassEntry, CodeEdits, RunData, warnings_of
 from semraft.runs.study_layout import study_of
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
@@ -286,7 +286,7 @@ def _begin(
             if state.step < config.optim.steps:
                 record_video_encoder(environment, config.data, state.step)
             if has_other_ids(state.model.class_list):  # A report draws the saved pairs with these classes.
-                environment["classes"] = class_records(state.model.class_list)
+                environment["classes"] = cast(list[ClassEntry], class_records(state.model.class_list))
         state._history = portable_history(history_of_run(run))
         if prepared.record is not None:
             keep_start(state, run, config)
