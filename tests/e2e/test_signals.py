@@ -73,6 +73,7 @@ def test_no_step_is_lost_to_a_signal_or_a_terminal(kind, tmp_path):
     printed = (tmp_path / "log").read_bytes().decode()
     assert printed.replace("\n", "").isprintable()
     assert "stopped" in printed.splitlines()[-1]
+    assert kind != "study" or "resumes it, and `semraft report" in printed
 
     with paused(resume, run, 5, subprocess.PIPE, hangup=signal.SIG_IGN) as process:  # As under nohup.
         process.stdout.close()

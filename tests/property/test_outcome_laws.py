@@ -12,7 +12,6 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from semraft.results.analysis import statistics
 from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import NewScores, choose_runs, compare_on
@@ -255,7 +254,6 @@ def check_study(seed: int, folder, pages: list[str], counts: Counter) -> None:
 def test_every_form_is_true_for_any_courses_of_the_runs(tmp_path, monkeypatch):
     pages: list[str] = []
     monkeypatch.setattr(report, "write_html", lambda _, *parts, **__: pages.append(render_html(*parts)))
-    monkeypatch.setattr(statistics, "DRAWS", 20)  # The bootstrap decides nothing.
     monkeypatch.setattr(scoring, "remarks_on_runs", lambda *_: [])  # No network is scored.
     counts: Counter = Counter()
     failures = {}

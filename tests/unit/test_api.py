@@ -20,6 +20,7 @@ from semraft.data import DATASETS
 from semraft.data.files.pictures import write_image
 from semraft.distributed import OutOfTime
 from semraft.inference import FlowArray
+from semraft.system.notices import command_messages
 from tests.helpers import make_sample
 
 PUBLIC = {
@@ -277,3 +278,14 @@ def test_a_gray_image_is_interpolated(rng):
         np.broadcast_to(np.float32([0.5, 0]), (9, 12, 2)),
     )
     np.testing.assert_array_equal(semraft.warp(gray, flow)[0][:, :-1], gray[:, :-1] // 2 + gray[:, 1:] // 2)
+
+
+@pytest.mark.extended
+def test_more_steps_name_a_call_that_trains_for_longer(tmp_path):
+    """`adapt` resumes its run through this function, and has no option to extend it."""
+    run = semraft.train("world-base", tmp_path / "run", **TINY)
+    longer = TINY | {"optim": {"steps": 5, "batch": 1}}
+    with pytest.raises(ValueError, match=r"semraft\.train\(.*resume=True, extend=3\)"):
+        semraft.train("world-base", run, resume=True, **longer)
+    with command_messages(), pytest.raises(ValueError, match=r"semraft train --resume .*run --extend 3"):
+        semraft.train("world-base", run, resume=True, **longer)

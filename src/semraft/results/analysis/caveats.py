@@ -180,7 +180,7 @@ def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
 
 def _about_one(run: Run) -> Iterable[str]:
     if run.last_step < (run.result_step or run.steps):
-        yield f"stopped or still running at step {run.last_step} of {run.steps}."
+        yield f"unfinished at step {run.last_step} of {run.steps}."
     for entry in run.environment.get("extensions", []):
         yield (
             f"extended from {entry['after_step']} to {entry['steps']} steps on {entry['started'][:10]}: the "

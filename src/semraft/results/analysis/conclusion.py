@@ -161,9 +161,9 @@ def format_interval(comparison: Change) -> str:
 
 def explain_undecided(comparison: Comparison) -> str:
     """Explain what an undecided comparison lacks. Return an empty string for a decided comparison."""
+    needed = comparison["seeds_for_pct"]["10"] or 0
     match reason_of(comparison):
         case "too-few-seeds":
-            needed = comparison["seeds_for_pct"]["10"] or 0
             more = f", and about {needed} to detect a change of 10 %" if needed > MIN_SEEDS else ""
             return f"A verdict needs at least {MIN_SEEDS} seeds{more}."
         case "no-scene-scores":
@@ -182,7 +182,8 @@ def explain_undecided(comparison: Comparison) -> str:
         case "not-significant":
             assert comparison["smallest_visible"] is not None
             size = format_change(comparison, comparison["smallest_visible"]).removeprefix("+")
-            return f"Minimum detectable change: {size} ({100 * POWER:g} % power)."
+            more = f" A change of 10 % needs about {needed} seeds." * (needed > comparison["seeds"])
+            return f"Minimum detectable change: {size} ({100 * POWER:g} % power).{more}"
         case "one-scene":
             rest = comparison["without_best_scene"]
             return f"That scene is {rest['scene']}." if rest else ""

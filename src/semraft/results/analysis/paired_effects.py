@@ -1,4 +1,4 @@
-"""Compare one variant with its reference on one validation set, over seeds, scenes and training steps."""
+"""Compare one variant with its reference on one validation set, over seeds and scenes."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -10,16 +10,14 @@ from semraft.results.analysis.idle_terms import find_idle_terms
 from semraft.results.analysis.records import (
     Effect,
     Ends,
-    FirstCredible,
     OverScenes,
-    OverTraining,
     WithoutScene,
 )
 from semraft.results.analysis.run_outcomes import describe_backing, find_broken_by
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.scenes import scene_sums
-from semraft.results.analysis.statistics import Interval, IntervalEstimate, Sums, pooled
-from semraft.results.analysis.variants import covers_same_pixels, is_compared, lower_is_better
+from semraft.results.analysis.statistics import IntervalEstimate, Sums
+from semraft.results.analysis.variants import covers_same_pixels, is_compared
 
 EFFECTS_PCT = (2, 5, 10)
 """The effects, in percent of the reference's mean, for which the required number of seeds is reported."""
@@ -31,7 +29,7 @@ DIGITS = 9
 def compare_variant(
     variant: str, base: str, split: str, pairs: Sequence[tuple[Run, Run]], only: Sequence[str] = ()
 ) -> Iterator[Effect]:
-    """Yield one comparison per metric, with its statistics over seeds, scenes and training steps.
+    """Yield one comparison per metric, with its statistics over seeds and scenes.
 
     `pairs` holds each run of the variant together with the base run of the same seed. `only` restricts the
     metrics. A metric is compared only if all runs have measured it on the same pixels.
@@ -49,15 +47,15 @@ def compare_variant(
         return
     values = np.array([[final[metric] for metric in metrics] for final in finals])
     base_means, differences = values[1::2].mean(axis=0).tolist(), values[::2] - values[1::2]
-    paired, effect = statistics.paired_t(differences), statistics.effect_size(differences)
+    paired = statistics.paired_t(differences)
     spread = differences.std(axis=0, ddof=1) if len(pairs) > 1 else np.full(len(metrics), math.nan)
-    scenes, steps = _over_scenes(pairs, split, metrics), _over_training(pairs, split, metrics)
+    scenes = _over_scenes(pairs, split, metrics)
     idle_terms = find_idle_terms(pairs, split)
     outcomes = [outcome for run in pairs[0] for outcome in run._variant_outcomes or ()]
     step = max(run.final(split)[0] for run in pairs[0])
     broken_runs = [outcome["run"] for outcome in find_broken_by(outcomes, step)]
     backing = describe_backing(outcomes, split, step)
-    for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
+    for column, (metric, by_scene) in enumerate(zip(metrics, scenes, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
         yield {
             "variant": variant,
@@ -75,14 +73,12 @@ def compare_variant(
             "relative_pct": [number(100 * end / base_mean) if base_mean else None for end in ends],
             "spread": number(spread[column]),
             "p": number(paired.p[column]),
-            "effect": number(effect[column]),
             "seeds_for_pct": {
                 str(pct): statistics.seeds_needed(pct / 100 * base_mean, float(spread[column]))
                 for pct in EFFECTS_PCT
             },
             "idle_terms": idle_terms,
             **by_scene,
-            **by_step,
             "broken_runs": broken_runs,
             **backing,
         }
@@ -98,8 +94,7 @@ def number(value: float) -> float | None:
     return rounded(value) if math.isfinite(value) else None
 
 
-def _ends(interval: IntervalEstimate | Interval, column: int | tuple[()]) -> Ends:
-    """Return the interval of one metric. Pass `()` as the column if the fields are scalars."""
+def _ends(interval: IntervalEstimate, column: int) -> Ends:
     return Ends(low=number(float(interval.low[column])), high=number(float(interval.high[column])))
 
 
@@ -107,29 +102,15 @@ def _over_scenes(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
 ) -> Iterator[OverScenes]:
     """Yield each metric's scene-level statistics, which are None if there are no per-scene scores."""
-    unknown = OverScenes(
-        scenes=None, crossed=None, smallest_visible=None, without_best_scene=None, probability=None
-    )
+    unknown = OverScenes(scenes=None, crossed=None, smallest_visible=None, without_best_scene=None)
     sums = scene_sums([run for pair in pairs for run in pair], split, metrics)
     if sums is None:
         yield from [unknown] * len(metrics)
         return
     scenes, (totals, weights), parts = sums
     variant, base = (Sums(totals[side::2], weights[side::2]) for side in (0, 1))
-    # Too few scenes get no interval, so the bootstrap would be wasted on them.
-    has_interval = len(scenes) >= statistics.MIN_SCENES
-    draws = statistics.scene_draws(len(scenes), statistics.DRAWS if has_interval else 1)
-    interval = statistics.difference_over_scenes(variant, base, parts, draws)
     crossed = statistics.crossed_interval(variant, base, parts)
     best, reduced_estimate = statistics.without_best_scene(variant, base, parts)
-    # The probability that a run of the variant beats a run of the base on a scene.
-    sign = np.array([1.0 if lower_is_better(metric) else -1.0 for metric in metrics])
-    chance = statistics.probability_of_improvement(*(sign * pooled(runs, parts) for runs in (variant, base)))
-    chances, eye = Sums(np.nan_to_num(chance), np.isfinite(chance).astype(np.float64)), np.eye(len(metrics))
-    mean_chance = pooled(chances.over_scenes(), eye)
-    chance_interval = statistics.scene_interval(
-        pooled(chances.drawn(draws), eye), chances.weights.sum(axis=0)
-    )
     for column, count in enumerate(statistics.scene_counts(variant, base, parts).astype(int).tolist()):
         error, freedom = float(crossed.error[column]), float(crossed.freedom[column])
         without: WithoutScene = {
@@ -139,7 +120,7 @@ def _over_scenes(
             "p": number(reduced_estimate.p[column]),
         }
         by_scene: OverScenes = {
-            "scenes": {"count": count, **_ends(interval, column)},
+            "scenes": {"count": count},
             "crossed": {
                 **_ends(crossed, column),
                 "p": number(crossed.p[column]),
@@ -148,32 +129,5 @@ def _over_scenes(
             },
             "smallest_visible": statistics.smallest_visible(error, freedom),
             "without_best_scene": without if count > 1 else None,
-            "probability": {"value": number(mean_chance[column]), **_ends(chance_interval, column)},
         }
         yield by_scene if count else unknown
-
-
-def _over_training(
-    pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
-) -> Iterator[OverTraining]:
-    """Yield each metric's learning curve statistics (`first_credible`, `area`) over the common steps."""
-    logged = [[run.logged[split] for run in pair] for pair in pairs]
-    shared = set.intersection(*({*rows} for pair in logged for rows in pair))
-    steps = sorted(shared - {0})  # At step 0, all runs from the same weights are identical.
-    for metric in metrics:
-        curves = np.array(
-            [[[rows[step].get(metric, math.nan) for step in steps] for rows in pair] for pair in logged]
-        )
-        if len(steps) < 2 or not np.isfinite(curves).all():
-            yield {"first_credible": None, "area": None}
-            continue
-        difference = curves[:, 0] - curves[:, 1]
-        first: FirstCredible = {"looks": len(steps), "step": None, "state": "undecided"}
-        if (look := statistics.first_credible(difference)) is not None:
-            better = bool(difference[:, look].mean() < 0) == lower_is_better(metric)
-            first |= {"step": steps[look], "state": "better" if better else "worse"}
-        area = statistics.paired_t(statistics.area_under_curve(np.array(steps, dtype=np.float64), difference))
-        yield {
-            "first_credible": first,
-            "area": {"difference": number(float(area.difference)), **_ends(area, ())},
-        }

@@ -52,8 +52,8 @@ class Ends(TypedDict):
     high: float | None
 
 
-class SceneInterval(Ends):
-    """The interval over only the scenes, and their number."""
+class Scenes(TypedDict):
+    """The scenes that have pixels for a metric."""
 
     count: int
 
@@ -66,48 +66,21 @@ class CrossedTest(Ends):
     freedom: float | None
 
 
-class MeanDifference(Ends):
-    """A mean difference with its interval."""
-
-    difference: float | None
-
-
-class WithoutScene(MeanDifference):
+class WithoutScene(Ends):
     """The test without the most favorable scene."""
 
     scene: str
+    difference: float | None
     p: float | None
-
-
-class Probability(Ends):
-    """The probability that a run of the variant beats a run of the reference on a scene."""
-
-    value: float | None
-
-
-class FirstCredible(TypedDict):
-    """The first step with a significant difference, among `looks` validations."""
-
-    looks: int
-    step: int | None
-    state: State
 
 
 class OverScenes(TypedDict):
     """The statistics that need scores per scene. `smallest_visible` is the minimum detectable difference."""
 
-    scenes: SceneInterval | None
+    scenes: Scenes | None
     crossed: CrossedTest | None
     smallest_visible: float | None
     without_best_scene: WithoutScene | None
-    probability: Probability | None
-
-
-class OverTraining(TypedDict):
-    """The statistics that need several validations. `area` is the mean difference over training."""
-
-    first_credible: FirstCredible | None
-    area: MeanDifference | None
 
 
 class Subject(TypedDict):
@@ -126,7 +99,7 @@ class Difference(TypedDict):
     difference: float
 
 
-class Effect(Subject, Difference, Ends, OverScenes, OverTraining, Backing):
+class Effect(Subject, Difference, Ends, OverScenes, Backing):
     """All statistics of a difference. `low`, `high` and the fields below cover only the seeds."""
 
     seeds: int
@@ -135,7 +108,6 @@ class Effect(Subject, Difference, Ends, OverScenes, OverTraining, Backing):
     """`difference`, `low` and `high` in percent of the reference's mean."""
     spread: float | None
     p: float | None
-    effect: float | None
     seeds_for_pct: dict[str, int | None]
     """The number of seeds that would detect a change, by its size in percent."""
     idle_terms: NotRequired[list[str]]

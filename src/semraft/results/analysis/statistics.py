@@ -1,22 +1,16 @@
-"""Statistics of paired comparisons: confidence intervals, tests, effect sizes and power.
+"""Statistics of paired comparisons: confidence intervals, tests and power.
 
 A difference is the variant minus the base, with the same seed on the same pairs. In shapes, S is the number
-of seeds, C of scenes, M of metrics, P of parts of metrics and R of bootstrap samples.
+of seeds, C of scenes, M of metrics and P of parts of metrics.
 
 - The deciding interval treats seeds and scenes as crossed random effects. It is never narrower than Student's
   t over only one of them, which covers far less when the other source dominates.
 - The interval over only seeds is Student's t. A bootstrap over 3 seeds would cover only 74 %.
-- The interval over only scenes is a bootstrap with expanded percentiles (Hesterberg 2015). It draws whole
-  scenes, because their frames are correlated.
-- The probability of improvement (Agarwal et al. 2021) takes scenes as tasks.
-- The effect size is Hedges' g of the paired differences.
 - Detectable changes are for a power of 80 %. With few seeds, they are rough estimates.
-- The first significant step comes from a paired t-test at every validation, with Holm's correction.
 """
 
 import math
 from bisect import bisect_left
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -31,17 +25,7 @@ POWER = 0.8
 MIN_SCENES = 8
 """Minimum number of scenes for an interval over scenes. With fewer, its coverage would be below 95 %."""
 
-DRAWS = 4000
-"""The number of bootstrap samples. With this many, the ends of an interval vary by about 1 % of its width."""
-
 MAX_SEEDS = 10_000
-
-
-class Interval(NamedTuple):
-    """The ends of 95 % intervals. They are NaN where no interval exists."""
-
-    low: Float64[np.ndarray, "..."]
-    high: Float64[np.ndarray, "..."]
 
 
 class IntervalEstimate(NamedTuple):
@@ -67,10 +51,6 @@ class Sums(NamedTuple):
     def over_scenes(self) -> "Sums":
         """Sum over the scenes, reducing shape (..., C, P) to (..., P)."""
         return Sums(self.totals.sum(axis=-2), self.weights.sum(axis=-2))
-
-    def drawn(self, draws: Float64[np.ndarray, "R C"]) -> "Sums":
-        """Sum over the scenes of each bootstrap sample, turning shape (..., C, P) into (..., R, P)."""
-        return Sums(draws @ self.totals, draws @ self.weights)
 
 
 def half_width(
@@ -110,15 +90,6 @@ def paired_t(differences: Float64[np.ndarray, "S ..."]) -> IntervalEstimate:
     return student(mean, np.full_like(mean, error), np.full_like(mean, seeds - 1))
 
 
-@lru_cache(maxsize=4)
-def scene_draws(scenes: int, draws: int = DRAWS) -> Float64[np.ndarray, "R C"]:
-    """Return how often each scene occurs in each bootstrap sample. The result is deterministic."""
-    counts = np.random.default_rng(scenes).multinomial(scenes, np.full(scenes, 1 / scenes), size=draws)
-    shared = counts.astype(np.float64)
-    shared.flags.writeable = False
-    return shared
-
-
 def pooled(sums: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, "... M"]:
     """Convert sums to metrics by averaging total / weight over the parts of each metric.
 
@@ -129,38 +100,6 @@ def pooled(sums: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray,
     values = np.divide(sums.totals, sums.weights, out=np.zeros_like(sums.totals), where=has_weight > 0)
     count = has_weight @ parts
     return np.asarray((values @ parts) / np.where(count > 0, count, np.nan))
-
-
-def scene_interval(drawn: Float64[np.ndarray, "R M"], scenes: Float64[np.ndarray, " M"]) -> Interval:
-    """Compute a bootstrap interval over scenes for each column.
-
-    Whole scenes are resampled, with both variants together, because the frames of a scene are not independent
-    (Field & Welsh, JRSS B 2007). Plain percentile intervals are too narrow with few scenes, so they are
-    widened by the t quantile and sqrt(n / (n - 1)) (Hesterberg, The American Statistician 69(4), 2015,
-    "expanded percentile").
-
-    Args:
-        drawn: The value of the quantity in each sample of `scene_draws`.
-        scenes: The number of scenes with nonzero weight in each column.
-    """
-    low, high = np.full(len(scenes), np.nan), np.full(len(scenes), np.nan)
-    for count in np.unique(scenes[scenes >= MIN_SCENES]):
-        columns = scenes == count
-        tail = special.ndtr(special.stdtrit(count - 1, (1 - CONFIDENCE) / 2) * np.sqrt(count / (count - 1)))
-        low[columns], high[columns] = np.nanquantile(drawn[:, columns], [tail, 1 - tail], axis=0)
-    return Interval(low, high)
-
-
-def difference_over_scenes(
-    variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], draws: Float64[np.ndarray, "R C"]
-) -> Interval:
-    """Compute the interval over scenes of the mean difference of metrics, from sums of shape (S, C, P)."""
-    variant_means, base_means = (
-        # Processing all runs at once is slower and needs twice the memory.
-        np.mean([pooled(Sums(*run).drawn(draws), parts) for run in zip(*runs, strict=True)], axis=0)
-        for runs in (variant, base)
-    )
-    return scene_interval(variant_means - base_means, scene_counts(variant, base, parts))
 
 
 def scene_counts(variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, " M"]:
@@ -249,20 +188,6 @@ def _others(runs: Sums) -> Sums:
     return Sums(total - runs.totals, np.where(rest < 1e-9 * weight, 0.0, rest))
 
 
-def probability_of_improvement(
-    variant: Float64[np.ndarray, "S C M"], base: Float64[np.ndarray, "S C M"]
-) -> Float64[np.ndarray, "C M"]:
-    """Compute for each scene how often a run of the variant scores lower than a run of the base.
-
-    All pairs of runs are compared, and ties count half. The mean over scenes is the probability of
-    improvement of Agarwal et al. (NeurIPS 2021), with scenes in place of tasks. A scene without a value gives
-    NaN.
-    """
-    ahead = base[:, None] - variant[None]
-    wins = np.where(np.isnan(ahead), np.nan, (ahead > 0) + 0.5 * (ahead == 0))
-    return np.asarray(wins.mean(axis=(0, 1)))
-
-
 def holm(p: Float64[np.ndarray, " K"]) -> Float64[np.ndarray, " K"]:
     """Adjust p-values for multiple tests (Holm, Scandinavian Journal of Statistics 6, 1979), skipping NaN."""
     adjusted = np.full_like(p, np.nan)
@@ -270,21 +195,6 @@ def holm(p: Float64[np.ndarray, " K"]) -> Float64[np.ndarray, " K"]:
     steps = np.arange(len(order), 0, -1)
     adjusted[order] = np.minimum(np.maximum.accumulate(p[order] * steps), 1.0)
     return adjusted
-
-
-def effect_size(differences: Float64[np.ndarray, "S ..."]) -> Float64[np.ndarray, "..."]:
-    """Compute Hedges' g of paired differences: mean / standard deviation, corrected for small samples.
-
-    The exact correction is J(f) = Gamma(f/2) / (sqrt(f/2) Gamma((f-1)/2)) with f = seeds - 1 (Hedges, Journal
-    of Educational Statistics 6(2), 1981). The result is NaN with fewer than three seeds.
-    """
-    seeds = len(differences)
-    if seeds < 3:
-        return np.full(differences.shape[1:], np.nan)
-    half, mean, spread = (seeds - 1) / 2, differences.mean(axis=0), differences.std(axis=0, ddof=1)
-    correction = np.exp(special.gammaln(half) - special.gammaln(half - 0.5)) / np.sqrt(half)
-    same = spread <= 1e-12 * np.abs(mean)
-    return np.where(same, np.nan, correction * mean / np.where(same, 1, spread))
 
 
 def power(shift: float, freedom: float | int) -> float:
@@ -337,21 +247,3 @@ def smallest_visible(error: float, freedom: float | int) -> float | None:
         middle = (low + high) / 2
         low, high = (low, middle) if power(middle, freedom) >= POWER else (middle, high)
     return high * error
-
-
-def first_credible(differences: Float64[np.ndarray, "S L"]) -> int | None:
-    """Return the index of the first of L validations with a significant difference, or None.
-
-    The paired t-tests of all validations are corrected together with Holm's method, which holds under any
-    dependence between them. A variant without an effect is therefore flagged in at most 5 % of all curves.
-    """
-    credible = np.flatnonzero(holm(paired_t(differences).p) < 1 - CONFIDENCE)
-    return int(credible[0]) if credible.size else None
-
-
-def area_under_curve(
-    steps: Float64[np.ndarray, " L"], values: Float64[np.ndarray, "S L"]
-) -> Float64[np.ndarray, " S"]:
-    """Return the mean height of each curve by the trapezoidal rule, in the unit of the values."""
-    widths = np.diff(steps)
-    return np.asarray((values[:, 1:] + values[:, :-1]) / 2 @ widths / widths.sum())

@@ -1,16 +1,13 @@
 """Choose and draw the validation pair that the report shows on its first screen."""
 
-import math
 from collections.abc import Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 
 from semraft.results.analysis.runs import Run, SavedPair, load_pair
-from semraft.results.report.close_up import CloseUp, Window, draw_close_up, find_main_group, object_ids
 from semraft.results.report.pair_pictures import (
     Picture,
     class_legend,
@@ -28,9 +25,6 @@ COLUMNS = 2
 MAX_CANDIDATES = 12
 """The number of saved pairs to choose from."""
 
-WINDOW_COLOR = (255, 220, 0)
-"""The color of the box that marks the close-up in the frame."""
-
 
 class Highlight(NamedTuple):
     """The images of one pair, with the colors of its classes. `flow_scale_px` is None for a still image."""
@@ -41,14 +35,12 @@ class Highlight(NamedTuple):
     pictures: list[Picture]
     flow_scale_px: float | None
     classes: list[tuple[str, str]]
-    close_up: CloseUp | None
 
 
-def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlight | None:
+def choose_highlight(runs: Sequence[Run]) -> Highlight | None:
     """Draw the saved pair that is easiest to read, or return None if no run saved a pair.
 
-    The choice depends only on the frame and its ground truth, so it favors no variant. `against` names the
-    reference of each variant.
+    The choice depends only on the frame and its ground truth, so it favors no variant.
     """
     shown: dict[str, Run] = {}
     for run, _, variant in shown_runs(runs):
@@ -58,9 +50,7 @@ def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlig
         return None
     first = next(iter(shown.values()))
     split = next(name for name in (*first.splits, *first.pair_files) if name in first.pair_files)
-    source = next((run for run in shown.values() if split in run.pair_files and object_ids(run)), first)
-    ids = [] if all(run.is_flow_frozen for run in shown.values()) else object_ids(source)
-    chosen = max(source.pair_files[split][:MAX_CANDIDATES], key=lambda path: _legibility(path, ids))
+    chosen = max(first.pair_files[split][:MAX_CANDIDATES], key=_legibility)
     example = load_pair(chosen)
     versions = {
         variant: (run, saved)
@@ -71,51 +61,23 @@ def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlig
     pairs = {variant: pair for variant, (_, pair) in versions.items()}
     pair = next(iter(pairs.values()))
     flow_px = None if pair.is_still else flow_scale_px(pair)
-    labels = example.labels1
-    close_up = None if labels is None else draw_close_up(np.isin(labels, ids), versions, split, against)
     return Highlight(
         id=pair.id,
         split=split,
         seed=first.seed,
-        pictures=_overview(shown, pairs, close_up.window) if close_up else _pictures(shown, pairs, flow_px),
+        pictures=_pictures(shown, pairs, flow_px),
         flow_scale_px=flow_px,
         classes=class_legend(list(versions.values())),
-        close_up=close_up,
     )
 
 
-def _legibility(path: Path, objects: Sequence[int]) -> tuple[float, float]:
-    """Score how well a pair shows its objects and, to break ties, its classes.
-
-    Each score is the frame's contrast, times the size of the objects or the number of classes that cover 1 %.
-    """
+def _legibility(path: Path) -> float:
+    """Return the contrast of a pair's frame, times the number of classes that cover 1 % of it."""
     pair = load_pair(path)
     contrast = float(shrink(pair.image1).std())
     if pair.labels1 is None:
-        return 0.0, contrast
-    group = find_main_group(np.isin(pair.labels1, objects), pair)
-    size = math.sqrt(group.size) if group else 0.0
-    classes = int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
-    return contrast * size, contrast * classes
-
-
-def _overview(runs: Mapping[str, Run], pairs: Mapping[str, SavedPair], window: Window) -> list[Picture]:
-    """Return the row above a close-up: the frame with its window, the true flow and the predicted classes."""
-    variant, first = next(iter(pairs.items()))
-    frame = shrink(first.image1)
-    ratio = frame.shape[1] / first.image1.shape[1]
-    rows, columns = window
-    top_left = round(ratio * columns.start), round(ratio * rows.start)
-    bottom_right = round(ratio * columns.stop) - 1, round(ratio * rows.stop) - 1
-    cv2.rectangle(frame, top_left, bottom_right, WINDOW_COLOR, 1 + frame.shape[1] // 400)
-    truth = flow_picture(first.flow_gt, first.valid, flow_scale_px(first))
-    classes = _predicted_classes(runs, pairs)
-    classes += mask_pictures(runs[variant], {"Ground-truth classes": first.labels1})
-    return [
-        Picture("Frame 1", data_uri(frame, "sharp")),
-        Picture("Ground-truth flow", data_uri(truth, "sharp")),
-        *classes[:1],
-    ]
+        return contrast
+    return contrast * int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
 
 
 def _predicted_classes(runs: Mapping[str, Run], pairs: Mapping[str, SavedPair]) -> list[Picture]:

@@ -212,9 +212,9 @@ def flow_scale_px(pair: SavedPair) -> float:
     return _round_scale([np.linalg.norm(flow.astype(np.float32), axis=-1)], 0.99)
 
 
-def error_scale_px(pairs: Sequence[SavedPair], quantile: float = 0.98) -> float:
-    """Return the error for the brightest color: a quantile of all runs' errors, rounded up."""
-    return _round_scale([_error_px(pair)[pair.valid] for pair in pairs], quantile)
+def error_scale_px(pairs: Sequence[SavedPair]) -> float:
+    """Return the error for the brightest color: the 98th percentile of all runs' errors, rounded up."""
+    return _round_scale([_error_px(pair)[pair.valid] for pair in pairs], 0.98)
 
 
 def change_scale_px(pairs: Sequence[tuple[SavedPair, SavedPair]]) -> float:

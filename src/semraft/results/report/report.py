@@ -32,7 +32,7 @@ from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_selection import default_metric, select_runs
 from semraft.results.analysis.summary import compare, summarize_selection
 from semraft.results.analysis.variants import differences, lower_is_better, quoted, short_setting, variants
-from semraft.results.report import forest, trade_plot
+from semraft.results.report import forest
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import change_tables, describe_controls
 from semraft.results.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
@@ -195,11 +195,9 @@ def write_page(
     plotted = variants([*runs, *unfinished])
     health = list(health_rows(plotted, numbers))
     marks = list(outcome_marks(health, numbers))
-    trades = list(trade_plot.trade_plots(score_tables, numbers["base"]))
     split_titles = {split: split for run in runs for split in run.pair_files}
     split_titles |= {split: split for split in numbers["splits"]} | numbers.get("split_titles", {})
-    main_charts = list(_main_charts(plotted, score_tables, split_titles, marks, scored))
-    main_charts = main_charts[: MAIN_CHARTS - bool(trades)]
+    main_charts = list(_main_charts(plotted, score_tables, split_titles, marks, scored))[:MAIN_CHARTS]
     if logits := logit_chart(plotted, marks):
         main_charts[1:] = [logits]
     values: dict[str, Any] = {
@@ -215,8 +213,6 @@ def write_page(
         "format_interval": format_interval,
         "with_unit": with_unit,
         "changes": list(change_tables(numbers)),
-        "trades": trades,
-        "trade_layout": trade_plot,
         "outcomes": OUTCOMES,
         "max_columns": MAX_COLUMNS,
         "forest": forest,
@@ -258,7 +254,7 @@ def write_page(
         "curves": curve_grid(numbers),
         "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],
         "answer": answer_lines(numbers),
-        "highlight": choose_highlight(runs, numbers["against"]),
+        "highlight": choose_highlight(runs),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),

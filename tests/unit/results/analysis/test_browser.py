@@ -146,12 +146,35 @@ def test_the_first_screen_shows_the_trade(browser: Any, tmp_path: Path, variants
     write_page(runs, compare(runs, {}, "base", metric="epe_objects"), tmp_path / "report.html")
     for page in opened(browser, tmp_path / "report.html", width=1280, height=800):
         assert "but worse on all pixels" in page.locator(".answer").inner_text()
-        assert page.locator(".trade-plot > svg .of-seed").count() == 3 * variants
-        first_screen = ".answer, .trade-plot, .close-up .columns img"
-        assert page.evaluate(BELOW_OR_BESIDE, first_screen) == [False] * (2 + 2 * variants)
+        assert page.evaluate(BELOW_OR_BESIDE, ".answer, .main-charts .chart") == [False, False]
         assert page.evaluate(CUT_OFF) == []
         page.set_viewport_size({"width": 390, "height": 800})
         page.wait_for_function("() => document.documentElement.scrollWidth === 390")
+        assert page.locator(".changes").evaluate("(table) => table.getBoundingClientRect().right") <= 390
+
+
+def test_a_chart_zooms_by_touch_and_keeps_its_step_on_a_key(browser: Any, tmp_path: Path) -> None:
+    steps = tuple(range(20, 401, 20))
+    write_report(
+        [make_study(tmp_path, {"base": (0.0,)}, steps=steps, validated=steps)], tmp_path / "report.html"
+    )
+    for page in opened(browser, tmp_path / "report.html", width=390, height=800):
+        chart = page.locator(".chart").first
+        chart.focus()
+        for key in (*["ArrowRight"] * 3, "+"):
+            page.keyboard.press(key)
+        assert chart.locator(".tip").inner_text().startswith("step 60")
+        page.keyboard.press("Escape")
+        assert chart.evaluate("(figure) => figure.chart.zoom()") is None
+        box = chart.locator(".u-over").bounding_box()
+        session = page.context.new_cdp_session(page)
+        for kind, fractions in (("Start", [0.25]), ("Move", [0.5]), ("Move", [0.75]), ("End", [])):
+            points = [{"x": box["x"] + part * box["width"], "y": box["y"] + 50} for part in fractions]
+            session.send("Input.dispatchTouchEvent", {"type": f"touch{kind}", "touchPoints": points})
+        page.wait_for_function("() => document.querySelector('.chart').chart.zoom()")
+        assert chart.evaluate("(figure) => figure.chart.zoom()") == pytest.approx(
+            {"min": 115, "max": 305}, abs=3
+        )
 
 
 BROKEN_WORDS = """[...document.querySelectorAll("thead th")].flatMap((cell) =>

@@ -13,7 +13,6 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from semraft.results.analysis.statistics import scene_draws
 from semraft.results.analysis.summary import summarize_study
 from tests.unit.results.analysis.fake_runs import SPLIT, make_study
 
@@ -118,7 +117,6 @@ def test_over_seeds(study: Path) -> None:
         ordered = sorted(both.values())
         steps = [min(1.0, 2 * ordered[0]), max(min(1.0, 2 * ordered[0]), ordered[1])]
         assert entry["p_holm"] == pytest.approx(steps[ordered.index(both[variant])])
-        assert entry["effect"] == pytest.approx(mean / spread * 0.7236013)  # Hedges' J(3).
         needed, ten_pct = entry["seeds_for_pct"]["10"], abs(np.mean(base)) / 10 / spread
         assert sees(ten_pct, needed) >= 0.8 > sees(ten_pct, needed - 1)
 
@@ -144,13 +142,6 @@ def over_seeds(
     return [pool(choose(own), metric) - pool(choose(other), metric) for own, other in pairs]
 
 
-def widened(drawn: list[float], scenes: int) -> tuple[float, float]:
-    """Return Hesterberg's expanded percentile interval."""
-    tail = stats.norm.cdf(stats.t.ppf(0.025, scenes - 1) * (scenes / (scenes - 1)) ** 0.5)
-    low, high = np.nanquantile(drawn, [tail, 1 - tail])
-    return float(low), float(high)
-
-
 @pytest.mark.extended
 def test_over_scenes(study: Path) -> None:
     runs = {
@@ -158,26 +149,9 @@ def test_over_scenes(study: Path) -> None:
     }
     scenes = sorted(runs["base"][0])
     assert len(scenes) == 12
-    draws = scene_draws(12).astype(int)
     for entry in (entry for entry in comparisons(study) if entry["variant"] == "v1"):
         metric = entry["metric"]
         assert entry["scenes"]["count"] == 12
-
-        def drawn(metric: str, left: list[str]) -> list[float]:
-            samples = (
-                [s for s, n in zip(scenes, draw, strict=True) for _ in range(n)] for draw in draws[:400]
-            )
-            return [
-                float(np.mean(over_seeds(runs, "v1", metric, lambda rows, among=among: chosen(rows, among))))
-                for among in ([scene for scene in sample if scene in left] for sample in samples)
-            ]
-
-        # Only 400 of the 4000 samples, because loops are slow. The interval's ends then vary by 10 % of its
-        # width.
-        low, high = widened(drawn(metric, scenes), 12)
-        width = high - low
-        assert entry["scenes"]["low"] == pytest.approx(low, abs=0.15 * width)
-        assert entry["scenes"]["high"] == pytest.approx(high, abs=0.15 * width)
         rest = {
             scene: over_seeds(runs, "v1", metric, lambda rows, out=scene: chosen(rows, scenes, out))
             for scene in scenes
@@ -194,13 +168,6 @@ def test_over_scenes(study: Path) -> None:
             low, high = crossed_by_leaving_out(runs, metric, left)
             assert crossed["low"] == pytest.approx(low, abs=0.06 * (high - low))
             assert crossed["high"] == pytest.approx(high, abs=0.06 * (high - low))
-        wins = [
-            (own < other) != (metric in HIGHER) if own != other else 0.5
-            for scene in scenes
-            for own in (pool(run[scene], metric) for run in runs["v1"])
-            for other in (pool(run[scene], metric) for run in runs["base"])
-        ]
-        assert entry["probability"]["value"] == pytest.approx(np.mean(wins))
 
 
 def chosen(rows: Rows, among: list[str], out: str = "") -> list[dict[str, float]]:
@@ -228,20 +195,3 @@ def crossed_by_leaving_out(
         for square, degrees in ((of_seeds, seeds - 1), (of_scenes, count - 1), (both, freedom))
     )
     return float(whole.mean() - half), float(whole.mean() + half)
-
-
-def test_over_training(study: Path) -> None:
-    for entry in comparisons(study):
-        looks = [
-            np.subtract(*(finals(study, name, entry["metric"], step) for name in (entry["variant"], "base")))
-            for step in (200, 400)
-        ]
-        area = stats.ttest_1samp((looks[0] + looks[1]) / 2, 0)
-        assert entry["area"]["difference"] == pytest.approx(np.mean(looks))
-        if np.ptp(looks[0]):
-            assert entry["area"]["low"] == pytest.approx(area.confidence_interval().low)
-        p = [stats.ttest_1samp(look, 0).pvalue if np.ptp(look) else 1.0 for look in looks]
-        credible = [min(1.0, 2 * min(p)), max(2 * min(p), max(p))]
-        adjusted = credible if p[0] <= p[1] else credible[::-1]
-        first = next((step for step, value in zip((200, 400), adjusted, strict=True) if value < 0.05), None)
-        assert entry["first_credible"]["step"] == first

@@ -126,4 +126,4 @@ def test_other_frames_with_the_same_ids_are_not_drawn_together(size, two_runs):
         np.savez(file, **make_pair(pair_id, size=size) | {"image1": np.zeros((*size, 3), np.uint8)})
     numbers = compare(two_runs, {}, "base")
     assert [len(pair.runs) for pair in pair_pictures(two_runs, numbers)] == [1, 1]
-    assert not any("other" in shown.caption for shown in choose_highlight(two_runs, {}).pictures)
+    assert not any("other" in shown.caption for shown in choose_highlight(two_runs).pictures)

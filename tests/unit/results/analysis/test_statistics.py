@@ -8,20 +8,13 @@ from scipy import stats
 
 from semraft.results.analysis.statistics import (
     MIN_SCENES,
-    Interval,
     IntervalEstimate,
     Sums,
-    area_under_curve,
     crossed_interval,
-    difference_over_scenes,
-    effect_size,
-    first_credible,
     holm,
     paired_t,
     pooled,
     power,
-    probability_of_improvement,
-    scene_draws,
     scene_influence,
     seeds_needed,
     smallest_visible,
@@ -87,7 +80,7 @@ def covered(
     variant: Sums,
     base: Sums,
     truth: float,
-    find: Callable[[Sums, Sums, np.ndarray], Interval | IntervalEstimate],
+    find: Callable[[Sums, Sums, np.ndarray], IntervalEstimate],
 ) -> float:
     """Return the fraction of the intervals, one per column, that contain the true value."""
     found = []
@@ -99,8 +92,10 @@ def covered(
     return float(np.mean(found))
 
 
-def over_scenes(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
-    return difference_over_scenes(variant, base, parts, scene_draws(variant.totals.shape[1], 1000))
+def over_scenes(variant: Sums, base: Sums, parts: np.ndarray) -> IntervalEstimate:
+    """Return the interval of two equal seeds, which is Student's t over only the scenes."""
+    twice = (Sums(*(np.stack([array.mean(axis=0)] * 2) for array in sums)) for sums in (variant, base))
+    return crossed_interval(*twice, parts)
 
 
 def test_the_crossed_interval_by_hand() -> None:
@@ -156,9 +151,8 @@ def simulated(rng: np.random.Generator, seeds: int, scenes: int, of_seeds: float
     return Sums(gains * weights, weights), Sums(np.zeros_like(gains), weights)
 
 
-def over_seeds(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
-    paired = paired_t(pooled(variant.over_scenes(), parts) - pooled(base.over_scenes(), parts))
-    return Interval(paired.low, paired.high)
+def over_seeds(variant: Sums, base: Sums, parts: np.ndarray) -> IntervalEstimate:
+    return paired_t(pooled(variant.over_scenes(), parts) - pooled(base.over_scenes(), parts))
 
 
 def test_influence_equals_the_finite_difference(rng: np.random.Generator) -> None:
@@ -181,9 +175,9 @@ def test_few_scenes_have_no_interval() -> None:
     gains = np.arange(1.0, 21.0).reshape(1, 10, 2)
     weights, nothing = np.ones((1, 10, 2)), np.zeros((1, 10, 2))
 
-    def interval(scenes: int) -> Interval:
+    def interval(scenes: int) -> tuple[np.ndarray, ...]:
         variant, base = (Sums(array[:, :scenes], weights[:, :scenes]) for array in (gains * weights, nothing))
-        return difference_over_scenes(variant, base, np.eye(2), scene_draws(scenes))
+        return over_scenes(variant, base, np.eye(2))[1:3]
 
     assert np.isfinite(interval(10)).all()
     weights[:, MIN_SCENES - 1 :, 1] = 0
@@ -224,26 +218,11 @@ def test_without_the_best_of_eight_scenes_there_is_an_interval() -> None:
     assert -1.1 < rest.low < rest.high < -0.9
 
 
-def test_probability_of_improvement_counts_all_pairs_of_runs() -> None:
-    variant = np.array([[1.0, 2.0, np.nan], [2.0, 2.0, 1.0]])[..., None]
-    base = np.array([[3.0, 2.0, 1.0], [1.5, 2.0, 1.0]])[..., None]
-    np.testing.assert_allclose(probability_of_improvement(variant, base)[:, 0], [0.75, 0.5, np.nan])
-    np.testing.assert_allclose(probability_of_improvement(-variant, -base)[:, 0], [0.25, 0.5, np.nan])
-
-
 def test_holm_as_in_r() -> None:
     """The expected values come from R's `p.adjust(c(.01, .04, .03, .005), "holm")`."""
     np.testing.assert_allclose(holm(np.array([0.01, 0.04, 0.03, 0.005])), [0.03, 0.06, 0.06, 0.02])
     np.testing.assert_allclose(holm(np.array([np.nan, 0.5, 0.6])), [np.nan, 1.0, 1.0])
     assert holm(np.empty(0)).shape == (0,)
-
-
-def test_effect_size_by_hand() -> None:
-    """Cohen's d is 2, and Hedges' correction factors are J(2) = 0.5642 and J(4) = 0.7979."""
-    assert effect_size(np.array([1.0, 2.0, 3.0])) == pytest.approx(2 * 0.5641896)
-    five = np.array([-2.0, -1.0, 0.0, 1.0, 2.0]) / np.sqrt(2.5) + 1
-    assert effect_size(five) == pytest.approx(0.7978846)
-    assert np.isnan(effect_size(np.array([1.0, 2.0])))
 
 
 @pytest.mark.parametrize(("effect", "seeds"), [(0.2, 199), (0.5, 34), (0.8, 15), (1.0, 10)])
@@ -275,21 +254,3 @@ def test_three_seeds_are_not_called_significant_when_they_are_not(rng: np.random
     differences = rng.normal(0, 1, (3, SIMULATIONS))
     assert (np.abs(np.sign(differences).sum(axis=0)) == 3).mean() > 0.2
     assert (paired_t(differences).p < 0.05).mean() < 0.065
-
-
-def test_the_first_credible_step(rng: np.random.Generator) -> None:
-    """The false-positive rate of 5 % applies to a whole curve of twelve validations, not to each of them."""
-    curves = rng.normal(0, 1, (600, 5, 12)).cumsum(axis=-1)
-    alarms = np.mean([first_credible(curve) is not None for curve in curves])
-    assert alarms < 0.07
-    uncorrected = np.mean([(paired_t(curve).p < 0.05).any() for curve in curves])
-    assert uncorrected > 0.15
-    sure = np.array([[0.1, -0.2, -1.0, -1.1], [-0.1, 0.1, -1.01, -1.12], [0.0, 0.2, -0.99, -1.11]])
-    assert first_credible(sure) == 2
-    assert first_credible(sure[:1]) is None
-
-
-def test_area_under_a_curve_is_its_mean_height() -> None:
-    steps = np.array([0.0, 1.0, 4.0])
-    values = np.array([[0.0, 2.0, 2.0], [1.0, 1.0, 1.0]])
-    np.testing.assert_allclose(area_under_curve(steps, values), [7 / 4, 1.0])

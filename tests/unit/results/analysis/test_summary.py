@@ -57,7 +57,7 @@ def test_the_summary_holds_the_numbers_of_the_files(tmp_path: Path) -> None:
 def test_a_difference_is_over_common_seeds_only(tmp_path: Path) -> None:
     epe = comparison(compare(two_variants(tmp_path), {}, "world-base"), "world-semantic-v1")
     assert (epe["difference"], epe["seeds"], epe["by_seed"]) == (-0.5, 1, {"42": -0.5})
-    assert (epe["low"], epe["p"], epe["effect"], epe["state"]) == (None, None, None, "undecided")
+    assert (epe["low"], epe["p"], epe["state"]) == (None, None, "undecided")
 
 
 def test_without_a_common_seed_there_is_no_difference(tmp_path: Path) -> None:
@@ -79,24 +79,18 @@ def test_every_number_of_a_comparison(tmp_path: Path) -> None:
     half = 2.776445 * 0.0353553 / 5**0.5
     assert (epe["low"], epe["high"]) == pytest.approx((-0.3 - half, -0.3 + half), abs=1e-5)
     assert epe["relative_pct"][0] == pytest.approx(100 * -0.3 / 2.02)
-    assert epe["effect"] == pytest.approx(-0.3 / 0.0353553 * 0.7978846, rel=1e-5)
     assert epe["p"] < 1e-4
     assert epe["p_holm"] == epe["crossed"]["p"] < 0.05
-    assert epe["crossed"]["low"] <= min(epe["low"], epe["scenes"]["low"] + 0.01)
-    assert max(epe["high"], epe["scenes"]["high"] - 0.01) <= epe["crossed"]["high"] < 0
+    assert epe["crossed"]["low"] <= epe["low"]
+    assert epe["high"] <= epe["crossed"]["high"] < 0
     assert epe["scenes"]["count"] == 24
-    assert epe["scenes"]["low"] < -0.3 < epe["scenes"]["high"] < 0
     assert epe["without_best_scene"]["scene"] == "scene of s/007"  # v1 gains most here.
     assert epe["without_best_scene"]["difference"] > -0.3
-    assert epe["probability"]["value"] > 0.8
     assert (epe["seeds"], epe["state"]) == (5, "better")
     assert "seeds_needed" not in epe  # Observed power would only repeat the p value.
     assert epe["seeds_for_pct"]["10"] <= epe["seeds_for_pct"]["5"] <= epe["seeds_for_pct"]["2"]
-    assert epe["first_credible"] == {"looks": 2, "step": 200, "state": "better"}
-    assert epe["area"]["difference"] == pytest.approx(-0.3)
     one_px = comparison(numbers, "v1", "1px")
     assert one_px["difference"] > 0
-    assert one_px["first_credible"]["state"] == "better"  # Higher is better.
     assert comparison(numbers, "v1", "epe_iter_000")["scenes"]["count"] == 24
     assert not [e for e in numbers["comparisons"] if e["metric"].startswith(("valid", "non_finite"))]
 
@@ -168,7 +162,7 @@ def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
             )
         )
     epe = comparison(summarize_study(study)[1], "v1")
-    assert epe["scenes"] == {"count": 1, "low": None, "high": None}
+    assert epe["scenes"] == {"count": 1}
     assert epe["without_best_scene"] is None
     assert epe["state"] == "undecided"
 
@@ -183,7 +177,6 @@ def test_a_gain_from_a_single_scene_does_not_count(tmp_path: Path) -> None:
     numbers = summarize_study(study)[1]
     epe = comparison(numbers, "v1")
     assert epe["high"] < 0
-    assert epe["scenes"]["high"] < 0
     assert epe["without_best_scene"]["scene"] == "scene of s/007"
     assert epe["crossed"]["high"] < 0 < epe["without_best_scene"]["high"]
     assert epe["state"] == "undecided"

@@ -13,9 +13,7 @@ from semraft.ops.classes import CLASSES
 from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report.report import write_page
-from semraft.results.report.tables import tables
 from semraft.results.report.text_forms import full_text
-from semraft.results.report.trade_plot import trade_plots
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
 
 TERMS = {"base": (), "objects": ("class-weight:0.5",), "control": ("class-weight:0.5,labels=none",)}
@@ -139,7 +137,6 @@ def test_old_runs_get_the_region_only_beside_a_new_run_or_if_it_decides(equal_ru
     numbers = compare(runs, {}, "base")
     assert result_of(numbers)["not_measured"] == ["epe_objects"]
     assert "people and vehicles is not measured" in " ".join(full_text(numbers).split())
-    assert not list(trade_plots(tables(numbers), "base"))
     assert result_of(compare(old(), {}, "base", metric="epe_objects"))["metric"] == "epe_objects"
     mixed = old()[:3] + planted(equal_runs[3:], objects=(1.1, 0.8))
     assert result_of(compare(mixed, {}, "base"))["outcome"] == TRADE
@@ -154,14 +151,3 @@ def test_the_classes_of_an_old_run_pool_to_the_scores_of_a_new_one(rng):
     add_objects(old)
     assert {"epe_objects", "fl_objects", "valid_objects"} <= old.keys()
     assert old == pytest.approx({name: new[name] for name in old})
-
-
-def test_the_plot_has_every_run_where_its_errors_are(equal_runs):
-    (plot,) = trade_plots(tables(compare(planted(equal_runs, objects=(1.1, 0.8)), {}, "base")), "base")
-    assert [(row.variant, *row.seeds) for row in plot.runs] == [(name, k) for name in TERMS for k in range(3)]
-    base, objects, _ = (
-        [axis.at(row.metrics[axis.metric]) for axis in (plot.x, plot.y)] for row in plot.means
-    )
-    assert (plot.x.metric, plot.y.metric) == ("epe", "epe_objects")
-    assert plot.x.start < base[0] < objects[0] < plot.x.end
-    assert plot.y.end < base[1] < objects[1] < plot.y.start  # The y of an SVG image points down.

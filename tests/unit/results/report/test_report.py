@@ -173,7 +173,7 @@ def test_the_page_opens_offline(tmp_path: Path) -> None:
 def test_an_interrupted_run_still_has_a_page(tmp_path: Path) -> None:
     page = render(tmp_path, [make_run(tmp_path / "cut", steps=(100,), validated=())])
     assert re.search("No run.*validated", page.text)
-    assert re.search("cut: stopped.*step 100 of 400", page.text)
+    assert re.search("cut: unfinished.*step 100 of 400", page.text)
     (tmp_path / "cut" / "metrics.jsonl").unlink()
     assert "Too few training steps" in render(tmp_path, [tmp_path / "cut"]).text
 
@@ -206,7 +206,7 @@ def test_incomparable_runs_are_reported_and_not_ranked(tmp_path: Path) -> None:
     page = render(tmp_path, runs)
     first = next(index for index, (_, a) in enumerate(page.tags) if a.get("class") == "stop")
     assert first < next(index for index, (tag, _) in enumerate(page.tags) if tag == "table")
-    assert "validated on different pairs" in page.text
+    assert "world-val: other pairs" in page.text
     assert not [cell for cell in page.cells if cell.best]
 
 
@@ -259,7 +259,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert any(re.match("! Every run: .*kitti: no root", line) for line in lines)
     cut = load_run(make_run(tmp_path / "cut", steps=(100,), validated=()))
     text = full_text(compare([cut], {}, "world-base"))
-    assert re.search(r"No validation.*\n\n! cut: stopped", text)
+    assert re.search(r"No validation.*\n\n! cut: unfinished", text)
 
 
 @pytest.mark.extended
