@@ -15,12 +15,12 @@ from torch.utils.data import DataLoader
 
 import semraft
 from semraft import losses
+from semraft.cli.messages import command_messages
 from semraft.config import AugmentConfig, load_config
 from semraft.data import DATASETS
 from semraft.data.files.pictures import write_image
 from semraft.distributed import OutOfTime
 from semraft.inference import FlowArray
-from semraft.system.notices import command_messages
 from tests.helpers import make_sample
 
 PUBLIC = {

@@ -61,13 +61,15 @@ def choose_highlight(runs: Sequence[Run]) -> Highlight | None:
     pairs = {variant: pair for variant, (_, pair) in versions.items()}
     pair = next(iter(pairs.values()))
     flow_px = None if pair.is_still else flow_scale_px(pair)
+    pictures = _pictures(shown, pairs, flow_px)
+    shows_classes = any("classes" in picture.caption.lower() for picture in pictures)
     return Highlight(
         id=pair.id,
         split=split,
         seed=first.seed,
-        pictures=_pictures(shown, pairs, flow_px),
+        pictures=pictures,
         flow_scale_px=flow_px,
-        classes=class_legend(list(versions.values())),
+        classes=class_legend(list(versions.values())) if shows_classes else [],
     )
 
 
