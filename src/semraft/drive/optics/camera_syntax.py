@@ -128,7 +128,9 @@ def _count_values(node: yaml.Node, counts: dict[int, int]) -> int:
 
 def _parse_yaml(text: str) -> Any:
     with suppress(json.JSONDecodeError):  # JSON may be indented with tabs, which YAML forbids.
-        return json.loads(text, object_pairs_hook=_to_dict, parse_float=str, parse_int=str)
+        return json.loads(
+            text, object_pairs_hook=_to_dict, parse_float=str, parse_int=str, parse_constant=str
+        )
     text = re.sub(r"\A\s*%YAML.*", "", text)  # OpenCV's directive is not valid YAML.
     try:
         return next(yaml.load_all(text, _Loader), None)

@@ -102,6 +102,8 @@ def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:
     """Return the kind and the columns of a MOT file, whose seventh column is a score, a flag or a class."""
     width = len(rows[0])
     at = {name: column for column, name in enumerate(_MOT_COLUMNS[:width])}
+    if width > 7 and re.fullmatch(r"[\W\d]*\d\W*", cell := rows[0][7]) and not NUMBER.fullmatch(cell):
+        raise ValueError(f"expected a number or the name of a class, got {cell[:60]!r}")
     rows = [row for row in rows if len(row) == width > 6 and all(map(NUMBER.fullmatch, (row[1], *row[6:8])))]
     seventh, eighth = ({float(row[column]) for row in rows if column < width} for column in (6, 7))
     has_classes = bool(eighth) and all(value >= 0 and value.is_integer() for value in eighth)

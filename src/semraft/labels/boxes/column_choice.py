@@ -118,17 +118,10 @@ class Columns:
             ValueError: The table has other points, and no box.
         """
         points = find_points(tuple(self._cells))
-        filled = {
-            number: (self._cells[x], self._cells[y])
-            for number, (x, y) in points.items()
-            if any(self._cells[x])
-        }
-        numbers = list(filled)
-        if 5 in numbers and filled[5] == filled.get(1):  # A closed outline repeats its first corner.
-            numbers.remove(5)
-        if numbers == [0, 1, 2] and _lies_between(filled[0], filled[1], filled[2]):  # This is its center.
-            numbers.remove(0)
-        if numbers in ([1, 2], [1, 2, 3, 4]):
+        cells = {number: (self._cells[x], self._cells[y]) for number, (x, y) in points.items()}
+        filled = [number for number in points if any(cells[number][0])]
+        is_closed = filled == [1, 2, 3, 4, 5] and cells[5] == cells[1]
+        if is_closed or filled in ([1, 2], [1, 2, 3, 4]):
             return [*points[1], *points[2]]
         if filled and not has_other_box:
             first, last = points[min(filled)][0], points[max(filled)][1]
@@ -164,12 +157,6 @@ class _Boxes:
         self.starts_in_meters = sum(map(_may_be_meters, start))
         within_family = self.starts_in_meters, self.is_like_image, self.is_tiny, self.has_vague_size
         self.rank = not self.are_pixels, np.sum(~is_filled), self.family, within_family, size.mean()
-
-
-def _lies_between(*points: tuple[list[str], list[str]]) -> bool:
-    """Check that the first of three points lies in the box from the second to the third, in every row."""
-    point, start, end = (np.array([_to_numbers(x), _to_numbers(y)]) for x, y in points)
-    return not ((point < start - ROUNDING_PX) | (point > end + ROUNDING_PX)).any()
 
 
 def _list_boxes(cells: Cells, candidates: Sequence[str]) -> Iterator[_Boxes]:

@@ -127,8 +127,8 @@ def recognize_values(images: Sequence[np.ndarray], is_soft: bool, stated: str = 
         shapes = {_void_shape(image, value, background) for image in images}
         is_void = stated == "classes" or value == VOC_VOID or bool(shapes - {None})
         void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
-        if "parts" in shapes:
-            warn(f"objects: the scattered pixels of {spell_value(value)} are void, and so are no object")
+        if "parts" in shapes or ("outline" in shapes and value not in (255, VOC_VOID)):
+            warn(f"objects: the pixels of {spell_value(value)} are void, because they form no object")
         elif not is_void:
             doubt(
                 f"{spell_value(value)} may be an object, or pixels to ignore",

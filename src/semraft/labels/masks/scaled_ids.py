@@ -5,7 +5,6 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.data.labels.label_tables import IdCounts, count_by_thirds, recognize_table
 from semraft.labels.masks.levels import MAX_SCALED_IDS, find_plateaus, is_interpolated, snap_to_plateaus
 from semraft.labels.masks.nesting import has_void, measure_nesting
 
@@ -48,7 +47,7 @@ def find_scaled_ids(image: np.ndarray) -> ScaledIds | None:
         flat = image.clip(0, 1)
     ids = np.rint(scale * flat) if scale else np.searchsorted(levels, flat, side="right").astype(np.float32)
     if np.mean(ids[0] == 0) < 0.1:
-        is_proven = bool(scale) and _is_known_scene(ids)
+        is_proven = bool(scale and np.mean(ids == ids.max()) > 0.5)  # The background is white.
         is_possible = len(levels) <= MAX_SCALED_IDS
     else:
         is_proven, is_possible = _judge_layout(ids, levels, scale)
@@ -125,10 +124,3 @@ def _may_be_soft_mask(image: np.ndarray, flat: np.ndarray, lowest: float) -> boo
     # Interpolation blends all objects, whereas a mean leaves the mistake of one mask sharp.
     is_near = cv2.dilate((flat == lowest).astype(np.uint8), _SQUARE) > 0
     return bool(np.allclose(flat[is_near], image[is_near]))
-
-
-def _is_known_scene(ids: np.ndarray) -> bool:
-    """Return whether ids without a background of 0 have a white one, or are a public table's classes."""
-    if np.mean(ids == ids.max()) > 0.5:
-        return True
-    return recognize_table(IdCounts(*count_by_thirds(ids.astype(np.uint8)))) is not None

@@ -152,6 +152,7 @@ REJECTED = {
     "D is pickled": saved_by_numpy(K=K, D=D.astype(object)),
     "camera_matrix is missing": saved_by_numpy(calibration={"mtx": K}),
     "arrays can't be read": saved_by_numpy(mtx=K)[:-30],
+    "fx .* not finite": b'{"fx": NaN, "fy": 510, "cx": 322, "cy": 178}',
     "cx is missing": b'{"fx": 500, "fy": 510}',
     "pickle": pickle.dumps({"mtx": K}),
     "COLMAP": b"1 PINHOLE 640 360 500 510 322 178",

@@ -2,7 +2,6 @@
 
 import json
 
-import numpy as np
 import pytest
 
 from semraft import SemraftWarning
@@ -14,7 +13,6 @@ from tests.unit.labels.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, o
 from tests.unit.labels.readers.detection_forms import MOT, SIZED, YOLO, lines, write
 
 CORNERS = "frame,x1,y1,x2,y2"
-CENTERS = (BOXES[:, :2] + BOXES[:, 2:]) / 2
 TABLES = {
     "tabs and an index": f",{CORNERS}\n{lines('{id},0,{},{},{},{}', BOXES)}".replace(",", "\t"),
     "a comment above blanks": f"# {CORNERS}\n# more\n" + lines("0 {} {} {} {}", BOXES),
@@ -29,7 +27,6 @@ TABLES = {
     + lines("0.jpg,80,48,{},{},{},{}", BOXES // 2),
     "a file for each object": f"{CORNERS},id,file\n" + lines("0,{},{},{},{},{id},masks/{id}.npy", BOXES),
     "a second box": f"{CORNERS},x1_2,y1_2,x2_2,y2_2\n" + lines("0,{},{},{},{},1,2,30,40", BOXES),
-    "a center": f"{CORNERS},x0,y0\n" + lines("0,{},{},{},{},{},{}", np.c_[BOXES, CENTERS]),
     "a hyphen in a class": f"{CORNERS},class\n" + lines("0,{},{},{},{},road-user", BOXES),
 }
 

@@ -168,6 +168,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("a.txt", "1,5,n/a,10,8,5,1,-1,-1,-1\n" + MOT, "line 1.*n/a"),
         ("a.txt", "1,5,10\n" + MOT, "1,5,10"),
         ("a.txt", "a,b,c,d,e,f,g,h,i,j\n" + MOT, "header"),
+        ("a.txt", MOT.replace("-1", "(1)"), r"line 1.*\(1\)"),
         ("a.txt", MOT * 11, "22 objects"),
         ("0.txt", "2 0.5 0.5 0.1 0.1\n2 100 50 20 20\n", "line 2.*fractions"),
         ("0.txt", "hello\n", "line 1"),
@@ -180,7 +181,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("a.json", '{"info": ' + "[" * 10**5, "line 1"),
         ("a.json", '{"frames": []}', "annotations"),
     ],
-    ids=range(17),
+    ids=range(18),
 )
 def test_a_malformed_file_is_named_with_the_place(name, text, place, tmp_path, monkeypatch):
     monkeypatch.setattr("semraft.labels.boxes.detection_files.MAX_OBJECTS", 20)

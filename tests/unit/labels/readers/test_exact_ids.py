@@ -1,5 +1,7 @@
 """Exact ids are never merged, erased or split."""
 
+from contextlib import nullcontext
+
 import cv2
 import numpy as np
 import pytest
@@ -92,7 +94,8 @@ def test_objects_that_touch_inside_a_void_outline_are_not_scores(step, void, tmp
     outlined = np.where(is_edge, void, ids)
     cv2.imwrite(str(tmp_path / "0.png"), outlined)
     for objects in (outlined, tmp_path / "0.png"):
-        assert_same_objects(to_instances(objects, SIZE), ids)
+        with nullcontext() if void == 255 else pytest.warns(SemraftWarning, match="65535 are void"):
+            assert_same_objects(to_instances(objects, SIZE), ids)
     if step == 1 and void == 255:
         with pytest.warns(SemraftWarning, match="integers"):
             assert_same_objects(to_instances(outlined / 255, SIZE), ids)

@@ -85,11 +85,6 @@ def test_interpolated_ids_are_restored_and_reported(convert):
         assert_two_cars(convert(cv2.resize(CARS / 255, None, fx=2, fy=2)))
 
 
-def test_classes_that_were_divided_by_their_maximum_are_restored_and_reported(convert):
-    with pytest.warns(SemraftWarning, match="maximum"):
-        assert_two_cars(convert(TRAIN_IDS / 13))
-
-
 def test_enlarged_probabilities_on_zeros_are_not_ids(rng):
     small = (CARS[::4, ::4] > 0) * rng.uniform(0.995, 1, (24, 40))
     assert_two_cars(to_instances(np.kron(small, np.ones((4, 4))), SIZE))
@@ -232,7 +227,9 @@ def test_a_level_that_only_blurring_has_made_is_no_class(tmp_path):
     assert_two_cars(to_instances(tmp_path / "0.png", SIZE), 0.9)
 
 
-@pytest.mark.parametrize("classes", [TRAIN_IDS * 7 / 137, cv2.resize(TRAIN_IDS / 255, None, fx=2, fy=2)])
+@pytest.mark.parametrize(
+    "classes", [TRAIN_IDS / 13, TRAIN_IDS * 7 / 137, cv2.resize(TRAIN_IDS / 255, None, fx=2, fy=2)]
+)
 def test_a_class_map_whose_ids_cannot_be_restored_is_rejected(classes, convert):
     with pytest.raises(ValueError, match=r"class ids.*integers"):
         convert(classes)
