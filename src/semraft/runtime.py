@@ -137,7 +137,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
         return cpu, f"{device} cannot be used: {_describe_fault(error)}"
     if trial and (problem := misfit(device)):
-        return cpu, f"{device} cannot be used: {advise_other_build(problem, device.index)}"
+        return cpu, f"{device} cannot be used: {advise_other_build(problem)}"
     return device, ""
 
 

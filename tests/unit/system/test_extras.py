@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from semraft.system import extras
 from semraft.system.extras import EXTRAS, install_command
 from semraft.system.quoting import split_command
 
@@ -44,7 +43,6 @@ def environment(tmp_path, monkeypatch):
     """An environment in a clone, which the shell has not activated."""
     (tmp_path / ".venv").mkdir()
     monkeypatch.setattr(sys, "prefix", str(tmp_path / ".venv"))
-    monkeypatch.setattr(extras, "CLONE", tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
     return tmp_path / ".venv"
 
@@ -54,22 +52,6 @@ def test_an_extra_is_installed_into_the_running_environment(environment):
     (environment / "pyvenv.cfg").write_text("home = /usr/bin\nuv = 0.13.15\n", "utf-8")
     expected = ["uv", "pip", "install", *EXTRAS["ray"], "--python", sys.executable]
     assert split_command(install_command("ray")) == expected
-
-
-@pytest.mark.parametrize("build", ["cu130", "cpu"])
-def test_the_advice_on_torch_is_the_documented_command_under_uv(build, environment):
-    assert re.search(rf"pip install .* torch==[\w.]+\+{build}", extras.torch_advice(build))
-    environment.with_name("uv.lock").touch()
-    command = extras.torch_advice(build).split("`")[1]
-    assert command in (ROOT / "docs/install.md").read_text("utf-8").splitlines()
-    assert "--default-index=" in split_command(command)
-
-
-def test_the_advice_names_the_tested_torch_whichever_is_installed(environment, monkeypatch):
-    monkeypatch.setattr(extras.metadata, "version", lambda name: "99.0")
-    tested = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["dependency-groups"]["tested"]
-    pins = [f"{pin}+cu126" for pin in tested if re.match("torch(vision)?==", pin)]
-    assert split_command(extras.torch_advice("cu126").split("`")[1])[-2:] == pins
 
 
 def test_the_tested_versions_do_not_bind_uv_pip_in_other_environments():

@@ -1,6 +1,5 @@
 """A GPU that is present but that torch cannot use, on simulated machines."""
 
-import re
 import warnings
 from pathlib import Path
 
@@ -62,7 +61,7 @@ def test_each_cause_is_named(machine: Path, monkeypatch: pytest.MonkeyPatch) -> 
     assert "CUDA 13.0" in hardware.unusable_gpu()
     monkeypatch.setattr(torch.version, "cuda", None)
     assert "without CUDA" in hardware.unusable_gpu()
-    assert "whl/cu130" in hardware.unusable_gpu()
+    assert "docs/install.md" in hardware.unusable_gpu()
 
 
 @pytest.mark.parametrize(("name", "value"), [("CUDA_VISIBLE_DEVICES", ""), ("SLURM_JOB_ID", "7")])
@@ -88,36 +87,8 @@ def test_an_old_driver_stops_training_but_not_prediction(
     assert main.run(["train", "world-base", "--device", device, "--output", str(machine / "run")]) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert "too old" in line
-    assert "whl/cu126" in line
+    assert "docs/install.md" in line
     assert "--device cpu" in line
     assert not (machine / "run").exists()
     with pytest.warns(UserWarning, match="too old"):
         assert runtime.choose_training_device("cpu").type == runtime.choose_device("auto").type == "cpu"
-
-
-@pytest.mark.parametrize(
-    ("card", "cuda", "problem", "advice"),
-    [
-        ("6.1, 581.57", None, "", ["cu126"]),
-        ("7.5, 581.57", None, "", ["cu130"]),
-        ("8.9, 560.35.03", None, "", ["cu126"]),
-        ("10.0, 570.86", None, "", ["driver 580", "cu130"]),
-        ("12.0, 570.86", "13.0", "too old", ["driver 580"]),
-        ("12.0, 581.57", "12.6", "no kernel image", ["cu130"]),
-        ("7.0, 581.57", "13.0", "no kernel image", ["cu126"]),
-        ("7.5, 470.256.02", "13.0", "too old", ["driver 580"]),
-        ("7.5, 470.256.02", "12.6", "too old", ["driver 580"]),
-        ("8.6, 515.65", None, "", ["driver 580", "cu130"]),
-        ("7.0, 470.82", "13.0", "too old", ["driver 580", "cu126"]),
-        ("7.5, 525.60", "13.0", "too old", ["cu126"]),
-        ("3.7, 470.82", "13.0", "too old", []),
-        ("8.6, 550.54.14", "13.2", "too old", ["cu126"]),
-        ("7.5, 470.256.02", "13.2", "too old", ["driver 580"]),
-        ("8.6, 550.54.14", "13.0", "", ["cu126"]),
-    ],
-)
-def test_the_advice_suits_the_card_and_its_driver(card, cuda, problem, advice, machine, monkeypatch):
-    (machine / "nvidia0").touch()
-    add_nvidia_smi(machine, card)
-    monkeypatch.setattr(torch.version, "cuda", cuda)
-    assert re.findall(r"driver 580|(?<=whl/)cu\d+", hardware.unusable_gpu(problem)) == advice
