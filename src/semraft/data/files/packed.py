@@ -6,7 +6,6 @@ pack by its manifest and opens it with `index`.
 
     PACK/manifest.json    the pairs, the problems of unusable pairs, and the source; written last
     PACK/packing.json     the source and the options; exists only while the pack is incomplete
-    PACK/packing.jsonl    the pairs that the incomplete pack holds
     PACK/frames/..., PACK/pairs/...    the arrays (see `packed_arrays`), named after the source files
     PACK/samples/...      the arrays of pairs that list no file for each frame, named by number
 """
@@ -15,7 +14,6 @@ import hashlib
 import json
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
@@ -36,30 +34,19 @@ from semraft.sample import (
     Pair,
     Problem,
     Window,
-    spread,
 )
 from semraft.sample.classes import StoredClasses
-from semraft.storage.atomic import append_line, write_text
+from semraft.storage.atomic import write_text
 from semraft.storage.output_file import OutputFile
-from semraft.storage.output_folder import OutputFolder, is_blank
+from semraft.storage.output_folder import is_blank
 from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_empty_folder
 from semraft.storage.output_tree import OutputExists
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, array_files, is_pack
-from semraft.storage.paths import absolute_path, user_path
-from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
+from semraft.storage.paths import user_path
+from semraft.storage.records import DamagedFile, read_json, validate_schema
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
-from semraft.system.notices import inform, option
-
-VERIFIED_PAIRS = 8
-"""The number of packed pairs per split that are read again before an unfinished pack is continued."""
-
-
-class JournalLine(TypedDict):
-    """A pair that an unfinished pack holds, and the `_stamp` that it had when it was packed."""
-
-    stamp: str
-    pair: PackedPair
+from semraft.system.notices import option
 
 
 class PackedSplit(TypedDict):
@@ -95,7 +82,7 @@ def pack(
     """Copy splits of a dataset into the pack `out`, and return the number of packed pairs per split.
 
     Every file is written atomically, and the manifest is written last. An interrupted pack cannot be opened,
-    and the same call completes it. A pair whose files have changed since then is packed again.
+    and the same call completes it. It reads every pair again, but writes only the files that the pack lacks.
 
     Args:
         source: A function that opens a split of the dataset in the folder `root`.
@@ -128,26 +115,15 @@ def pack(
     header = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
     if any(dataset.classes for dataset in datasets.values()):
         header["class_ids"] = True
-    stamps = {split: [_stamp(split, pair) for pair in dataset.pairs] for split, dataset in datasets.items()}
-    place = _digest(str(root.resolve()))
-    manifest = OutputFile(
-        out / MANIFEST, "data", inputs=Sources([place + _digest(repr(stamps)), _digest(repr(header))])
-    )
-    if is_pack(out) and not is_blank(manifest.path):
-        _reopen(manifest, header, datasets)
-    earlier = _begin(out, header)
+    request = Sources([_digest(str(root.resolve())), _digest(repr(header))])
+    manifest = OutputFile(out / MANIFEST, "data", inputs=request)
+    _begin(manifest, header)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
-        write = partial(pack_pair, dataset, root=root, out=out, images=images)
-        reusable = _reusable(dict(enumerate(map(earlier.get, stamps[split]))), write, out)
-        entries = []
+        write = partial(_entry, dataset, root=root, out=out, images=images, damaged=damaged)
         pool = ThreadPoolExecutor(workers)  # Decoding and compressing release the GIL.
         try:
-            results = pool.map(partial(_entry, dataset, write, reusable, damaged), range(len(dataset)))
-            for number, entry in enumerate(progress(results, total=len(dataset))):
-                entries.append(entry)
-                if number not in reusable and not isinstance(entry, Problem):
-                    append_line(out / JOURNAL, JournalLine(stamp=stamps[split][number], pair=entry))
+            entries = list(progress(pool.map(write, range(len(dataset))), total=len(dataset)))
         finally:
             pool.shutdown(cancel_futures=True)
         problems = [*dataset.problems, *(entry for entry in entries if isinstance(entry, Problem))]
@@ -164,7 +140,7 @@ def pack(
     with manifest.writing() as path:
         write_text(path, json.dumps(header | {"splits": packed}))
     (out / UNFINISHED).unlink(missing_ok=True)
-    (out / JOURNAL).unlink(missing_ok=True)
+    (out / JOURNAL).unlink(missing_ok=True)  # An unfinished pack of release 0.20.0 has one.
     return {split: len(entry["pairs"]) for split, entry in packed.items()}
 
 
@@ -272,75 +248,33 @@ def read_packed_part(
     return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), flow_file.frame
 
 
-def _reopen(manifest: OutputFile, header: dict[str, Any], datasets: dict[str, FlowDataset]) -> None:
-    """Turn a finished pack of the same folder into an incomplete one, which keeps its pairs if they fit."""
+def _begin(manifest: OutputFile, header: dict[str, Any]) -> None:
+    """Mark a folder as an incomplete pack. It must be empty, or hold a pack of the same request."""
     out = manifest.path.parent
-    if obstacle := manifest.describe_obstacle():
-        raise OutputExists(f"{out} is a finished pack, and its {MANIFEST} {obstacle}: choose a new folder")
-    is_current = manifest.inputs == Sources(OutputFolder(out).lines[MANIFEST]["sources"])
-    lines = []
-    for split, packed in read_json(manifest.path, dict)["splits"].items() if is_current else ():
-        stamps = {pair.id: _stamp(split, pair) for pair in datasets[split].pairs}
-        lines += [JournalLine(stamp=stamps[entry["id"]], pair=entry) for entry in packed["pairs"]]
-    write_text(out / JOURNAL, "".join(f"{json.dumps(line)}\n" for line in lines))
-    write_text(out / UNFINISHED, json.dumps(header))
-    manifest.path.unlink()
-
-
-def _begin(out: Path, begun: dict[str, Any]) -> dict[str, PackedPair]:
-    """Create the folder of a new pack, or return the pairs of an incomplete one by their stamps."""
-    if not (out / UNFINISHED).exists():
+    if is_pack(out) and not is_blank(manifest.path):
+        if obstacle := manifest.describe_obstacle():
+            raise OutputExists(
+                f"{out} is a finished pack, and its {MANIFEST} {obstacle}: choose a new folder"
+            )
+    elif not (out / UNFINISHED).exists():
         require_empty_folder(out)
-    elif not (out / JOURNAL).exists():
-        inform(f"{out} does not record which pairs it holds, so packing starts again")
-    elif read_json(out / UNFINISHED, dict) != begun:
+    elif read_json(out / UNFINISHED, dict) != header:
         raise OutputExists(f"{out} is an unfinished pack with different data or options: use a new folder")
     out.mkdir(parents=True, exist_ok=True)
-    write_text(out / UNFINISHED, json.dumps(begun))
-    (out / JOURNAL).touch()
-    return {line["stamp"]: line["pair"] for line in read_lines(out / JOURNAL, JournalLine).records}
+    write_text(out / UNFINISHED, json.dumps(header))
+    manifest.path.unlink(missing_ok=True)
 
 
 def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _stamp(split: str, pair: Pair) -> str:
-    """Return a digest that changes if a pair's files are edited or exchanged."""
-    files = []
-    for role, path in pair.files.items():
-        with suppress(OSError):  # Reading the pair reports it.
-            status = path.stat()
-            files.append((role, str(absolute_path(path)), status.st_size, status.st_mtime_ns))
-    return _digest(repr((split, pair.id, pair.scene, files)))
-
-
-def _reusable(
-    earlier: dict[int, PackedPair | None], write: Callable[[int], PackedPair], out: Path
-) -> dict[int, PackedPair]:
-    """Return those of the earlier entries, by the number of their pair, that need not be packed again."""
-    kept = {
-        number: entry
-        for number, entry in earlier.items()
-        if entry and all((out / place).is_file() for place, _ in stored_files(entry).values())
-    }
-    # A plugin's code or a calibration can change the samples although no listed file has changed.
-    with suppress(DamagedFile):
-        if all(write(number) == kept[number] for number in spread(list(kept), VERIFIED_PAIRS)):
-            return kept
-    return {}
-
-
 def _entry(
-    dataset: FlowDataset,
-    write: Callable[[int], PackedPair],
-    kept: dict[int, PackedPair],
-    damaged: str,
-    number: int,
+    dataset: FlowDataset, number: int, root: Path, out: Path, images: Images, damaged: str
 ) -> PackedPair | Problem:
-    """Return the manifest entry of a pair, or a `Problem` if it is corrupt and may be skipped."""
+    """Pack a pair and return its manifest entry, or a `Problem` if it is corrupt and may be skipped."""
     try:
-        return kept.get(number) or write(number)
+        return pack_pair(dataset, number, root, out, images)
     except DamagedFile as error:
         if damaged == "refuse":
             raise
