@@ -246,7 +246,6 @@ def describe(
     with description.writing_tables(folder, where, overwrite), trial_folder(where), trial_conversion(where):
         findings = described.describe(folder, stated, where)
         written = description.write(findings, where)
-    description.note_coverage(findings, where)
     print(description.as_text(findings, where))
     print(f"tables: {' '.join(map(str, written))}")
 

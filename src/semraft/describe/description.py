@@ -3,13 +3,11 @@
 import re
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.data.checks.class_coverage import describe_coverage
-from semraft.data.datasets import own_files
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
@@ -112,14 +110,6 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
         with errors_with_path(path):
             path.unlink(missing_ok=True)
             path.write_bytes(content)
-
-
-def note_coverage(description: Description, out: Path) -> None:
-    """Add a note on the classes that only one split of the written tables has."""
-    if description.labels and {"train", "val"} <= {row["split"] for row in description.rows}:
-        with suppress(ValueError):  # `data check` explains why the tables cannot be used yet.
-            train, val = (own_files.index(out, split) for split in ("train", "val"))
-            description.labels.notes += describe_coverage(train, val)
 
 
 def as_text(description: Description, out: Path, max_unused: int = 10) -> str:

@@ -20,7 +20,7 @@ from semraft.describe.findings import (
 )
 from semraft.describe.held_out import assign_splits
 from semraft.describe.label_set import LabelSet
-from semraft.describe.labels import choose_labels, orientation_notes
+from semraft.describe.labels import choose_labels
 from semraft.describe.masks import choose_masks
 from semraft.describe.pairing import (
     Fit,
@@ -32,9 +32,7 @@ from semraft.describe.pairing import (
 from semraft.describe.probes import (
     choose_crop,
     describe_size_mismatch,
-    find_label_sizes,
     find_low_contrast,
-    find_scene_changes,
     is_sparse,
     sample_frames,
 )
@@ -112,8 +110,6 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
             f"image (--frames and --labels select them). The folder has {contents}"
         )
     paired = frames_of(pair for pair, _ in pairs)
-    if labels and fit is None:
-        labels.notes += orientation_notes(folder, labels, sorted(paired))
     used = {*filter(is_split_list, files), *(labels.used if labels else ())}
     # The colors of a tool's classes can look like those of a panoptic image.
     others = [
@@ -154,9 +150,7 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
             *find_low_contrast(folder, deep_frames),
             *guesses_of_stills(len(pairs) - len(moving), why_stills, stated),
             *guesses_of_pairs(moving, fit, scene_of, sparse, stated),
-            *find_scene_changes(folder, moving, bits or 16),
             *guesses_of_labels(labels, paired),
-            *find_label_sizes(folder, labels.files if labels else {}),
             *guesses_of_roles(roles),
             *guesses_of_matches(pairs, labels, roles, excluded),
         ],

@@ -1,28 +1,23 @@
 """Properties of frames and flow that are measured on a small sample of the files."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
 
 from semraft.data.files.formats import read_flow
-from semraft.data.files.orientation import upright_size
-from semraft.data.files.pictures import narrow_range, read_full_depth, read_grid
-from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.labels.label_sizes import RESIZE_THEM, is_rescaled
+from semraft.data.files.pictures import narrow_range, read_full_depth
 from semraft.describe.description import Guess
 from semraft.describe.pairing import (
     Family,
     Fit,
-    Pairs,
-    read_frame,
 )
 from semraft.describe.series import LOOKED_AT
 from semraft.sample import DamagedFile, spread
 
 FRAMES_LOOKED_AT = 8
-"""Number of frames or pairs, spread evenly, that are opened for their size, bit depth and continuity."""
+"""Number of frames, spread evenly, that are opened for their size and bit depth."""
 MIN_DENSE_FRAC = 0.75
 """Flow is sparse if less than this fraction of the valid pixels has valid right and lower neighbors."""
 MAX_CROP = (288, 960)
@@ -44,29 +39,6 @@ def describe_size_mismatch(folder: Path, flows: Family) -> str:
         if flow_size != frame_size:
             return f"the flow's size is {flow_size}, but the frames are {frame_size}"
     return ""
-
-
-def find_label_sizes(folder: Path, label_of: Mapping[Path, Path]) -> Iterator[Guess]:
-    """Compare a sample of frames with their label images, and yield a finding if their sizes differ."""
-    examples: dict[str, str] = {}
-    for frame in spread(sorted(label_of), FRAMES_LOOKED_AT):
-        with suppress(DamagedFile, OSError):  # Annotation files are not images, and are drawn to fit.
-            label_size = read_grid(folder / label_of[frame]).size
-            grid = read_grid(folder / frame)
-            sizes = grid.size, upright_size(*grid)
-            if label_size in sizes:
-                continue
-            if any(is_rescaled(label_size, size) for size in sizes):
-                why = "such labels are resized to their frames when they are read, without mixing their ids"
-            else:
-                why = f"training rejects such labels: {RESIZE_THEM}"
-            height, width = grid.size
-            summary = (
-                f"{label_of[frame]} is {label_size[1]}x{label_size[0]}, but its frame is {width}x{height}"
-            )
-            examples.setdefault(why, summary)
-    for why, summary in examples.items():
-        yield Guess("size", summary, "sure", why)
 
 
 def sample_frames(folder: Path, frames: Sequence[Path], upright: bool = False) -> Iterator[np.ndarray]:
@@ -93,18 +65,3 @@ def is_sparse(folder: Path, fit: Fit) -> bool:
             inner = valid[:-1, :-1]
             dense.append((inner & valid[1:, :-1] & valid[:-1, 1:]).sum() / max(1, inner.sum()))
     return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
-
-
-def find_scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
-    """Check a sample of pairs, and yield a finding if the frames of any pair show different scenes."""
-    sample = spread(pairs, FRAMES_LOOKED_AT)
-    changes = []
-    for pair, _ in sample:
-        with suppress(DamagedFile, OSError):
-            image1, image2 = (read_frame(folder / path, bits) for path in (pair.image1, pair.image2))
-            if image1.shape == image2.shape and is_scene_change(image1, image2):
-                changes.append(pair)
-    if changes:
-        summary = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
-        why = f"for example {changes[0].image1} and {changes[0].image2}: delete such rows"
-        yield Guess("cuts", summary, "likely", why)

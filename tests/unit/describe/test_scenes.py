@@ -105,9 +105,11 @@ def test_overlap_is_reported_by_check_and_train(scene, drive, flow, expected, tm
         assert all(word in line for word, line in zip(expected, warnings, strict=True))
 
 
-def test_unrelated_frames_with_consecutive_numbers_are_reported(tmp_path):
+def test_unrelated_frames_with_consecutive_numbers_are_reported(tmp_path, capsys):
     save_series(tmp_path, "{}.png", lambda k: frame(0, drive=k))
-    assert "cuts" in [guess.about for guess in describe(tmp_path).guesses]
+    assert main.run(["data", "describe", str(tmp_path)]) == 0
+    assert main.run(["data", "check", str(tmp_path), "--dataset", "files"]) == 0
+    assert "different scenes" in capsys.readouterr().out
 
 
 def test_a_long_last_drive_is_not_held_out(tmp_path):

@@ -155,8 +155,7 @@ def test_photographs_are_held_out_evenly_and_a_class_of_one_split_is_named(tmp_p
         save(tmp_path / f"images/{number}.jpg", frame(0, number))
         save(tmp_path / f"masks/{number}.png", mask)
     assert frames_by_split(describe(tmp_path))["val"] == {2, 7, 12, 17}
-    described = capsys.readouterr().out
     assert check(tmp_path) == 0
-    for text in (described, capsys.readouterr().out, "\n".join(training_warnings(tmp_path))):
+    for text in (capsys.readouterr().out, "\n".join(training_warnings(tmp_path))):
         assert "only the validation split has 'deer', which" in text
         assert "only the training split has 'cone', which" in text

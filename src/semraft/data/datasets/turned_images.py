@@ -8,7 +8,6 @@ from semraft.data.datasets.pairs import UNKNOWN
 from semraft.data.files.masks import MaskGrid, grid_of_mask
 from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import read_grid
-from semraft.data.labels.converted import CONVERTED
 from semraft.sample import DamagedFile, Pair
 from semraft.storage.table_rows import notify_once
 from semraft.system.notices import join_some, warn
@@ -77,7 +76,4 @@ def _labeled_grid(pair: Pair) -> tuple[Path, MaskGrid]:
     if role is None:
         return pair.files["image1"], "upright"
     image = pair.files[f"image{role[-1]}"]
-    grid = grid_of_mask(pair.files[role], image)
-    # `data describe` has drawn these masks on the upright image, and has reported that.
-    is_converted = CONVERTED in pair.files[role].parts
-    return image, "upright" if grid == "unknown" and is_converted else grid
+    return image, grid_of_mask(pair.files[role], image)

@@ -22,7 +22,6 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, write_ids, write_image
 from semraft.data.labels.class_table import as_public, read_own_table, write_classes
 from semraft.data.labels.taxonomy import CITYSCAPES_TRAIN_CLASSES, read_labels
-from semraft.describe.folder import describe
 from semraft.sample import DamagedFile, FlowDataset, Window
 from semraft.training.run_data import fingerprint, training_data, validation_data
 from tests.unit.data.moving_trees import CAR, LABEL_IDS, TRAIN_IDS, Sequence, make_sequence
@@ -199,8 +198,6 @@ def test_smaller_labels_are_resized_to_their_frames(tmp_path: Path, drive: Seque
     for field in ("labels1", "labels2", "instances1"):
         expected = getattr(full, field)[::4, ::4].repeat(4, axis=0).repeat(4, axis=1)
         np.testing.assert_array_equal(getattr(sample, field), window.of(expected))
-    (finding,) = (guess for guess in describe(tmp_path).guesses if guess.about == "size")
-    assert "are resized" in finding.why
 
 
 @pytest.mark.parametrize("cut", [np.s_[1:, 1:], np.s_[::2, ::4]], ids=["cropped", "stretched"])
@@ -209,8 +206,6 @@ def test_labels_that_are_not_a_scaled_frame_get_a_remedy(cut: Any, tmp_path: Pat
         write_ids(path, read_ids(path)[cut])
     (message,) = check_dataset(opened(tmp_path)).contradictions
     assert "nearest-neighbor" in message
-    (finding,) = (guess for guess in describe(tmp_path).guesses if guess.about == "size")
-    assert "nearest-neighbor" in finding.why
 
 
 def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive: Sequence) -> None:
