@@ -4,8 +4,8 @@ import dataclasses
 import difflib
 import hashlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
@@ -35,26 +35,6 @@ _Entry = tuple[str, str]
 
 class UnknownName(ValueError):
     """An entry of a held-out list that selects no pair."""
-
-    def __init__(self, message: str, place: str = "", name: str = "") -> None:
-        super().__init__(message)
-        self.place = place
-        self.name = name
-
-
-@contextmanager
-def explaining_validation_names(open_validation: Callable[[], FlowDataset | None]) -> Iterator[None]:
-    """Correct the error for a name in a held-out list that belongs to the dataset's validation split."""
-    try:
-        yield
-    except UnknownName as error:
-        other = open_validation()
-        if other is None or not _Names(other, with_frames=True).find(error.name):
-            raise
-        raise ValueError(
-            f"{error.place}: {error.name!r} belongs to the split val of {other.name}, and the list divides "
-            f"the split train: remove the line, or train with {option('data.train_split', 'all')}"
-        ) from None
 
 
 def part_of_split(
@@ -198,7 +178,7 @@ def _select_listed(dataset: FlowDataset, path: Path, names: _Names) -> set[str]:
                 f"{place}: {name!r} fits {len(frames)} frames, such as {min(frames)}: add its folders"
             )
         if not pair_ids:
-            raise UnknownName(f"{place}: {name!r} {_describe_unknown(dataset, name, names)}", place, name)
+            raise UnknownName(f"{place}: {name!r} {_describe_unknown(dataset, name, names)}")
         held_out |= pair_ids
     if padded:
         notify_once(f"{path}: {len(padded)} numbers lack their leading zeros, so {padded[0]}")
@@ -209,7 +189,7 @@ def _describe_unknown(dataset: FlowDataset, name: str, names: _Names) -> str:
     example = dataset.pairs[0]
     expected = f"expected a name such as {example.id} or {example.scene}"
     hint = f"did you mean {similar!r}?" if (similar := names.closest(name)) else expected
-    return f"is neither a pair nor a scene of {dataset.name}; {hint}"
+    return f"is neither a pair nor a scene of the split {dataset.split} of {dataset.name}; {hint}"
 
 
 def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str, list[_Entry]]:

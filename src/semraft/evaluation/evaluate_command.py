@@ -15,7 +15,6 @@ from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data import MADE, find_split, is_built_in, kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.datasets.turned_images import warn_of_stored_grid
-from semraft.data.held_out import explaining_validation_names
 from semraft.data.input_files import input_files
 from semraft.data.merged_splits import merge_splits
 from semraft.evaluation.baselines import BASELINES, baseline
@@ -130,8 +129,7 @@ def score(
         dataset = replace(dataset, classes=())
     other_pairs = dataset.pairs
     open_other = partial(find_split, dataset.name, root, "val" if dataset.split == "train" else "train")
-    with explaining_validation_names(open_other):
-        dataset, indices = select_pairs(dataset, sources, held_out, pairs, len(methods) > 1)
+    dataset, indices = select_pairs(dataset, sources, held_out, pairs, len(methods) > 1)
     if flow is not None and root is not None and (other := open_other()):
         other_pairs += other.pairs
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)

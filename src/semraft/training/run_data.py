@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Any, Literal
 
 from semraft.config import HEADS, DataConfig, RunConfig
@@ -20,7 +19,7 @@ from semraft.data.checks.requirements import (
     require_labels,
 )
 from semraft.data.compression import check_compression
-from semraft.data.held_out import explaining_validation_names, part_of_split
+from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.identity import Identities
 from semraft.data.incomplete import describe_incomplete
@@ -136,8 +135,7 @@ def _opened(
         refuse_doubtful_table(dataset)
     if not rule:
         return dataset
-    with explaining_validation_names(partial(find_split, name, root, "val")):
-        return part_of_split(dataset, rule, config.draw_seed, part)
+    return part_of_split(dataset, rule, config.draw_seed, part)
 
 
 def checked_training_data(

@@ -110,12 +110,12 @@ def test_a_number_without_its_zeros_selects_its_pair_but_a_row_number_does_not()
         held_out("kitti", "0,2")
 
 
-def test_a_name_of_the_validation_split_is_called_that():
+def test_a_name_of_the_validation_split_is_not_among_the_divided_pairs():
     frame = min(Path("viper/val/img").rglob("*0.*")).relative_to("viper")
     for text in ("val/001", frame.as_posix()):
-        with pytest.raises(ValueError, match=r"line 1.*the split val"):
+        with pytest.raises(ValueError, match=r"line 1.*neither.*of the split train"):
             held_out("viper", text)
-        with pytest.raises(ValueError, match=r"line 1.*the split val"):
+        with pytest.raises(ValueError, match=r"line 1.*neither.*of the split train"):
             semraft.evaluate("zero", "viper", root="viper", held_out="list.txt")
 
 
