@@ -55,7 +55,7 @@ def test_sequences_without_flow_are_named_with_their_archives():
     shutil.rmtree("viper/train/flow/002")
     Path("viper/train/img/071").mkdir()
     Path("viper/train/img/071/071_00010.jpg").touch()
-    with pytest.warns(SemraftWarning, match=r"2 of 4.*002, 071.*train_flow_00-09_0.*train_flow_70-77_0"):
+    with pytest.warns(SemraftWarning, match=r"2 of 4.*002, 071.*train_flow_\*\.zip"):
         dataset = semraft.open_dataset("viper", "viper", "train")
     assert len(dataset) == 2
     assert [problem.path.parent.name for problem in dataset.problems] == ["002", "071"]

@@ -127,23 +127,13 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
             path = split_files.find("flow", sequence, frame)
             missing.append(Problem(f"{split}/{path.stem}", path, "missing", "no such file (flow)"))
     if missing:
-        warn(_describe_missing_flow(split_files.folder, split, missing, len(last_frames)))
+        sequences = sorted({problem.path.parent.name for problem in missing})
+        warn(
+            f"viper: {len(sequences)} of {len(sequences) + len(last_frames)} sequences in "
+            f"{split_files.folder} have images and no flow, and are left out ({join_some(sequences, 10)}): "
+            f"unpack all archives {split}_flow_*.zip"
+        )
     return replace(dataset, problems=(*dataset.problems, *missing))
-
-
-def _describe_missing_flow(folder: Path, split: str, missing: list[Problem], num_with_flow: int) -> str:
-    """Return the warning for the sequences without flow. An archive holds the flow of ten sequences."""
-    sequences = sorted({problem.path.parent.name for problem in missing})
-    last = int(ARCHIVE_SEQUENCES[split][-2:])
-    archive_starts = sorted({number // 10 * 10 for number in map(int, sequences) if number <= last})
-    archives = [
-        f"{split}_flow_{first:02d}-{min(first + 9, last):02d}_0_npz16.zip" for first in archive_starts
-    ]
-    return (
-        f"viper: {len(sequences)} of {len(sequences) + num_with_flow} sequences in {folder} have images "
-        f"and no flow, and are left out ({join_some(sequences, 10)}): "
-        f"unpack {', '.join(archives) or 'their flow'}"
-    )
 
 
 def _check_split_folder(root: Path, split: str) -> None:
