@@ -31,16 +31,6 @@ def shell_command(*words: str | int | float | os.PathLike[str]) -> str:
     return " ".join(quote(os.fspath(word) if isinstance(word, os.PathLike) else str(word)) for word in words)
 
 
-def copy_command(source: os.PathLike[str], target: os.PathLike[str]) -> str:
-    """Return the command that copies a file in the user's shell."""
-    if user_shell() == "cmd":
-        # Outside of quotes, `copy` joins files at `+` and splits its arguments at `=`.
-        return f"copy {_always_quote_cmd(os.fspath(source))} {_always_quote_cmd(os.fspath(target))}"
-    if user_shell() == "powershell":  # It would take the brackets in a path for a wildcard.
-        return shell_command("copy", "-LiteralPath", source, "-Destination", target)
-    return shell_command("cp", source, target)
-
-
 def split_command(line: str) -> list[str]:
     """Split a command line at the spaces outside of quotes. On Windows, a backslash is no escape character.
 
@@ -76,10 +66,8 @@ def _quote_posix(word: str) -> str:
 
 
 def _quote_cmd(word: str) -> str:
-    return word if PLAIN_ON_WINDOWS.fullmatch(word) else _always_quote_cmd(word)
-
-
-def _always_quote_cmd(word: str) -> str:
+    if PLAIN_ON_WINDOWS.fullmatch(word):
+        return word
     # cmd.exe expands %NAME% inside of quotes too, and a caret escapes only outside of them.
     return "^%".join(_in_double_quotes(part) if part else "" for part in word.split("%")) or '""'
 

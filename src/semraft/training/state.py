@@ -38,7 +38,6 @@ from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
 from semraft.system.files import link_file
-from semraft.system.quoting import copy_command
 from semraft.training.optim import make_optimizer
 from semraft.training.records.optimizer_groups import regroup_as_saved
 
@@ -320,7 +319,7 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
             step = load_checkpoint(older)["step"]
         except UNREADABLE:
             continue
-        remedy = f"run `{copy_command(older, last)}`, then resume"
+        remedy = f"copy {older} to {last}, then resume"
         raise DamagedFile(last, f"{reason}: the checkpoint of step {step} is intact; {remedy}")
     raise DamagedFile(
         last, f"{reason}: no other checkpoint is intact, so the run must start again in another folder"

@@ -10,7 +10,7 @@ import pytest
 from semraft import system
 from semraft.cli import main
 from semraft.system import quoting
-from semraft.system.quoting import copy_command, shell_command, split_command
+from semraft.system.quoting import shell_command, split_command
 
 WORDS = [
     *("a b", "it's", "x; echo y", "$(echo z)", "`echo z`", "*", "~", "", "=ls", "größe", "#"),
@@ -46,23 +46,6 @@ def test_only_words_that_need_it_are_quoted(shell, expected, monkeypatch):
     )
 
 
-def test_powershell_gets_doubled_apostrophes_and_its_own_copy(monkeypatch):
-    use_shell(monkeypatch, "powershell")
-    assert copy_command(Path("it's $5"), Path("b")) == "copy -LiteralPath 'it''s $5' -Destination b"
-
-
-@pytest.mark.parametrize("folder", ["viper+virtual-kitti", "lr=0.1", "a,b;c", "my runs", "a&b", "[1]"])
-def test_the_copy_command_works_in_the_shell_of_this_system(folder, tmp_path, monkeypatch):
-    use_shell(monkeypatch, "cmd" if system.IS_WINDOWS else "posix")
-    monkeypatch.chdir(tmp_path)
-    Path(folder).mkdir()
-    Path(folder, "step.pt").write_bytes(b"intact")
-    Path(folder, "last.pt").write_bytes(b"corrupt")
-    monkeypatch.setenv("COPYCMD", "/Y")  # cmd.exe would ask before it overwrites the file.
-    subprocess.run(copy_command(Path(folder, "step.pt"), Path(folder, "last.pt")), shell=True, check=True)
-    assert Path(folder, "last.pt").read_bytes() == b"intact"
-
-
 @pytest.mark.parametrize(
     ("parents", "shell"),
     [(["uv.exe", "PowerShell.exe", "cmd.exe"], "powershell"), (["bash.exe"], "posix"), (["a.exe"], "cmd")],
@@ -85,3 +68,8 @@ def test_backslashes_escape_except_on_windows(monkeypatch):
 def test_a_launcher_with_an_open_quotation_is_named(tmp_path, capsys):
     assert main.run(["study", "run", "smoke", "--out", str(tmp_path), "--launcher", "srun 'a"]) == 2
     assert "--launcher srun 'a" in capsys.readouterr().err
+
+
+def test_powershell_gets_doubled_apostrophes(monkeypatch):
+    use_shell(monkeypatch, "powershell")
+    assert shell_command("semraft", Path("it's $5")) == "semraft 'it''s $5'"

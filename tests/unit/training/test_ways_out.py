@@ -315,7 +315,7 @@ def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, un
     for name in ("step-000004.pt", "last.pt"):
         for damaged in (sound[:1000], b"", b"junk" * 99):
             (checkpoints / name).write_bytes(damaged)
-    with pytest.raises(DamagedFile, match=r"last\.pt: .*step 2 is intact.*`cp .*step-000002\.pt "):
+    with pytest.raises(DamagedFile, match=r"last\.pt: .*step 2 is intact.*copy .*step-000002\.pt to"):
         state.load_last_checkpoint(tmp_path / "run")
     (checkpoints / "step-000002.pt").unlink()
     with pytest.raises(DamagedFile, match="no other checkpoint"):

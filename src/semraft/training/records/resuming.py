@@ -24,7 +24,7 @@ from semraft.storage.hashes import file_sha256
 from semraft.storage.records import read_json, read_lines
 from semraft.system.files import link_file, when_closed
 from semraft.system.notices import inform, option, warn
-from semraft.system.quoting import copy_command, shell_command
+from semraft.system.quoting import shell_command
 from semraft.training.records.environment import read_environment
 
 Resumption = Literal["finished", "continue", "restart"]
@@ -103,7 +103,7 @@ def find_latest_checkpoint(run: Path) -> Path:
         step = max(by_step)
         if step == max(logged_splits(run), default=None):
             return by_step[step]
-        remedy = f"run `{copy_command(by_step[step], run / LAST)}` to repeat the steps after {step}"
+        remedy = f"copy {by_step[step]} to that name to repeat the steps after {step}"
     raise ValueError(f"{run / LAST} is missing, and the run has results: restore that file, or {remedy}")
 
 
