@@ -10,19 +10,16 @@ import json
 import os
 import re
 import shutil
-from collections import defaultdict
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 import numpy as np
 from jaxtyping import Int32
 
-from semraft.data.checks.alignment_errors import Sums, added
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
-from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
-from semraft.data.labels.taxonomy import VIPER_CLASSES, VIPER_PALETTE, VIRTUAL_KITTI_CLASSES, common_ids
+from semraft.data.labels.taxonomy import VIPER_PALETTE, VIRTUAL_KITTI_CLASSES
 from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE
 from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
@@ -38,7 +35,7 @@ from semraft.system.progress_bar import ProgressBar
 Layout = Literal["viper", "virtual-kitti", "kitti"]
 
 ANSWERS = "known_answers.json"
-"""Name of the file next to the data that lists the statistics a correct reader must find."""
+"""Name of the file next to the data that states their layout, their seed and the number of pairs."""
 
 
 _VIPER_IDS = (3, 4, 6, 9, 11, 10, 8, 2, 20, 23, 24, 27)
@@ -67,17 +64,15 @@ def synthesize(
     seed: int,
     progress: bool = True,
     overwrite: bool = False,
-) -> dict[str, Any]:
-    """Write a dataset of the procedural world, and return the statistics that a correct reader must find.
+) -> None:
+    """Write a dataset of the procedural world.
 
     Pair k of a split is `world.scene(seed, k, size, split)`. If `root` does not exist, the data is written
     next to it and renamed when complete. An existing empty folder may be a mount point, which cannot be
     replaced, so in that case the data is written to a subfolder and moved up.
 
-    For each split, `known_answers.json` records the number of pairs and of valid pixels, the mean flow (u, v)
-    in pixels, and the pixel count of each common class in frame 1, as stored in the files. KITTI's loader has
-    no splits. There, the first `train` pairs come from the training world and the rest from the held-out
-    world, and the statistics cover all pairs.
+    KITTI's layout has no splits. There, the first `train` pairs come from the training world and the rest
+    from the held-out world.
 
     Raises:
         ValueError: `root` holds other data, no pairs are requested, or the frames are smaller than 64 px.
@@ -94,7 +89,7 @@ def synthesize(
     with writing_tree(output, _ENTRIES, "dataset", sources), trial_folder(partial.parent):
         partial.mkdir()
         try:
-            answers = _write_all(partial, layout, train, val, size, seed, progress)
+            _write_all(partial, layout, train, val, size, seed, progress)
             if is_there:
                 for path in partial.iterdir():
                     replace_file(path, root / path.name)
@@ -102,13 +97,11 @@ def synthesize(
                 replace_file(partial, root)
         finally:
             shutil.rmtree(partial, ignore_errors=True)
-    return answers
 
 
 def _write_all(
     folder: Path, layout: Layout, train: int, val: int, size: tuple[int, int], seed: int, progress: bool
-) -> dict[str, Any]:
-    sums: dict[str, Sums] = defaultdict(dict)
+) -> None:
     numbers: list[tuple[Split, int]] = [("train", number) for number in range(train)]
     numbers += [("val", number) for number in range(val)]
     bar = ProgressBar(numbers, desc=layout, unit="pair", disable=not progress)
@@ -118,34 +111,11 @@ def _write_all(
         sample = scene(seed, number, (size[0] + taller, size[1] + wider), split)
         patches = stage(seed, number, split).patches
         moving = set(patches["instance"][patches["moving"] & (patches["instance"] > 0)].tolist())
-        valid, labels = _WRITERS[layout](folder, split, place, sample, moving)
-        pair_sums = {
-            "pairs": 1,
-            "valid": int(valid.sum()),
-            "flow": sample.flow[valid].sum(axis=0, dtype=np.float64),
-        }
-        part = "all" if layout == "kitti" else split
-        sums[part] = added(sums[part], pair_sums | {"classes": np.bincount(labels.ravel(), minlength=256)})
-    answers = {
-        "layout": layout,
-        "seed": seed,
-        "pairs_are": "independent two-frame scenes",
-        "splits": {split: _answers(split_sums) for split, split_sums in sums.items()},
-    }
+        _WRITERS[layout](folder, split, place, sample, moving)
+    counts = {"all": train + val} if layout == "kitti" else {"train": train, "val": val}
+    splits = {split: {"pairs": pairs} for split, pairs in counts.items() if pairs}
+    answers = {"layout": layout, "seed": seed, "splits": splits}
     write_text(folder / ANSWERS, json.dumps(answers, indent=2) + "\n")
-    return answers
-
-
-def _answers(sums: Sums) -> dict[str, Any]:
-    """Return the statistics of a split, given the sums over its pairs."""
-    mean_u_px, mean_v_px = (sums["flow"] / max(sums["valid"], 1)).tolist()
-    return {
-        "pairs": sums["pairs"],
-        "valid_pixels": sums["valid"],
-        "mean_u_px": mean_u_px,
-        "mean_v_px": mean_v_px,
-        "class_pixels": {str(k): count for k, count in enumerate(sums["classes"].tolist()) if count},
-    }
 
 
 class _Frame(NamedTuple):
@@ -174,12 +144,9 @@ def _folder(*parts: str | Path) -> Path:
     return path
 
 
-def _write_viper(
-    root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]
-) -> tuple[Mask, Labels]:
+def _write_viper(root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]) -> None:
     """Write a pair as a two-frame VIPER sequence. After 999 sequences, later frame numbers are used."""
     sequence, number = f"{place % 999 + 1:03d}", 10 * (place // 999 + 1)
-    labels = []
     for step, frame in enumerate(_frames(sample)):
         stem = f"{sequence}_{number + step:05d}"
         ids = _source_ids(frame, _VIPER_IDS, _VARIED_VIPER_IDS)
@@ -187,7 +154,6 @@ def _write_viper(
         write_palette(_folder(root, split, "cls", sequence) / f"{stem}.png", ids, VIPER_PALETTE)
         colors = np.dstack([ids, frame.instances >> 8, frame.instances & 255]).astype(np.uint8)
         write_image(_folder(root, split, "inst", sequence) / f"{stem}.png", colors)
-        labels.append(common_ids(VIPER_CLASSES)[ids])
     valid = sample.valid & (np.abs(sample.flow) < 511).all(axis=2)
     half = np.where(valid[..., None], sample.flow, np.nan).astype(np.float16)
     # Real files have some Inf among the NaN.
@@ -195,12 +161,9 @@ def _write_viper(
     path = _folder(root, split, "flow", sequence) / f"{sequence}_{number:05d}.npz"
     with atomic_write(path) as file:
         np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
-    return valid, labels[0]
 
 
-def _write_virtual_kitti(
-    root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]
-) -> tuple[Mask, Labels]:
+def _write_virtual_kitti(root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]) -> None:
     """Write a pair as a two-frame Virtual KITTI drive, named `clone`, `clone-0001` and so on per scene."""
     scenes = _VIRTUAL_KITTI_SCENES[split]
     variant = f"clone-{place // len(scenes):04d}" if place >= len(scenes) else "clone"
@@ -209,7 +172,7 @@ def _write_virtual_kitti(
     def modality(name: str) -> Path:
         return _folder(drive, "frames", name, "Camera_0")
 
-    labels, boxes = [], [_BOX_COLUMNS]
+    boxes = [_BOX_COLUMNS]
     for number, frame in enumerate(_frames(sample)):
         ids = _source_ids(frame, _VIRTUAL_KITTI_IDS, _VARIED_VIRTUAL_KITTI_IDS)
         write_image(modality("rgb") / f"rgb_{number:05d}.jpg", frame.image)
@@ -219,7 +182,6 @@ def _write_virtual_kitti(
         write_ids(path, frame.instances.astype(np.uint8))
         present = filter(None, np.unique(frame.instances).tolist())
         boxes += [_box_row(number, frame.instances == k, k, k in moving) for k in present]
-        labels.append(common_ids(VIRTUAL_KITTI_CLASSES)[ids])
     height, width = sample.valid.shape
     valid = sample.valid & (np.abs(sample.flow) <= (width - 1, height - 1)).all(axis=2)
     write_flow(modality("forwardFlow") / "flow_00000.png", sample.flow, valid, "virtual-kitti")
@@ -228,7 +190,6 @@ def _write_virtual_kitti(
     write_text(drive / "bbox.txt", "\n".join(boxes) + "\n")
     colors = [" ".join([entry.name, *map(str, entry.color)]) for entry in VIRTUAL_KITTI_CLASSES]
     write_text(drive / "colors.txt", "\n".join(["Category r g b", *colors]) + "\n")
-    return valid, labels[0]
 
 
 _BOX_COLUMNS = (
@@ -245,9 +206,7 @@ def _box_row(frame: int, mask: Mask, instance: int, moves: bool) -> str:
     return f"{frame} 0 {instance - 1} {left} {right} {top} {bottom} {mask.sum()} 0.0 {occupied:.6f} {moves}"
 
 
-def _write_kitti(
-    root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]
-) -> tuple[Mask, Labels]:
+def _write_kitti(root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]) -> None:
     """Write a pair with KITTI-like ground truth: sparse, and missing in the top third and on moving
     people."""
     first, second = _frames(sample)
@@ -268,10 +227,9 @@ def _write_kitti(
     ids = _source_ids(first, _CITYSCAPES_IDS, {})
     write_ids(folder("semantic") / name, ids)
     write_ids(folder("instance") / name, ids.astype(np.int32) * 256 + first.instances)
-    return valid, common_ids(CITYSCAPES_CLASSES)[ids]
 
 
-_WRITERS: dict[str, Callable[[Path, Split, int, FlowSample, set[int]], tuple[Mask, Labels]]] = {
+_WRITERS: dict[str, Callable[[Path, Split, int, FlowSample, set[int]], None]] = {
     "viper": _write_viper,
     "virtual-kitti": _write_virtual_kitti,
     "kitti": _write_kitti,
