@@ -262,8 +262,6 @@ def test_flow_statistics(tmp_path: Path) -> None:
     assert statistics.valid_frac == pytest.approx(48 / 108)
     assert (statistics.u_mean_px, statistics.v_mean_px) == pytest.approx(tuple(every.mean(0)))
     assert statistics.magnitude_mean_px == pytest.approx(lengths.mean())
-    assert statistics.magnitude_median_px == pytest.approx(np.percentile(lengths, 50), abs=0.05)
-    assert statistics.magnitude_99_px == pytest.approx(50, abs=0.05)
     assert statistics.magnitude_max_px == 50
 
 

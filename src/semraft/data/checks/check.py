@@ -44,21 +44,16 @@ LABEL_FILES = 50
 MAX_MOVING_FRAC = 0.8
 """A mask of moving objects is considered inverted if it covers more than this fraction of a frame."""
 MAX_NAMED = 20
-_BINS_PER_PX = 32
-_BINS = 2048 * _BINS_PER_PX
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowStatistics:
-    """Statistics over the valid pixels of all pairs that were read. Percentiles are accurate to 1/64 px."""
+    """Statistics over the valid pixels of all pairs that were read."""
 
     valid_frac: float
     u_mean_px: float
     v_mean_px: float
     magnitude_mean_px: float
-    magnitude_median_px: float
-    magnitude_90_px: float
-    magnitude_99_px: float
     magnitude_max_px: float
 
 
@@ -144,7 +139,7 @@ class _Measured(NamedTuple):
     frames: bytes
     """A digest of both frames, or empty if nothing moves."""
     sums: Sums
-    """The sums of the alignment test, and pixel counts by flow magnitude, common class and source id."""
+    """The sums of the alignment test, and pixel counts by common class and source id."""
     scene_change: bool
 
 
@@ -242,9 +237,6 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
         "u_px": float(flow[:, 0].sum(dtype=np.float64)),
         "v_px": float(flow[:, 1].sum(dtype=np.float64)),
         "magnitude_px": float(magnitude.sum(dtype=np.float64)),
-        "magnitudes": np.bincount(
-            np.minimum(magnitude * _BINS_PER_PX, _BINS - 1).astype(int), minlength=_BINS
-        ),
     }
     if sample.labels1 is not None:
         sums["labels"] = np.bincount(sample.labels1.ravel(), minlength=256)
@@ -295,16 +287,11 @@ def _shares(
 def _flow_statistics(sums: Sums, longest_px: float) -> FlowStatistics | None:
     if not (valid := sums.get("valid")):
         return None
-    places = np.searchsorted(np.cumsum(sums["magnitudes"]), valid * np.array([0.5, 0.9, 0.99]))
-    median_px, at_90_px, at_99_px = ((places + 0.5) / _BINS_PER_PX).tolist()
     return FlowStatistics(
         valid_frac=valid / sums["pixels"],
         u_mean_px=sums["u_px"] / valid,
         v_mean_px=sums["v_px"] / valid,
         magnitude_mean_px=sums["magnitude_px"] / valid,
-        magnitude_median_px=median_px,
-        magnitude_90_px=at_90_px,
-        magnitude_99_px=at_99_px,
         magnitude_max_px=longest_px,
     )
 
@@ -332,11 +319,7 @@ def _lines(report: Report) -> Iterator[str]:
         yield "flow: no ground truth, so the alignment test is skipped"
     if (flow := report.flow) is not None:
         yield f"flow: valid {flow.valid_frac:.1%}, mean u {flow.u_mean_px:.2f} px, v {flow.v_mean_px:.2f} px"
-        yield (
-            f"  length: mean {flow.magnitude_mean_px:.2f} px, median {flow.magnitude_median_px:.2f}, "
-            f"90 % {flow.magnitude_90_px:.2f}, 99 % {flow.magnitude_99_px:.2f}, "
-            f"max {flow.magnitude_max_px:.2f}"
-        )
+        yield f"  length: mean {flow.magnitude_mean_px:.2f} px, max {flow.magnitude_max_px:.2f} px"
     if report.label_table is not None and report.source_class_frac is not None:
         yield f"classes of frame 1 by {table_name(report.label_table)}, and the common class of each:"
         for name, common in {entry.name: entry.common for entry in classes_of(report.label_table)}.items():
