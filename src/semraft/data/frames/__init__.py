@@ -5,20 +5,14 @@ indexes a video, and `decoding` decodes it. `reading` opens any input.
 """
 
 from semraft.config.formats import IMAGES
-from semraft.data.frames.folders import OUTPUT_ENDINGS, TRUTH_FOLDERS, files_below, pictures_of
-from semraft.data.frames.reading import frame_pairs, single_frames, spread_pairs
-from semraft.data.frames.sequences import CAMERA, CLOCK, TIME_STAMP, TWO_FRAME_SCENES, consecutive
+from semraft.data.frames.folders import files_below
+from semraft.data.frames.reading import frame_pairs, single_frames
+from semraft.data.frames.sequences import consecutive
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut
 
 __all__ = [
-    "CAMERA",
-    "CLOCK",
     "IMAGES",
-    "OUTPUT_ENDINGS",
-    "TIME_STAMP",
-    "TRUTH_FOLDERS",
-    "TWO_FRAME_SCENES",
     "VIDEOS",
     "WHOLE",
     "Cut",
@@ -29,7 +23,5 @@ __all__ = [
     "consecutive",
     "files_below",
     "frame_pairs",
-    "pictures_of",
     "single_frames",
-    "spread_pairs",
 ]

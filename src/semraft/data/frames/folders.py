@@ -69,11 +69,6 @@ def find_frames(folder: Path) -> tuple[list[Path], list[Path]]:
     return sorted({path for paths in series for path in paths} - labels), sorted(labels)
 
 
-def pictures_of(folder: Path) -> list[Path]:
-    """Return the frames that `find_frames` finds in a folder."""
-    return find_frames(folder)[0]
-
-
 def files_below(folder: Path) -> list[Path]:
     """Return the sorted relative paths of all files in a folder and its subfolders, except hidden ones.
 

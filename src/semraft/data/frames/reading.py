@@ -152,13 +152,6 @@ def _select_files(folder: Path, cut: Cut) -> set[Path]:
     return selected
 
 
-def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
-    """Yield at most `most` pairs of the frames in `cut`, spread evenly over the video."""
-    pair_source = _video_pairs(index_video(path), cut)
-    for start in np.linspace(0, pair_source.count - 1, min(most, pair_source.count)).astype(int).tolist():
-        yield from pairs_at(pair_source, cut, start)
-
-
 def sample_images(pair_source: FramePairs, cut: Cut, places: Sequence[int]) -> Iterator[tuple[Image, Image]]:
     """Yield the two images of the pairs at some increasing places, as far as they can be read."""
     if (video := pair_source.video) is None or not places:

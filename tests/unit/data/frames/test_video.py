@@ -8,7 +8,8 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.data.frames import Cut, frame_pairs, single_frames, spread_pairs
+from semraft.data.frames import Cut, frame_pairs, single_frames
+from semraft.data.frames.reading import pairs_at
 from semraft.data.frames.video import index_video
 from semraft.video.sequence.writers.overlay import is_overlay
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
@@ -141,7 +142,8 @@ def test_frames_that_an_edit_list_hides_are_not_lost_frames(tmp_path):
     assert pairs == {number: (number + 11, number + 12) for number in range(12)}
     assert [pair.time_s for pair in frame_pairs([path]).pairs] == pytest.approx(np.arange(12) / 10)
     assert found.damaged == 0
-    assert [number_of(pair.image1) for pair in spread_pairs(path, Cut(), 3)] == [11, 16, 22]
+    sought = (pair for start in (0, 5, 11) for pair in pairs_at(found, Cut(), start))
+    assert [number_of(pair.image1) for pair in sought] == [11, 16, 22]
 
 
 def test_a_stream_that_starts_between_keyframes_is_read_from_the_next_one(tmp_path):

@@ -10,7 +10,8 @@ import pytest
 
 import semraft
 from semraft.data.files.formats import write_flow
-from semraft.data.frames import Cut, FramePair, frame_pairs, pictures_of, single_frames
+from semraft.data.frames import Cut, FramePair, frame_pairs, single_frames
+from semraft.data.frames.folders import find_frames
 from semraft.data.frames.reading import pairs_at
 from semraft.describe.description import as_text
 from semraft.describe.folder import describe
@@ -33,7 +34,7 @@ def test_thumbnails_are_not_frames(tmp_path, style):
         write_image(tmp_path / style.format(f"rec_{number:03}"), FRAMES[number])
     videos = [write_clip(tmp_path / f"rec_{number:03}.mp4", FRAMES[:2]) for number in (1, 2, 3)]
     assert list(find_videos([tmp_path])) == videos
-    assert not pictures_of(tmp_path)
+    assert not find_frames(tmp_path)[0]
 
 
 @pytest.mark.parametrize(
@@ -59,7 +60,7 @@ def test_the_frames_of_a_video_are_not_its_thumbnails(tmp_path, names):
     write_clip(tmp_path / f"{names[0].partition('_')[0]}.mp4", FRAMES[:2])
     with pytest.warns(UserWarning, match="holds frames"):
         assert not find_videos([tmp_path])
-    assert len(pictures_of(tmp_path)) == len(names)
+    assert len(find_frames(tmp_path)[0]) == len(names)
 
 
 @pytest.mark.parametrize(
@@ -105,7 +106,7 @@ def test_the_images_that_a_job_wrote_are_not_frames(tmp_path):
         write_image(tmp_path / f"copied/a_{number:06}_flow.png", FRAMES[number])
     video = write_clip(tmp_path / "a.mp4", FRAMES[:2])
     assert list(find_videos([tmp_path])) == [video]
-    assert not pictures_of(tmp_path / "out/day1")
+    assert not find_frames(tmp_path / "out/day1")[0]
 
 
 def write_pseudo_labels(folder, extra, flow_px=FLOW_PX):

@@ -17,7 +17,8 @@ from semraft.config.formats import FORMATS
 from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, read_image, write_ids
-from semraft.data.frames import Cut, pictures_of
+from semraft.data.frames import Cut
+from semraft.data.frames.folders import find_frames
 from semraft.drive import step
 from semraft.inference.identity.networks import identify_network
 from semraft.results.report.drive_index import read_summary
@@ -460,7 +461,7 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
     write_folder(tmp_path, [frame(0), frame(1)])
     for ending in (".png.png", *(kind.ending for kind in FORMATS.values())):
         (tmp_path / f"f0{ending}").write_bytes((tmp_path / "f0.png").read_bytes())
-    assert [path.name for path in pictures_of(tmp_path)] == ["f0.png", "f1.png"]
+    assert [path.name for path in find_frames(tmp_path)[0]] == ["f0.png", "f1.png"]
 
 
 @pytest.mark.extended

@@ -17,7 +17,7 @@ from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
-from semraft.data.frames import Cut, frame_pairs, single_frames, spread_pairs
+from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.models.weights import build_model
 from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.writers import overlay_layout
@@ -73,11 +73,6 @@ def test_cuts(clip: Path, cut: Cut, expected: list[tuple[int, int]]) -> None:
     pairs = list(found.pairs)
     assert numbers_of([(pair.image1, pair.image2) for pair in pairs]) == expected
     assert [pair.name for pair in pairs] == [f"clip_{first:06d}" for first, _ in expected]
-
-
-def test_spread_pairs(clip: Path) -> None:
-    pairs = list(spread_pairs(clip, Cut(1, 7, 2), 2))
-    assert numbers_of([(pair.image1, pair.image2) for pair in pairs]) == [(1, 3), (5, 7)]
 
 
 @pytest.mark.extended
