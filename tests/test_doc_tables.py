@@ -10,9 +10,9 @@ from benchmarks.timing.data_loading import PREDICTION_S, STEP_S
 from benchmarks.tools.write_tables import MANUAL, MARKED, PAGES, ROOT, build_tables, fill_page
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-FLOW_REVISION = 21
+FLOW_REVISION = 22
 """The last change of a pair's refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
-VIDEO_REVISION = 21
+VIDEO_REVISION = 22
 """The last change of the flow of a video, which makes only the tables `OF_VIDEOS` stale."""
 OF_VIDEOS = {
     *("cars-drives", "conditions-dashcams", "conditions-night", "conditions-streams"),
