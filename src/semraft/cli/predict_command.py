@@ -161,20 +161,46 @@ def predict(
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
             from semraft.video.sequence.jobs.job_options import JobOptions
+            from semraft.video.sequence.options import convert_camera
             from semraft.video.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix.lower() in WEIGHTS_SUFFIXES or is_run(inputs[0])):
             if weights:
                 raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
             weights, inputs = spell_weights(inputs[0]), inputs[1:]
-        converted = {
-            "object_options": object_options(objects, reading, label_table, model, mask_model),
-            "cut": video_cut(frames, every),
-            "jobs": "auto" if jobs is None and not ray else jobs,
-            "compares": bool(against),
-            "read_files": tuple(filter(None, (mask, camera))),
-        }
-        options = JobOptions.from_arguments(locals() | converted)
+        options = JobOptions(
+            num_updates=num_updates,
+            precision=precision,
+            start=start,
+            finish=finish,
+            fast=fast,
+            max_side=max_side,
+            independent=independent,
+            average_classes=average_classes,
+            car_shape=car_shape,
+            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+            field_of_view=field_of_view,
+            camera_height=camera_height,
+            frames_per_s=frames_per_s,
+            object_options=object_options(objects, reading, label_table, model, mask_model),
+            objects=objects,
+            out=out,
+            formats=formats or (),
+            overlay=overlay,
+            overlay_scale=overlay_scale,
+            cut=video_cut(frames, every),
+            track=track,
+            chapters=chapters,
+            workers=workers,
+            restart=restart,
+            overwrite=overwrite,
+            jobs="auto" if jobs is None and not ray else jobs,
+            ray=ray,
+            device=device,
+            compares=bool(against),
+            read_files=tuple(filter(None, (mask, camera))),
+            known_speed=known_speed,
+        )
         network = choose_network(weights, arch, device)
         inform(f"network: {describe_network(network)}")
         other = None

@@ -53,7 +53,7 @@ from semraft.video.adaptation.request import (
 from semraft.video.adaptation.targets import MIN_PAIRS, TABLE, refine_frames, write_tables
 from semraft.video.sequence.jobs.clips import Clip, find_videos, videos_below
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import Intrinsics
+from semraft.video.sequence.options import Intrinsics, convert_camera
 
 TARGETS = "targets"
 CPU_PAIRS = 600
@@ -143,8 +143,18 @@ def adapt(
             raise ValueError(f"{option(name)} is {value}: expected {least} or more")
     run = user_path(out)
     require_output_folder(run)
-    # The objects differ by drive, and `overwrite` concerns the whole run.
-    options = JobOptions.from_arguments(locals() | {"objects": "", "out": run, "overwrite": False})
+    options = JobOptions(
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+        field_of_view=field_of_view,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        cut=cut,
+        track=track,
+        device=device,
+        object_options=object_options or ObjectOptions(),
+        car_shape=car_shape,
+        out=run,
+    )
     where = runtime.choose_training_device(device)
     weights = spell_weights(weights) or shipped.DEFAULT
     clips = _open_clips(_as_list(drives), _as_list(objects), options)

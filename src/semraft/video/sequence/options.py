@@ -1,14 +1,13 @@
 """The options of a stream as one value. A job adds its own in `job_options`.
 
-An option is defined by its field here. `Stream`, `predict_files` and the command only name it as an argument,
-and hand their `locals()` to `from_arguments`.
+An option is defined by its field here. `Stream`, `predict_files` and the command only name it as an argument.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Literal, TypedDict
 
 import numpy as np
 from PIL import Image, ImageOps
@@ -55,15 +54,6 @@ class StreamOptions:
     fisheye: bool = False
     average_classes: bool = True
     car_shape: bool = True
-
-    @classmethod
-    def from_arguments(cls, arguments: Mapping[str, Any]) -> Self:
-        """Read and check those arguments of a function that have the name of a field."""
-        values = {field.name: arguments[field.name] for field in fields(cls) if field.name in arguments}
-        values["mask"] = read_fixed_mask(values["mask"])
-        values["intrinsics"] = to_matrix(values["intrinsics"])
-        values["camera"] = to_camera(values["camera"], values["fisheye"])
-        return cls(**values)
 
     def __post_init__(self) -> None:
         for field in fields(self):
@@ -132,6 +122,27 @@ class StreamOptions:
             car_shape=self.car_shape,
             purpose=purpose,
         )
+
+
+class CameraFields(TypedDict):
+    """The fields of `StreamOptions` that a user may give as files or in other forms."""
+
+    mask: np.ndarray | None
+    intrinsics: np.ndarray | None
+    camera: Camera | None
+    fisheye: bool
+
+
+def convert_camera(
+    *, mask: object, intrinsics: Intrinsics | None, camera: object, fisheye: bool
+) -> CameraFields:
+    """Read and check the camera's options, as every command and function that follows a camera takes them."""
+    return CameraFields(
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera, fisheye),
+        fisheye=fisheye,
+    )
 
 
 def read_fixed_mask(mask: object) -> Mask | None:

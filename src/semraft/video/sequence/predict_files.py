@@ -29,7 +29,7 @@ from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.meters import calibrate_by_known_speed, describe_other_cameras
 from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.video.sequence.jobs.summary import JobResult, warn_of_input
-from semraft.video.sequence.options import Intrinsics
+from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.scheduling.dispatch import predict_all
 from semraft.video.sequence.scheduling.meter import PairBar
 from semraft.video.sequence.scheduling.recordings import (
@@ -169,16 +169,38 @@ def predict_files(
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
     elif (label_table, label_model, mask_model) != (None, DETECTOR, MASK_MODEL):
         raise ValueError("label_table, label_model and mask_model belong in object_options: set them there")
-    files = [name for name in (mask, camera) if isinstance(name, str | os.PathLike)]
-    converted = {
-        "objects": expand_home(objects or ""),
-        "out": optional_path(out),
-        "formats": tuple(() if formats is None else formats),
-        "overlay": optional_path(overlay),
-        "compares": against is not None,
-        "read_files": tuple(map(user_path, files)),
-    }
-    options = JobOptions.from_arguments(locals() | converted)
+    options = JobOptions(
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
+        finish=finish,
+        fast=fast,
+        max_side=max_side,
+        independent=independent,
+        average_classes=average_classes,
+        car_shape=car_shape,
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+        field_of_view=field_of_view,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        object_options=object_options,
+        objects=expand_home(objects or ""),
+        out=optional_path(out),
+        formats=() if formats is None else tuple(formats),
+        overlay=optional_path(overlay),
+        overlay_scale=overlay_scale,
+        cut=cut,
+        track=track,
+        chapters=chapters,
+        workers=workers,
+        restart=restart,
+        overwrite=overwrite,
+        jobs=jobs,
+        ray=ray,
+        compares=against is not None,
+        known_speed=known_speed,
+        read_files=tuple(user_path(name) for name in (mask, camera) if isinstance(name, str | os.PathLike)),
+    )
     paths = user_paths(inputs)
     results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
     first, *others = sorted(results, key=lambda result: result.number)

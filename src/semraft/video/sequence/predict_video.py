@@ -27,7 +27,7 @@ from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
 from semraft.video.sequence.jobs.pipeline import Pipeline
 from semraft.video.sequence.jobs.steps import StepsState, Task
 from semraft.video.sequence.jobs.summary import warn_of_input
-from semraft.video.sequence.options import Intrinsics
+from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.result import ResultBuilder, StreamResult
 
 
@@ -110,7 +110,28 @@ def predict_video(
     objects = expand_home(objects or "")
     if objects not in ("", "detect", "decoder"):
         objects = str(absolute_path(objects))
-    options = JobOptions.from_arguments(locals())
+    options = JobOptions(
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
+        finish=finish,
+        fast=fast,
+        max_side=max_side,
+        independent=independent,
+        average_classes=average_classes,
+        car_shape=car_shape,
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+        field_of_view=field_of_view,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        object_options=object_options,
+        objects=objects,
+        cut=cut,
+        track=track,
+        chapters=chapters,
+        workers=workers,
+        known_speed=known_speed,
+    )
     network = as_network(model)
     settings = options.resolve_flow(network, is_video=True)
     options = calibrate_by_known_speed(paths, "", options)

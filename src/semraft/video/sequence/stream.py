@@ -34,6 +34,7 @@ from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.options import (
     Intrinsics,
     StreamOptions,
+    convert_camera,
 )
 from semraft.video.sequence.result import ResultBuilder, StreamResult
 
@@ -123,7 +124,22 @@ class Stream:
             )
         if frames_per_s in (0, -1):
             frames_per_s = None
-        options = StreamOptions.from_arguments(locals() | {"objects": ""})
+        options = StreamOptions(
+            num_updates=num_updates,
+            precision=precision,
+            start=start,
+            finish=finish,
+            fast=fast,
+            max_side=max_side,
+            independent=independent,
+            average_classes=average_classes,
+            car_shape=car_shape,
+            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+            field_of_view=field_of_view,
+            camera_height=camera_height,
+            frames_per_s=frames_per_s,
+            object_options=object_options,
+        )
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         self._table = KnownTable(label_table or options.object_options.label_table)

@@ -29,7 +29,7 @@ from semraft.video.sequence.calibration.scale import measure_cars
 from semraft.video.sequence.calibration.stated import describe_unknown_scale, state_camera
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import Intrinsics
+from semraft.video.sequence.options import Intrinsics, convert_camera
 
 EFFORT = Effort(scanned=20_000, turns=12)
 DETECTED_FRAMES = 40
@@ -104,7 +104,17 @@ def calibrate(
         >>> camera.describe()[0]
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
-    options = JobOptions.from_arguments(locals() | {"objects": expand_home(objects or ""), "out": Path()})
+    options = JobOptions(
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+        field_of_view=field_of_view,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        cut=cut,
+        track=track,
+        object_options=object_options,
+        objects=expand_home(objects or ""),
+        out=Path(),
+    )
     warn_of_unused(options.object_options, options.objects)
     paths = user_paths(inputs)
     device = runtime.choose_device(str(device)) if options.objects == "detect" else "cpu"
