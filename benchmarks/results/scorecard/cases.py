@@ -10,7 +10,17 @@ from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
-from benchmarks.results import camera, conditions, drives, fixed_cameras, history, night, planes
+from benchmarks.results import (
+    camera,
+    conditions,
+    drives,
+    fixed_cameras,
+    history,
+    night,
+    planes,
+    turned,
+    vehicles,
+)
 from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
 from benchmarks.results.scene_geometry import kitti_samples
 from benchmarks.tools.assumed_scale import trusting_assumed_camera
@@ -19,6 +29,7 @@ from benchmarks.tools.conditions import compress_video, simulate
 import semraft
 from semraft import runtime
 from semraft.data.frames import Cut
+from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.labels.sources import instances_of_sample
 from semraft.sample import Flow, Image, Mask
@@ -27,11 +38,13 @@ from semraft.video.sequence.stream import StreamResult
 SUBFOLDERS = (
     *("cameras", "dashcams", "fixed_cameras", "jam", "middlebury", "night_highway"),
     *("kitti2012", "kitti2012_rebuilt", "kitti2015_pairs", "kitti_history", "kitti_odometry_01"),
-    *("kitti_raw", "kitti_unrectified"),
+    *("kitti_raw", "kitti_unrectified", "sintel_pairs"),
 )
 CHANGED_FRAC = 0.01
 DASHCAM_FRAMES = 36
 PLANE_PAIRS = 6
+VEHICLE_FRAMES = 6
+"""The frames before a scored pair of vehicles. A fast stream carries its scene into that pair."""
 Measures = dict[str, float]
 
 load_model = cache(semraft.load)
@@ -237,6 +250,46 @@ def score_fixed_camera(frames: Frames, name: str) -> Measures:
     return view.score(frames.estimate(view.frames[-2:]).flow)
 
 
+def score_worst_background(frames: Frames, name: str) -> Measures:
+    """Score pairs of a fixed camera in both directions. One false road would vanish in their mean."""
+    images, rate = read_video(frames.data / f"fixed_cameras/{name}.mp4", 0, max(FIXED_FRAMES[name]) + 5)
+    excess_px = []
+    for last in FIXED_FRAMES[name]:
+        view = fixed_cameras.to_view(name, images, rate, last)
+        for pair in (view.frames[-2:], view.frames[:-3:-1]):
+            flows = frames.estimate(pair).flow, opencv_flow(*pair)
+            ours_px, dis_px = (drives.mean_length(flow, view.background) for flow in flows)
+            excess_px.append(ours_px - dis_px)
+    return {"worst EPE of the background beyond DIS's, px": max(excess_px)}
+
+
+def score_turned(frames: Frames, name: str) -> Measures:
+    """Score a pair that shows no drive, in positions in which its flow may resemble a road's."""
+    errors_px = [
+        drives.mean_length(frames.estimate([pair.image1, pair.image2]).flow - pair.flow, pair.valid)
+        for pair in turned.vary(turned.read_pair(frames.data, name))
+    ]
+    return {"worst EPE, px": max(errors_px)}
+
+
+def score_longest_flow(frames: Frames, name: str) -> Measures:
+    clip, start, stop = name.split()
+    images, rate = read_video(frames.data / f"dashcams/{clip}.mp4", int(start), int(stop))
+    pairs = frames.stream(images, rate, fast=True)
+    return {"longest flow, px": max(np.linalg.norm(pair.flow, axis=2).max() for pair in pairs)}
+
+
+def score_vehicles(frames: Frames, clip: str) -> Measures:
+    """Score the fast flow on the faces of a clip's moving vehicles."""
+    errors_px, is_missed = [], []
+    for images, rate, regions in vehicles.read_moving(frames.data, clip, VEHICLE_FRAMES):
+        last = frames.stream(images, rate, fast=True)[-1]
+        for region in regions:
+            errors_px.append(region.score(last.flow)[1])
+            is_missed.append(last.scene.moving[region.ground_truth(last.flow.shape)[1]].mean() <= 0.5)
+    return {"EPE, px": np.mean(errors_px), "not marked as moving, %": 100 * np.mean(is_missed)}
+
+
 class Group(NamedTuple):
     """Cases whose mean is guarded too, because it has less noise."""
 
@@ -247,7 +300,12 @@ class Group(NamedTuple):
 CLIPS = ["2012/000027", "2012/000151", "2015/000002", "2015/000003", "2015/000010"]
 DDAD = ["front", "front_left", "front_right", "rear", "rear_left", "rear_right", "standing_front_left"]
 VIEWS = ["30 pair", "60 pair", "90 pair", "75 stream"]
+FIXED_FRAMES = {"road": (210, 532), "crowd": (12, 190, 261)}
 GROUPS = {
+    "vehicles": Group(score_vehicles, ["hills", "reflections", "city", "gentle_bend", "freeway"]),
+    "longest-flow": Group(score_longest_flow, ["reflections 335 347", "reflections 245 258"]),
+    "worst-background": Group(score_worst_background, list(FIXED_FRAMES)),
+    "turned": Group(score_turned, ["Grove2", "Hydrangea", "Urban3", "cave_2"]),
     "night": Group(score_night, ["default", "fast"]),
     "compressed-night": Group(score_compressed_night, [30]),
     # The error of these pairs depends most on `KNOWN_ROAD_PRIOR`.

@@ -67,6 +67,16 @@ def test_the_floor_below_a_crowd_stays_still(way):
     assert excess_px(way, view.frames[-2:], 0, view.background) < 0.3
 
 
+def test_motionless_lane_marks_refute_the_road_that_approaching_traffic_suggests():
+    frames, _ = read_video(REAL_DATA / "fixed_cameras/road.mp4", 395, 399)
+    images = [
+        cv2.resize(frame[45:221, 187:500], (640, 360), interpolation=cv2.INTER_AREA) for frame in frames
+    ]
+    scene = semraft.estimate(semraft.load(), images[3], images[0]).scene
+    assert scene.status == "standing"
+    assert np.median(np.linalg.norm(scene.flow[240:], axis=2)) < 1
+
+
 @pytest.mark.parametrize(("first", "share"), [(0, 0.0), (0, 0.3), (0, 0.5), (14, 0.5)])
 def test_a_wet_road_gives_the_true_speed(first, share):
     drive = REAL_DATA / "kitti_raw/2011_09_26/2011_09_26_drive_0009_sync"
