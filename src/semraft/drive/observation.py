@@ -180,7 +180,8 @@ def follow_labels(
     if objects is None or seen.pair.is_alone or seen.motion.is_cut:
         return seen, tracks
     images = seen.rectified.image1, seen.rectified.image2
-    readings, tracks = follow_objects(tracks, objects, images, seen.facts._replace(carried=labels.carried))
+    facts = seen.facts._replace(carried=labels.carried, is_brief=not seen.must_solve)
+    readings, tracks = follow_objects(tracks, objects, images, facts)
     return seen._replace(readings=tuple(readings)), tracks
 
 

@@ -213,6 +213,8 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
         scene = build_scene(draft, stays_reduced=True)
     # Whether a labeled object moves is decided by its track, which has seen more than one pair.
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
+    if draft.flow.shape[:2] != scene.moving.shape:
+        scene = restore_outlines(scene, seen.objects)
     if not seen.is_in_drive:
         return Corrected(scene, scene.flow), (memory if seen.motion.is_repeated else Memory())
     # A pixel that leaves the image or becomes hidden has no match, but it had one some frames before.

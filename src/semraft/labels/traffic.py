@@ -40,6 +40,7 @@ MIN_MASKED_FRAC = 0.02
 MAX_MASK_AGE_S = 1.5
 """A mask is carried for at most this time, because the object turns and is uncovered."""
 MAX_MASKS = 8
+MAX_FAST_MASKS = 4
 """The number of masks that a key frame computes at most. The largest objects come first."""
 MIN_FILLED_FRAC = 0.4
 """A mask that fills less of a vehicle's box is dropped, and the vehicle fills the box."""
@@ -108,7 +109,12 @@ def follow_source(source: ObjectSource, tracker: Tracker, frame: FrameKey, image
 
 
 def follow_traffic(
-    source: ModelSource, tracker: Tracker, keys: KeyFrames, image: Image, outlook: Outlook
+    source: ModelSource,
+    tracker: Tracker,
+    keys: KeyFrames,
+    image: Image,
+    outlook: Outlook,
+    max_masks: int = MAX_MASKS,
 ) -> tuple[Instances, KeyFrames]:
     """Return the objects of the next frame, and the next value of `keys`. This advances the tracker."""
     if tracker.gray.shape != image.shape[:2]:
@@ -126,7 +132,7 @@ def follow_traffic(
         detections, reused_outlines = _keep_outlines(detections, carried, keys.outlines)
         detections, votes = _vote_on_classes(detections, carried, keys.votes)
         if source.labeler.sam is not None:
-            detections = _add_masks(detections, image, source.labeler.sam, source.precision)
+            detections = _add_masks(detections, image, source.labeler.sam, source.precision, max_masks)
         instances = paint(detections, image.shape)
         source.record(instances)
     else:
@@ -234,12 +240,14 @@ def _vote_on_classes(
     return voted, votes
 
 
-def _add_masks(detections: list[Detection], image: Image, sam: Pretrained, precision: str) -> list[Detection]:
+def _add_masks(
+    detections: list[Detection], image: Image, sam: Pretrained, precision: str, max_masks: int
+) -> list[Detection]:
     """Give a mask to the largest detections that have none."""
     boxes = _boxes_of(detections)
     without_mask = [index for index, detection in enumerate(detections) if detection.outline is None]
     large = [index for index in without_mask if _is_large(boxes[index], image.shape[1])]
-    chosen = sorted(large, key=lambda index: -_side_px(boxes[index]))[:MAX_MASKS]
+    chosen = sorted(large, key=lambda index: -_side_px(boxes[index]))[:max_masks]
     detections = list(detections)
     for index, mask in zip(chosen, masks_in_tiles(sam, image, boxes[chosen], precision), strict=True):
         # At dusk and behind rain, the model may outline only a lamp.

@@ -37,6 +37,8 @@ class CameraFacts(NamedTuple):
     """The time between the two frames of the input. After a repeated frame, the travel lasts longer."""
     carried: frozenset[int] = frozenset()
     """The ids whose masks were propagated from earlier frames. A truncated mask can then look complete."""
+    is_brief: bool = False
+    """Whether the pair lies between two solved pairs of a fast video, so that less is measured."""
 
     @property
     def duration_s(self) -> float:

@@ -27,9 +27,9 @@ from semraft.geometry.types import Region, Scene
 MIN_CONFIRMED_FRAC = 0.1
 """The fraction of a moving region that must have moved in the preceding pair."""
 SMEAR_FRAC = 0.2
-"""The carried marks within this fraction of a person's height around its box belong to that person."""
+"""The coarse marks within this fraction of a person's height around its box belong to that person."""
 MIN_MARKED_FRAC = 0.3
-"""A person is marked as a whole if the carried marks cover this fraction of it."""
+"""A person is marked as a whole if the coarse marks cover this fraction of it."""
 MIN_SHAPED_FRAC = 0.005
 """A stationary object that covers this fraction of the frame gets a smooth shape."""
 
@@ -72,9 +72,9 @@ def mark_tracked(
 
 
 def restore_outlines(scene: Scene, objects: Instances | None) -> Scene:
-    """Give the marked people of a carried scene the shapes of their labels, after `mark_tracked`.
+    """Give the marked people of a coarse scene the shapes of their labels, after `mark_tracked`.
 
-    Marks are carried on a coarse grid, where they smear into the street beside a slender object.
+    On a coarse grid, the marks smear into the street beside a slender object.
     """
     if objects is None or not objects.classes or not scene.moving.any():
         return scene

@@ -138,6 +138,8 @@ class Track:
     """The vehicle's lane at the latest reading, if its classification was confident."""
     votes: dict[float, float] = field(default_factory=dict)
     """The recent number of labels for the height of each class."""
+    followed_pairs: int = 0
+    """The number of pairs since its texture was last lost."""
 
     def updated(self, measurement: Measurement) -> "Track":
         """Apply a Kalman update. A measurement with a large innovation is downweighted."""

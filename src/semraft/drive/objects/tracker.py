@@ -30,6 +30,9 @@ MAX_MISSES = 3
 """A track ends when it is missing from more than this many detected frames in a row."""
 FLOW_PIXELS = 240 * 135
 """The tracker's own flow is computed at about this many pixels."""
+MAX_SMALL_FRAC = 0.06
+"""An object up to this fraction of the frame's width needs no dense flow, because it moves little."""
+_NO_POINTS = np.zeros((0, 2))
 _GRID = 12
 _MIN_POINTS = 6
 _MAX_CHANGE = 0.5
@@ -136,17 +139,22 @@ class Tracker:
 
     def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
         """Move the tracks to the next frame, and end those that have left it."""
-        if flow is None and not all(track.step.size for track in self.tracks):
+        points = [_NO_POINTS if track.step.size else _sample(track, gray.shape) for track in self.tracks]
+        sides = [np.ptp(starts, axis=0).max() for starts in points if len(starts)]
+        if flow is None and max(sides, default=0) > MAX_SMALL_FRAC * gray.shape[1]:
             flow = _coarse_flow(self.gray, gray)
+        if flow is None:
+            matches = _follow_points(self.gray, gray, points)
+        else:
+            matches = [
+                (starts, starts + read_at(flow, gray.shape, *starts.astype(int).T)) for starts in points
+            ]
         tracks = self.tracks
         self.tracks = []
-        for track in tracks:
-            if not (step := track.step).size:
-                if not len(starts := _sample(track, gray.shape)):
-                    continue
-                assert flow is not None
-                ends = starts + read_at(flow, gray.shape, *starts.astype(int).T)
-                step = _fit_step(track, starts, ends, gray.shape)
+        for track, (starts, ends) in zip(tracks, matches, strict=True):
+            if not (track.step.size or len(starts)):
+                continue
+            step = track.step if track.step.size else _fit_step(track, starts, ends, gray.shape)
             motion = step[:, :2] @ track.motion
             motion[:, 2] += step[:, 2]
             self.tracks.append(track._replace(motion=motion, step=np.zeros((0, 3))))
@@ -262,6 +270,20 @@ def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> Flow:
     dis.setFinestScale(0)
     flow = dis.calc(shrink(gray1, size), shrink(gray2, size), _NOTHING)
     return np.asarray(cv2.transform(flow, scaling(size, gray1.shape)[:2, :2]))
+
+
+def _follow_points(
+    gray1: np.ndarray, gray2: np.ndarray, points: list[np.ndarray]
+) -> list[tuple[np.ndarray, np.ndarray]]:
+    """Match a few of each small object's points in one pass, and return their starts and ends."""
+    points = [starts[:: 1 + len(starts) // _GRID] for starts in points]
+    ends = np.concatenate(points, dtype=np.float32)
+    if len(ends):
+        size = reduced_size(gray1.shape, 8 * FLOW_PIXELS)
+        scale = np.float32(size[1] / gray1.shape[1])
+        smalls = shrink(gray1, size), shrink(gray2, size)
+        ends = cv2.calcOpticalFlowPyrLK(*smalls, ends * scale, _NOTHING, winSize=(11, 11))[0] / scale
+    return list(zip(points, np.split(ends, np.cumsum([len(starts) for starts in points[:-1]])), strict=True))
 
 
 def _choose_points(mask: Mask) -> np.ndarray:

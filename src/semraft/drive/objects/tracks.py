@@ -30,6 +30,8 @@ GUESSED_SPEEDS = 1.0, 0.0, 0.5, 1.5, 2.0, 2.5, 3.0
 """The speeds of approach that are tried for a new or lost object, as multiples of the camera's speed."""
 MIN_HEIGHT_PX = 12
 """A smaller object has too little texture to be matched."""
+SETTLED_PAIRS = 6
+"""After so many matches in a row, a fast video measures an object only in every second carried pair."""
 BORDER_FRAC = 0.01
 """A label within this fraction of the width from the image's border may be cut by that border."""
 MAX_HIDDEN_FRAC = 0.9
@@ -72,8 +74,10 @@ def follow_objects(
         # The texture measures the rate.
         body = _body_of(track, kind, box, facts)
         matched = None
-        if not facts.is_repeated and height_px >= MIN_HEIGHT_PX:
-            guesses = _guess_shifts(body, facts)
+        followed = earlier[number].followed_pairs if number in earlier else 0
+        is_resting = facts.is_brief and followed >= SETTLED_PAIRS and followed % 2 and not is_new_outline
+        if not (facts.is_repeated or is_resting) and height_px >= MIN_HEIGHT_PX:
+            guesses = iter([body.shift]) if facts.is_brief and followed else _guess_shifts(body, facts)
             if flow is not None:
                 guesses = iter([shift_of_flow(flow, objects.ids.shape, box, mask, body), body.shift])
             if flow is None and is_new_outline and track.moves is None:
@@ -89,7 +93,12 @@ def follow_objects(
         reading = estimate_from_track(track, kind, box, body, facts, lanes)
         readings.append(reading._replace(matched=matched))
         tracks[number] = replace(
-            track, unseen_s=0.0, moves=reading.moves, speed_m_s=reading.speed_m_s, lane=reading.lane
+            track,
+            followed_pairs=followed + 1 if matched or is_resting else 0,
+            unseen_s=0.0,
+            moves=reading.moves,
+            speed_m_s=reading.speed_m_s,
+            lane=reading.lane,
         )
     if facts.is_repeated:
         return readings, earlier

@@ -11,12 +11,11 @@ from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
 from semraft.drive.scene.corrections.labels import apply_labels
 from semraft.drive.scene.corrections.moving import find_moving
 from semraft.drive.scene.correspondence.dense import refine_variationally
-from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.correspondence.matching import from_half_grid
 from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
 from semraft.drive.scene.draft import Draft, Proposed, flow_to_targets, targets_to_flow
 from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.sizes import resize_flow
+from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import SceneOptions
 from semraft.sample import Flow
 
@@ -41,35 +40,27 @@ def select_flow(proposed: Proposed) -> Draft:
     """Select among the proposals, repeat that with labels, and add subpixel detail."""
     picture, proposals, dense_flow = proposed
     *_, full, working, options = picture
-    if full.flow is None and full.objects is None and proposals.is_road_known:
-        return _select_on_half_grid(proposed)
+    # No proposal has more detail than the half grid, and a median does most of what the refinement would.
+    is_coarse = (
+        full.flow is None and proposals.is_road_known and (full.objects is None or full.hints.is_small_step)
+    )
     # Only a full pass of a network or a label has more detail than the size at which a video is matched.
     if full.hints.is_small_step and (full.flow is None or full.hints.is_trial) and full.objects is None:
         full = working
-    input_flow = resize_flow(dense_flow, full.size) if full.flow is None else full.flow
+    height, width = proposals.pair.size
+    size = (height // 2, width // 2) if is_coarse else full.size
+    input_flow = resize_flow(dense_flow, size) if full.flow is None else full.flow
     selection = select(proposals, input_flow, None)
-    objects = full.objects
+    objects = None if full.objects is None else resize_mask(full.objects, input_flow.shape)
     if objects is not None:
         proposals, selection, objects = apply_labels(
             proposals, selection, input_flow, objects, working.hints, options
         )
     flow = selection.flow
-    if options.subpixel:
+    if is_coarse:
+        flow = np.asarray(cv2.medianBlur(flow, 5))
+    elif options.subpixel:
         flow = _add_subpixel_detail(full, working, selection, proposals)
-    return _start_draft(picture, proposals, selection, objects, flow)
-
-
-def _select_on_half_grid(proposed: Proposed) -> Draft:
-    """No proposal has more detail than the half grid, and a median does most of what the refinement would."""
-    picture, proposals, dense_flow = proposed
-    height, width = proposals.pair.size
-    selection = select(proposals, resize_flow(dense_flow, (height // 2, width // 2)), None)
-    return _start_draft(picture, proposals, selection, None, np.asarray(cv2.medianBlur(selection.flow, 5)))
-
-
-def _start_draft(
-    picture: Picture, proposals: Proposals, selection: Selection, objects: ObjectIds | None, flow: Flow
-) -> Draft:
     targets = flow_to_targets(flow, proposals.pair)
     return Draft(
         picture, proposals, selection, objects, flow, targets, moving=np.zeros(targets.shape[1:], bool)

@@ -87,7 +87,9 @@ class Feed:
         self.options = options
         self.settings = settings
         self.is_drive = settings.finish == "rigid" and not options.independent
-        self.labels = LabelFollower(source, options.independent, backward, state.labeled, state.key_frames)
+        self.labels = LabelFollower(
+            source, options.independent, backward, state.labeled, state.key_frames, options.fast
+        )
         self.start = state.start
         self._request = Request(backward=backward, outputs=outputs).without_labels()
         # The backward flow and the network's occlusion cannot be carried.

@@ -106,7 +106,8 @@ class Workspace(ExitStack):
         if (started_s := time.monotonic()) >= self._due_s or not only_if_due:
             write_bytes(self._file, msgspec.msgpack.encode(progress, enc_hook=from_array))
             ended_s = time.monotonic()
-            self._due_s = ended_s + min(SAVE_RATIO * (ended_s - started_s), MAX_UNSAVED_S)
+            pause_s = SAVE_RATIO * (ended_s - started_s) if only_if_due else MAX_UNSAVED_S
+            self._due_s = ended_s + min(pause_s, MAX_UNSAVED_S)
 
     def find_earlier(self) -> Description | None:
         """Return the description of the latest other job on this input. Release 0.3.0 stored none."""
