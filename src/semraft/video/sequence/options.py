@@ -13,6 +13,7 @@ import numpy as np
 from PIL import Image, ImageOps
 
 from semraft.data.files.pictures import read_full_depth
+from semraft.drive.inputs import DRIVE_PIXELS
 from semraft.drive.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
@@ -25,6 +26,7 @@ from semraft.models.network import FlowNetwork
 from semraft.sample import Mask
 from semraft.storage.paths import user_path
 from semraft.system.notices import option, warn
+from semraft.video.sequence.writers.flow_picture import COLOR_PIXELS
 
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
@@ -85,6 +87,11 @@ class StreamOptions:
     def needs_large_flow(self) -> bool:
         """Whether each pixel of a frame needs its own vector."""
         return True
+
+    @property
+    def max_matched_pixels(self) -> int:
+        """The size at which a drive is matched. A fast overlay needs no more detail than its colors have."""
+        return COLOR_PIXELS if self.fast and not self.needs_large_flow else DRIVE_PIXELS
 
     def mask_for(self, size: tuple[int, ...]) -> Mask | None:
         """Scale the mask to a height and width, or raise a ValueError if it has other proportions."""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.inputs import DRIVE_PIXELS, DrivePair
+from semraft.drive.inputs import DrivePair
 from semraft.drive.objects.instances import Instances
 from semraft.drive.objects.tracker import Tracker
 from semraft.drive.observation import Observation
@@ -146,7 +146,7 @@ class Feed:
         return DrivePair(
             frames,
             pinhole,
-            options if is_alone else replace(options, max_pixels=DRIVE_PIXELS),
+            options if is_alone else replace(options, max_pixels=self.options.max_matched_pixels),
             self.settings.max_side,
             is_alone=is_alone,
             measures_lens=is_alone and self.may_measure_distortion,

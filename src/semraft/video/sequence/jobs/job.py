@@ -10,7 +10,6 @@ from pathlib import Path
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import open_pairs
 from semraft.drive.description import find_moving_regions
-from semraft.drive.inputs import DRIVE_PIXELS
 from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import reduced_size
@@ -91,7 +90,7 @@ class Job:
         self._size = first_pair.image1.shape[:2]
         if options.objects and not (options.needs_large_flow or has_decoder(self.network)):
             # Labels would otherwise be applied at the size of the frames.
-            side = max(reduced_size(self._size, DRIVE_PIXELS))
+            side = max(reduced_size(self._size, options.max_matched_pixels))
             if side < (self.settings.max_side or max(self._size)):
                 self.settings = replace(self.settings, max_side=side)
         self._pipeline = Pipeline(self.network, clip, options, self.settings, self._size)
