@@ -4,7 +4,7 @@
 
 FRAMES is a folder with the images of a drive at 10 frames per second. Both streams get each frame in turn.
 The times are CPU times on one thread. The last two columns give the work that a job cannot do for several
-pairs at once: the stages of `solve` that need the preceding pair, and `prepare`, which runs ahead of them.
+pairs at once: the stages of `solve` that need the preceding pair, and `observe`, which runs ahead of them.
 """
 
 import argparse
@@ -46,17 +46,17 @@ def time_calls(name: str) -> None:
 
 
 @cache
-def open_stream(fast: bool, frames_per_s: float) -> semraft.Stream:
+def open_stream(fast: bool, frames_per_s: float, objects: str | None) -> semraft.Stream:
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
-    return semraft.Stream(load_model(), fast=fast, frames_per_s=frames_per_s)
+    return semraft.Stream(load_model(), objects, fast=fast, frames_per_s=frames_per_s)
 
 
-def push(image: np.ndarray, fast: bool, frames_per_s: float = 10) -> Counter[str]:
+def push(image: np.ndarray, fast: bool, frames_per_s: float = 10, objects: str | None = None) -> Counter[str]:
     """Return the time of one frame, in all and by function."""
     seconds.clear()
     started_s = time.process_time()
-    open_stream(fast, frames_per_s).push(image)
+    open_stream(fast, frames_per_s, objects).push(image)
     return seconds + Counter(all=time.process_time() - started_s)
 
 
@@ -85,7 +85,7 @@ def main() -> None:
     files = sorted(options.frames.iterdir())[: WARM_UP_FRAMES + options.pairs]
     clip = MatchedClip("", [semraft.read_image(file) for file in files], *np.zeros((2, 0, 2)))
     frames = simulate(clip, options.condition).frames
-    print("| fast | a pair, ours / the other's | a stream | waiting | `prepare` |\n" + "| --- " * 5 + "|")
+    print("| fast | a pair, ours / the other's | a stream | waiting | `observe` |\n" + "| --- " * 5 + "|")
     with start_worker(options.other) as other, start_worker(Path(__file__).parents[2]) as ours:
         list(ours.map(time_calls, (*WAITING, PREPARE)))
         for fast in (False, True):

@@ -28,5 +28,7 @@ def fast_imports() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
-        if "triton" in sys.modules:  # At exit, it would list its frozen objects as leaks.
+        # At exit, Triton 3.9 would list its frozen objects as leaks. Collecting them takes seconds.
+        version = getattr(sys.modules.get("triton"), "__version__", "0")
+        if [int(number) for number in version.split(".")[:2]] >= [3, 9]:
             atexit.register(gc.unfreeze)
