@@ -85,8 +85,8 @@ class LabelFollower:
             self.tracker.reset()
         elif seen.objects is not None and seen.is_in_drive:
             bodies = {
-                number: body
+                number: reading.matched or reading.expected_body
                 for number, reading in zip(seen.objects.numbers, seen.readings, strict=True)
-                if (body := reading.matched or reading.expected_body)
+                if reading.expected_body is not None
             }
             self.tracker.expect(bodies, seen.pinhole.camera)
