@@ -15,7 +15,9 @@ with fast_imports():
 """
 
 
-@pytest.mark.parametrize(("version", "stays_frozen"), [("3.9.0", False), ("3.10.0+git", False), ("3.7.1", True)])
+@pytest.mark.parametrize(
+    ("version", "stays_frozen"), [("3.9.0", False), ("3.10.0+git", False), ("3.7.1", True)]
+)
 def test_triton_finds_no_frozen_objects_at_exit(version, stays_frozen):
     printed = subprocess.check_output([sys.executable, "-c", PROGRAM, version], text=True)
     assert printed.strip() == str(stays_frozen)
