@@ -81,10 +81,7 @@ class Pipeline:
         if self.clip.frame_pairs.count == 1 or options.start == "previous":
             return 0
         jobs = options.jobs if isinstance(options.jobs, int) else 1
-        workers = choose_workers(self.network, math.prod(self.size), options.workers, jobs, options.max_side)
-        # In a fast job, the detector's thread needs a whole core.
-        shares_cores = options.fast and isinstance(self.source, ModelSource) and not options.workers
-        return max(workers - shares_cores, 1)
+        return choose_workers(self.network, math.prod(self.size), options.workers, jobs, options.max_side)
 
     def observe(
         self,
