@@ -61,6 +61,8 @@ class Description:
     labels: LabelSet | None = None
     has_unusable_labels: bool = False
     """Whether the folder has labels, but only in a form that cannot be read."""
+    has_unread_flow: bool = False
+    """Whether the folder has flow, but only in a format that must be converted."""
 
 
 def writing_tables(folder: Path, out: Path, overwrite: bool) -> AbstractContextManager[None]:
@@ -136,6 +138,9 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     if description.has_unfit_flow:
         yield "resize the frames to the size of the flow, or resize the flow and scale its vectors likewise;"
         yield "then describe the folder again"
+        return
+    if description.has_unread_flow:
+        yield "convert the flow as stated above, and describe the folder again"
         return
     if description.has_unusable_labels:
         yield "to use the labels, export them as stated above, and describe the folder again;"

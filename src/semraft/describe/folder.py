@@ -157,6 +157,7 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
         unused=unused,
         has_unfit_flow=bool(sizes) and fit is None,
         has_unusable_labels=labels is None and any(kind.name == "unusable" for kind, _ in series),
+        has_unread_flow=fit is None and any(kind.is_unread_flow for kind, _ in series),
         crop=choose_crop(folder, sorted(paired), has_stills=bool(why_stills), upright=fit is None),
     )
 

@@ -14,7 +14,7 @@ from jaxtyping import Bool, Float32, Int64, Integer
 
 from semraft.data.files.arrays import ARRAY_SUFFIXES, read_mask_file, validity_key
 from semraft.data.files.channels import alpha_holds_ids, read_samples
-from semraft.data.files.formats import Encoding, read_flow
+from semraft.data.files.formats import KUBRIC_FLOW, Encoding, is_kubric_flow, read_flow
 from semraft.data.files.pictures import JPEG_MASK, holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC
@@ -82,6 +82,11 @@ class Kind(NamedTuple):
     """Whether frames have 16 bits per channel."""
     holds_occlusion: bool = False
     """Whether the array `mask` in the flow files marks occluded pixels rather than valid ones."""
+    is_unread_flow: bool = False
+    """Whether the files hold flow that must be converted first."""
+
+
+_KUBRIC = Kind("other", KUBRIC_FLOW, is_unread_flow=True)
 
 
 def kind_of(paths: Sequence[Path], name: Path | None = None, stated: tuple[Role, ...] = ()) -> Kind:
@@ -136,7 +141,10 @@ def _stated_kind(paths: Sequence[Path], stated: tuple[Role, ...]) -> Kind:
         case "frames":
             return _frames(paths, why)
         case "flow" if paths[0].suffix.lower() == ".png":
-            if encoding := _png_encoding(read_samples(paths[0])):
+            samples = read_samples(paths[0])
+            if is_kubric_flow(paths[0], samples):
+                return _KUBRIC
+            if encoding := _png_encoding(samples):
                 return Kind("flow", why, encoding)
             raise DamagedFile(paths[0], "is not a 16-bit RGB image whose third channel marks valid flow")
         case "flow":
@@ -238,6 +246,8 @@ def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
     if all(map(stated_classes, paths)):
         return Kind("labels", "the palette that semraft writes")
     images = [read_samples(path) for path in paths]
+    if is_kubric_flow(paths[0], images[0]):
+        return _KUBRIC
     if encoding := _png_encoding(images[0]):
         return Kind("flow", "16-bit PNG files whose third channel marks valid pixels", encoding)
     is_ids = all(map(holds_ids, paths))

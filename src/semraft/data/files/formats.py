@@ -29,6 +29,11 @@ from semraft.system.extras import install_command
 
 Encoding = Literal["kitti", "virtual-kitti"]
 """The encodings of flow in a 16-bit PNG file."""
+KUBRIC_FLOW = (
+    "holds flow in Kubric's format, which semraft does not read: take min and max of forward_flow from each "
+    "scene's data_ranges.json, compute u = min + (max - min) * green / 65535 and v likewise from red, and "
+    "save each forward flow as a .npy array (H, W, 2)"
+)
 
 _VIPER = {"u": ("float", "H W"), "v": ("float", "H W")}
 _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")
@@ -242,6 +247,13 @@ def read_flo5(path: Path, choose: Choose) -> Float32[np.ndarray, "h w 2"]:
     return np.asarray(part, np.float32)
 
 
+def is_kubric_flow(path: Path, samples: np.ndarray) -> bool:
+    """Return whether the samples (H, W, C) of a PNG file are flow that the simulator Kubric has written."""
+    if "flow" not in path.name or samples.dtype != np.uint16 or samples.shape[2] != 3:
+        return False
+    return not samples[..., 2].any() and path.with_name("data_ranges.json").exists()
+
+
 def _read_flow_png(
     path: Path, encoding: Encoding | None, part: FramePart | None
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
@@ -252,6 +264,8 @@ def _read_flow_png(
         raise DamagedFile(path, f"expected flow in 16-bit RGB, got {header.kind}")
     scale, offset = _png_scale(path, encoding, *header.size)
     raw = stored_pixels(path, chunks, chosen(path, part))
+    if is_kubric_flow(path, raw):
+        raise DamagedFile(path, KUBRIC_FLOW)
     if encoding == "kitti" and (largest := int(raw[..., 2].max())) > 1:
         reason = f"its third channel holds {largest}, but KITTI uses 0 (invalid) or 1 (valid)"
         raise DamagedFile(path, f"{reason}: check the encoding and the channel order")
