@@ -18,7 +18,7 @@ from semraft.data.labels.label_tables import (
 from semraft.data.labels.taxonomy import LABEL_TABLES
 from semraft.labels.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
 from semraft.labels.doubts import doubt, way_to_state
-from semraft.labels.instances import Instances, Size
+from semraft.labels.instances import Instances, Size, number_values
 from semraft.labels.masks.levels import has_blended_corners, is_interpolated
 from semraft.labels.own_vehicle import MAX_COVERED_FRAC
 from semraft.ops.classes import THINGS
@@ -44,12 +44,21 @@ def check_edges(image: np.ndarray) -> None:
     """Raise a doubt if interpolation has blended the values of an image that are taken for exact."""
     levels = image if image.ndim == 2 else image.sum(axis=2, dtype=np.float32)
     has_regions = (levels[1:] == levels[:-1]).any()
-    if has_regions and (is_interpolated(levels) or has_blended_corners(levels) or _has_fringe(levels)):
+    signs = is_interpolated, has_blended_corners, _has_fringe, _has_rings
+    if has_regions and any(has_sign(levels) for has_sign in signs):
         doubt(
             "the labels are blended along their edges, so objects may be lost, merged or added",
             "resize them with nearest-neighbor interpolation. If the values are exact, pass "
             + way_to_state("instances", "classes"),
         )
+
+
+def _has_rings(levels: np.ndarray) -> bool:
+    """Return whether all of three or more values share a center, as the blends around one object do."""
+    if 2 * np.count_nonzero(levels) > levels.size:
+        return False
+    boxes = Instances(number_values(levels)[0]).boxes
+    return len(boxes) > 2 and bool(np.ptp(boxes[:, :2] + boxes[:, 2:], axis=0).max() <= 1)
 
 
 def _has_fringe(levels: np.ndarray) -> bool:

@@ -197,9 +197,10 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
     flat_levels = [levels[at] for at in np.unique(nearest[ranges == 0])]
     is_gray = image.shape[2] == 1
     is_mask = is_gray and sorted(level.item() for level in flat_levels) == [0, 255]
-    is_lost = (distance[near == 0] > LEVEL_TOLERANCE / 4).any()
+    # Enlarging a mask leaves small flat spots of any level.
+    is_lost = (distance[(ranges if is_mask else near) == 0] > LEVEL_TOLERANCE / 4).any()
     is_added = is_gray and len(levels) > max(2, len(flat_levels))
-    if (distance[far == 0] > 2).any() or (not is_mask and (is_lost or is_added)):
+    if is_lost or (distance[far == 0] > 2).any() or (is_added and not is_mask):
         check_edges(image)
     if is_added and is_mask:
         # The other levels are the peaks of small objects that the blur has dimmed.

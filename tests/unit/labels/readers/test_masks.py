@@ -202,3 +202,11 @@ def test_blended_ids_are_rejected_but_specks_in_one_frame_are_not(tmp_path):
     cv2.imwrite(str(tmp_path / "0.png"), specked)
     with pytest.raises(ValueError, match=r"nearest-neighbor.*'instances'"):
         open_for_video(tmp_path, 4)
+
+
+def test_the_rings_around_one_small_object_are_no_objects(tmp_path):
+    colors = np.zeros((48, 80, 3), np.uint8)
+    for margin, color in enumerate([(30, 3, 8), (190, 17, 52), (235, 21, 64), (220, 20, 60)]):
+        colors[18 + margin : 29 - margin, 63 + margin : 77 - margin] = color
+    with pytest.raises(ValueError, match="nearest-neighbor"):
+        read(tmp_path, colors)
