@@ -108,7 +108,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     for recipe, seed in product(("viper-baseline", "viper-v1"), ("0", "42")):
         assert main.run(["train", recipe, "--seed", seed, *TWO_STEPS.split()]) == 0
     runs = sorted(str(run) for run in Path("runs").iterdir())
-    (report,) = (command for command in commands_of(page) if command[0] == "report")
+    (report,) = (command for command in commands_of(page) if command[:2] == ["report", "runs"])
     assert main.run(report) == 0
 
     figures = [tag for name, tag in Page(Path("curves.html").read_text("utf-8")).tags if name == "figure"]

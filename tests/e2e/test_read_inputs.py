@@ -78,7 +78,12 @@ def test_weights_keep_their_identity_and_their_history_in_any_place():
     data = {"split": "0.25", "draw_seed": 1}
     second = train("second", model={"weights": "a.safetensors"}, data=data)
     train("second", resume=True, model={"weights": "c.pt"}, data=data)
-    assert "mean of 2" in report_of(second, train("third", seed=1, model={"weights": "c.pt"}, data=data))
+    assert (
+        " ± "
+        in report_of(second, train("third", seed=1, model={"weights": "c.pt"}, data=data)).split(
+            "seeds  step"
+        )[1]
+    )
 
     held_out = environment(second)["data"]["validation"]["files-val"]["ids"]
     shutil.copy(second / "checkpoints/last.pt", "copy.pt")

@@ -90,15 +90,16 @@ def test_a_report_neither_drops_nor_averages_a_run_of_edited_equations(monkeypat
         assert f"{UPDATE}: before / {edited.name}" in " ".join(text.split())
         assert "duplicates" not in text
         assert len(variants([load_run(before), load_run(edited)])) == 2
-    assert "mean of 2" in report_of(same, other)
+    assert " ± " in report_of(same, other).split("seeds  step")[1]
 
 
-def test_a_study_that_continues_after_an_edit_keeps_the_versions_apart(monkeypatch, capsys):
+def test_a_study_does_not_continue_after_an_edit(monkeypatch, capsys):
     assert run_study("--only", "base") == 0
     edit_source(monkeypatch, "losses/objective.py")
-    assert run_study("--only", "base", "--seeds", "0", "1") == 0
+    assert run_study("--only", "base", "--seeds", "0", "1") == 2
     assert "changed since training (the code of losses/objective.py)" in capsys.readouterr().err
-    assert summary()["variants"] == {"base": [0], "base version=2": [1]}
+    assert summary()["variants"] == {"base": [0]}
+    assert "--retrain" in summary()["verdict"]["headline"]
 
 
 def test_a_run_that_resumes_after_an_edit_records_both_versions(monkeypatch, capsys):
@@ -229,4 +230,4 @@ def test_weights_name_no_folder_or_scene_and_recognize_their_data(file, tmp_path
 
 def test_two_seeds_on_one_training_pair_are_both_counted():
     first, second = (train(f"seed{seed}", seed=seed, data={"train_pairs": 1}) for seed in (0, 1))
-    assert "mean of 2" in report_of(first, second)
+    assert " ± " in report_of(first, second).split("seeds  step")[1]

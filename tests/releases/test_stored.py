@@ -108,7 +108,9 @@ def test_runs_are_reported_and_continue_with_the_same_losses(expected):
 @releases_with("studies")
 def test_studies_report_the_scores_of_their_finished_runs(expected):
     for folder, stored in expected["studies"].items():
-        assert readings.read_states(folder) == stored["states"]
+        # Up to release 0.20.0, an unfinished run was called stopped.
+        states = {name: state.replace("stopped", "unfinished") for name, state in stored["states"].items()}
+        assert readings.read_states(folder) == states
         run(f"report {folder} --out table.csv")
         rows = [row for row in rows_of("table.csv") if row["variant"] != "initial weights"]
         done = [name for name, state in stored["states"].items() if state == "done"]

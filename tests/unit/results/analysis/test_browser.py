@@ -55,7 +55,8 @@ def marked_report(study: Path, report: Path) -> Path:
     """Write the report of a summary in which v1-seed1 has diverged."""
     numbers = json.loads((study / "summary.json").read_text("utf-8"))
     (outcome,) = (entry for entry in numbers["run_outcomes"] if entry["run"] == "v1-seed1")
-    outcome.update(kind="diverged", first_step=300)
+    cause = {"name": "gradient conflict", "evidence": "<cosine> -0.4"}
+    outcome.update(kind="diverged", first_step=300, cause=cause)
     return render(study, numbers, "marked.html")
 
 
@@ -219,7 +220,7 @@ def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, repor
     numbers = json.loads((report.parent / "summary.json").read_text("utf-8"))
     for entry in numbers["comparisons"]:
         if entry["metric"] == "epe":
-            entry["low"], entry["relative_pct"][0] = -77.123, -66.6
+            entry["difference"], entry["relative_pct"][0] = -77.123, -66.6
     for page in opened(browser, render(study, numbers, "other.html")):
         texts = [text for _, text in shown_numbers(page)]
         assert "\N{MINUS SIGN}77.123" in texts
@@ -428,7 +429,7 @@ def test_bands_lie_around_means_of_seeds(page: Any) -> None:
 
 def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any, marked_report: Path) -> None:
     page.goto(marked_report.as_uri())
-    rows = [" ".join(row.split()) for row in page.locator("#health tbody tr").all_inner_texts()]
+    rows = [" ".join(row.split()) for row in page.locator("#health > div tbody tr").all_inner_texts()]
     assert len(rows) == 6
     assert rows[4] == "v1-seed1 diverged 400 of 400 300 gradient conflict <cosine> -0.4"
     assert rows[5] == "v1-seed2 sound 400 of 400 - -"
