@@ -2,6 +2,7 @@
 
 import inspect
 import re
+import typing
 from contextlib import suppress
 from pkgutil import resolve_name
 
@@ -34,3 +35,14 @@ def value_of(name):
     """Return the value of `module.name`. A module may have the name of one of its package's functions."""
     module, _, name = name.rpartition(".")
     return resolve_name(f"{module}:{name}")
+
+
+def accepted_parameters(function):
+    """Return the parameters of a function or a class, with the keywords that it takes through `Unpack`."""
+    parameters = dict(inspect.signature(function).parameters)
+    for parameter in list(parameters.values()):
+        if typing.get_origin(parameter.annotation) is typing.Unpack:
+            (keywords,) = typing.get_args(parameter.annotation)
+            for name in keywords.__annotations__:
+                parameters[name] = inspect.Parameter(name, parameter.KEYWORD_ONLY, default=None)
+    return parameters

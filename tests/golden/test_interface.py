@@ -14,7 +14,7 @@ import pytest
 import semraft
 from semraft import losses
 from semraft.cli.main import COMMANDS
-from tests.documented import manual_text, shown_names, value_of
+from tests.documented import accepted_parameters, manual_text, shown_names, value_of
 from tests.e2e import commands
 
 GOLDEN = Path(__file__).with_name("interface.json")
@@ -39,7 +39,7 @@ def parameters_of(name):
         return []
     positional = []
     by_keyword = []
-    for key, parameter in inspect.signature(value).parameters.items():
+    for key, parameter in accepted_parameters(value).items():
         if key[0] != "_" and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             group = by_keyword if parameter.kind is parameter.KEYWORD_ONLY else positional
             group.append(key if parameter.default is parameter.empty else f"{key}=")

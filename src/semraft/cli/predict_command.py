@@ -160,8 +160,8 @@ def predict(
         with fast_imports():
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
+            from semraft.video.sequence.arguments import read_arguments
             from semraft.video.sequence.jobs.job_options import JobOptions
-            from semraft.video.sequence.options import convert_camera
             from semraft.video.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix.lower() in WEIGHTS_SUFFIXES or is_run(inputs[0])):
@@ -178,7 +178,7 @@ def predict(
             independent=independent,
             average_classes=average_classes,
             car_shape=car_shape,
-            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
+            **read_arguments({"mask": mask, "intrinsics": intrinsics, "camera": camera, "fisheye": fisheye}),
             field_of_view=field_of_view,
             camera_height=camera_height,
             frames_per_s=frames_per_s,

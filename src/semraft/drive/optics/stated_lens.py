@@ -29,7 +29,7 @@ MAX_PINHOLE_DEG = 95.0
 
 @dataclass(frozen=True, eq=False)
 class StatedLens:
-    """What a user has said about a lens. `Stream` describes the fields."""
+    """What a user has said about a lens. `CameraArguments` describes the fields."""
 
     camera: Camera | None = None
     intrinsics: Matrix | None = None

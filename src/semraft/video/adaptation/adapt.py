@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Unpack
 
 import numpy as np
 import torch
@@ -16,7 +16,6 @@ from semraft.config import RunConfig, changed, with_terms
 from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
-from semraft.geometry.camera import Camera
 from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
 from semraft.labels.files.file_source import require_separate_labels
@@ -51,9 +50,9 @@ from semraft.video.adaptation.request import (
     write_request,
 )
 from semraft.video.adaptation.targets import MIN_PAIRS, TABLE, refine_frames, write_tables
+from semraft.video.sequence.arguments import CameraArguments, read_arguments
 from semraft.video.sequence.jobs.clips import Clip, find_videos, videos_below
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import Intrinsics, convert_camera
 
 TARGETS = "targets"
 CPU_PAIRS = 600
@@ -89,16 +88,10 @@ def adapt(
     seed: int = 0,
     device: str = "auto",
     max_minutes: float = math.inf,
-    mask: PathName | np.ndarray | None = None,
-    camera: PathName | Camera | None = None,
-    intrinsics: Intrinsics | None = None,
-    field_of_view: float | None = None,
-    fisheye: bool = False,
-    camera_height: float | None = None,
-    frames_per_s: float | None = None,
     track: int | None = None,
     car_shape: bool = True,
     overwrite: bool = False,
+    **arguments: Unpack[CameraArguments],
 ) -> Adaptation:
     """Fine-tune a network on drives without ground truth, as `semraft adapt` does.
 
@@ -119,16 +112,10 @@ def adapt(
         seed: The seed of the training run.
         device: "auto", "cpu", "cuda" or "cuda:N".
         max_minutes: Save a checkpoint and raise `OutOfTime` after this many minutes of training.
-        mask: The parts that are fixed to the camera in all drives, as for `predict_files`.
-        camera: The camera of all drives, as for `predict_files`. By default each drive finds its own.
-        intrinsics: The lens of all drives, as for `Stream`.
-        field_of_view: The lens of all drives, as for `Stream`.
-        fisheye: The lens of all drives, as for `Stream`.
-        camera_height: The camera's height, as for `Stream`.
-        frames_per_s: The frame rate of all drives. Default: from the times that each states.
         track: The video track, counted from 0. Default: the main track.
         car_shape: In the targets, give each near car among the objects the flow of a car's shape.
         overwrite: Start again if `out` holds another run, which is moved to a hidden subfolder.
+        **arguments: The `CameraArguments` of all drives. By default each drive finds its own camera.
 
     Raises:
         ValueError: The drives have too few usable pairs, or `out` holds something else.
@@ -144,10 +131,7 @@ def adapt(
     run = user_path(out)
     require_output_folder(run)
     options = JobOptions(
-        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
-        field_of_view=field_of_view,
-        camera_height=camera_height,
-        frames_per_s=frames_per_s,
+        **read_arguments(arguments),
         cut=cut,
         track=track,
         device=device,

@@ -4,17 +4,16 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 """
 
 import os
-from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Literal, TypedDict
+from typing import Literal
 
 import numpy as np
 from PIL import Image, ImageOps
 
 from semraft.data.files.pictures import read_full_depth
 from semraft.drive.inputs import DRIVE_PIXELS
-from semraft.drive.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
+from semraft.drive.optics.stated_lens import StatedLens, require_range
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.matrix import Matrix
@@ -28,14 +27,13 @@ from semraft.storage.paths import user_path
 from semraft.system.notices import option, warn
 from semraft.video.sequence.writers.flow_picture import COLOR_PIXELS
 
-Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
 """A mask that covers more of the frame is probably inverted."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
 class StreamOptions:
-    """All options that change the flow of a sequence. `Stream` and `predict_files` describe them."""
+    """All options that change the flow of a sequence. `Stream` and `FlowArguments` describe them."""
 
     num_updates: int | None = None
     precision: str = "as-validated"
@@ -129,27 +127,6 @@ class StreamOptions:
             car_shape=self.car_shape,
             purpose=purpose,
         )
-
-
-class CameraFields(TypedDict):
-    """The fields of `StreamOptions` that a user may give as files or in other forms."""
-
-    mask: np.ndarray | None
-    intrinsics: np.ndarray | None
-    camera: Camera | None
-    fisheye: bool
-
-
-def convert_camera(
-    *, mask: object, intrinsics: Intrinsics | None, camera: object, fisheye: bool
-) -> CameraFields:
-    """Read and check the camera's options, as every command and function that follows a camera takes them."""
-    return CameraFields(
-        mask=read_fixed_mask(mask),
-        intrinsics=to_matrix(intrinsics),
-        camera=to_camera(camera, fisheye),
-        fisheye=fisheye,
-    )
 
 
 def read_fixed_mask(mask: object) -> Mask | None:

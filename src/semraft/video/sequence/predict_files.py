@@ -4,18 +4,16 @@ import os
 from collections.abc import Generator, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, Unpack
 
-import numpy as np
 from torch import nn
 
 from semraft.config.data import IdTable
 from semraft.config.formats import Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
-from semraft.geometry.camera import Camera
 from semraft.inference.identity.networks import identify_network
-from semraft.inference.settings import Finish, NamedStart
+from semraft.inference.settings import Finish
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.results.report.drive_index import record_failure
@@ -23,13 +21,13 @@ from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
 from semraft.system.notices import inform, join_some, option
+from semraft.video.sequence.arguments import FlowArguments, read_arguments
 from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.meters import calibrate_by_known_speed, describe_other_cameras
 from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.video.sequence.jobs.summary import JobResult, warn_of_input
-from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.scheduling.dispatch import predict_all
 from semraft.video.sequence.scheduling.meter import PairBar
 from semraft.video.sequence.scheduling.recordings import (
@@ -61,23 +59,12 @@ def predict_files(
     formats: Sequence[Format] | None = None,
     overlay: PathName | None = None,
     cut: Cut = WHOLE,
-    num_updates: int | None = None,
-    precision: str = "as-validated",
-    start: NamedStart | Literal["previous"] = "as-validated",
     finish: Finish = "as-validated",
-    fast: bool = False,
     objects: PathName = "",
     label_table: IdTable | None = None,
     label_model: str = DETECTOR,
     mask_model: str | None = MASK_MODEL,
     object_options: ObjectOptions | None = None,
-    max_side: int | None = None,
-    independent: bool = False,
-    mask: PathName | np.ndarray | None = None,
-    intrinsics: Intrinsics | None = None,
-    field_of_view: float | None = None,
-    camera_height: float | None = None,
-    frames_per_s: float | None = None,
     overlay_scale: float | None = None,
     track: int | None = None,
     chapters: bool = False,
@@ -85,13 +72,10 @@ def predict_files(
     restart: bool = False,
     jobs: int | Literal["auto"] | None = None,
     ray: str = "",
-    camera: PathName | Camera | None = None,
-    fisheye: bool = False,
-    average_classes: bool = True,
     against: nn.Module | None = None,
-    car_shape: bool = True,
     known_speed: tuple[float, float] | None = None,
     overwrite: bool = False,
+    **arguments: Unpack[FlowArguments],
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -107,24 +91,13 @@ def predict_files(
             drive.
         overlay: A video file that shows the flow over the frames. Several videos add their names to it.
         cut: The frames of a video or the files of a folder to use.
-        num_updates: Number of flow update iterations. Default: the value stored with the weights.
-        precision: The precision of the network. Default: the value stored with the weights.
-        start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
         finish: The post-processing, as for `predict`. Default: "rigid" for a video or a sequence of frames,
             and the value stored with the weights for single pairs.
-        fast: Use the fast pipeline, as for `predict`.
         objects: "detect", "decoder", or a file or folder with the objects of the frames.
         label_table: The table of the class ids in the label images. By default it is recognized.
         label_model: The model of "detect": a name on the Hugging Face Hub, or a folder.
         mask_model: The model that turns a detector's boxes into masks, or None to use the boxes.
         object_options: All options of `objects`, in place of the last three arguments.
-        max_side: The working size, as for `predict`.
-        independent: Solve each pair independently, as `predict` does.
-        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
-        intrinsics: The lens, as for `Stream`.
-        field_of_view: The lens, as for `Stream`.
-        camera_height: The camera's height, as for `Stream`.
-        frames_per_s: The frame rate of the input. Default: the video's.
         overlay_scale: The flow in pixels that has the full color in the overlay and in the color images.
             Default: chosen from the input.
         track: The video track, counted from 0. Default: the main track.
@@ -136,19 +109,16 @@ def predict_files(
             "auto" for as many as the cores and the memory allow. By default no process is started.
         ray: The address of a Ray cluster that sees the same files, or "auto" for this machine's cluster.
             Each video is a task.
-        camera: A camera file, or the result of `calibrate`. Without a stated lens, each drive measures its
-            lens in its turns, and writes the file NAME_camera.yaml.
-        fisheye: The lens, as for `Stream`.
-        average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
         against: A second network. The overlay and the format "comparison" then show both flows and their
             difference, and likewise the classes if both networks have a decoder. Both networks then default
             to the start "zero" and the finish "none".
-        car_shape: Give each near car among the objects the flow of a car's shape.
         known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives meters
             to that input and to the clips that a dashcam has named as the same camera's. If the whole camera
             is stated, it corrects that camera for all inputs.
         overwrite: Replace files that you have written or changed, and the results of another input. A job
             whose files are unchanged still resumes.
+        **arguments: The `CameraArguments` and the `FlowArguments`, such as `camera` and `fast`. Without a
+            stated lens, each drive measures its lens in its turns, and writes the file NAME_camera.yaml.
 
     Raises:
         ValueError: The input or an option is invalid, or a file would be overwritten that is the user's,
@@ -169,20 +139,10 @@ def predict_files(
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
     elif (label_table, label_model, mask_model) != (None, DETECTOR, MASK_MODEL):
         raise ValueError("label_table, label_model and mask_model belong in object_options: set them there")
+    read_files = arguments.get("mask"), arguments.get("camera")
     options = JobOptions(
-        num_updates=num_updates,
-        precision=precision,
-        start=start,
         finish=finish,
-        fast=fast,
-        max_side=max_side,
-        independent=independent,
-        average_classes=average_classes,
-        car_shape=car_shape,
-        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
-        field_of_view=field_of_view,
-        camera_height=camera_height,
-        frames_per_s=frames_per_s,
+        **read_arguments(arguments, FlowArguments),
         object_options=object_options,
         objects=expand_home(objects or ""),
         out=optional_path(out),
@@ -199,7 +159,7 @@ def predict_files(
         ray=ray,
         compares=against is not None,
         known_speed=known_speed,
-        read_files=tuple(user_path(name) for name in (mask, camera) if isinstance(name, str | os.PathLike)),
+        read_files=tuple(user_path(name) for name in read_files if isinstance(name, str | os.PathLike)),
     )
     paths = user_paths(inputs)
     results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))

@@ -3,9 +3,8 @@
 from collections.abc import Generator, Iterable, Sequence
 from contextlib import closing
 from itertools import chain
-from typing import Literal
+from typing import Unpack
 
-import numpy as np
 from torch import nn
 
 from semraft.config.label_models import ObjectOptions
@@ -15,11 +14,12 @@ from semraft.drive.objects.instances import Instances
 from semraft.drive.step import StepResult
 from semraft.geometry.camera import Camera
 from semraft.inference.network import naming_max_side
-from semraft.inference.settings import Finish, NamedStart
+from semraft.inference.settings import Finish
 from semraft.models.custom import as_network
 from semraft.sample import Estimate
 from semraft.storage.paths import PathName, absolute_path, expand_home, user_paths
 from semraft.system.notices import inform, join_some
+from semraft.video.sequence.arguments import FlowArguments, read_arguments
 from semraft.video.sequence.calibration.stated import describe_unknown_scale
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -27,7 +27,6 @@ from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
 from semraft.video.sequence.jobs.pipeline import Pipeline
 from semraft.video.sequence.jobs.steps import StepsState, Task
 from semraft.video.sequence.jobs.summary import warn_of_input
-from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.result import ResultBuilder, StreamResult
 
 
@@ -36,28 +35,14 @@ def predict_video(
     video: PathName | Sequence[PathName],
     objects: PathName = "",
     *,
-    fast: bool = False,
     cut: Cut = WHOLE,
-    frames_per_s: float | None = None,
-    mask: PathName | np.ndarray | None = None,
-    camera: PathName | Camera | None = None,
-    intrinsics: Intrinsics | None = None,
-    field_of_view: float | None = None,
-    fisheye: bool = False,
-    camera_height: float | None = None,
     known_speed: tuple[float, float] | None = None,
-    independent: bool = False,
-    max_side: int | None = None,
-    num_updates: int | None = None,
-    precision: str = "as-validated",
-    start: NamedStart | Literal["previous"] = "as-validated",
     finish: Finish = "rigid",
     object_options: ObjectOptions = ObjectOptions(),
-    average_classes: bool = True,
-    car_shape: bool = True,
     track: int | None = None,
     chapters: bool = False,
     workers: int | None = None,
+    **arguments: Unpack[FlowArguments],
 ) -> Generator[StreamResult, None, None]:
     """Yield the result of each pair of a video, in constant memory and without writing a file.
 
@@ -69,28 +54,15 @@ def predict_video(
         model: A network, as for `predict`.
         video: A video file, or a folder of frames or its files.
         objects: "detect", "decoder", or a file or folder with the objects of the frames.
-        fast: Use the fast pipeline, as for `Stream`.
         cut: The frames to use.
-        frames_per_s: The frame rate of the input. Default: the video's.
-        mask: The parts that are fixed to the camera, as for `Stream`.
-        camera: A camera file, or the result of `calibrate`. By default the lens is measured in the turns.
-        intrinsics: The lens, as for `Stream`.
-        field_of_view: The lens, as for `Stream`.
-        fisheye: The lens, as for `Stream`.
-        camera_height: The camera's height, as for `Stream`.
         known_speed: A time in seconds and the speed at that time in km/h, as for `predict_files`.
-        independent: Solve each pair independently, as `predict` does.
-        max_side: The working size, as for `predict`.
-        num_updates: Number of flow update iterations. Default: the value stored with the weights.
-        precision: The precision of the network. Default: the value stored with the weights.
-        start: The initial flow, as for `Stream`.
         finish: The post-processing, as for `Stream`.
         object_options: The options of `objects`.
-        average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
-        car_shape: Give each near car among the objects the flow of a car's shape.
         track: The video track, counted from 0. Default: the main track.
         chapters: `video` is a list of the consecutive files of one recording.
         workers: The number of pairs that are predicted at once. Default: one per core.
+        **arguments: The `CameraArguments` and the `FlowArguments`, such as `camera` and `fast`. By default
+            the lens is measured in the turns.
 
     Raises:
         ValueError: An option is invalid, or the input has no pair of frames. The generator raises it after
@@ -111,19 +83,8 @@ def predict_video(
     if objects not in ("", "detect", "decoder"):
         objects = str(absolute_path(objects))
     options = JobOptions(
-        num_updates=num_updates,
-        precision=precision,
-        start=start,
         finish=finish,
-        fast=fast,
-        max_side=max_side,
-        independent=independent,
-        average_classes=average_classes,
-        car_shape=car_shape,
-        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
-        field_of_view=field_of_view,
-        camera_height=camera_height,
-        frames_per_s=frames_per_s,
+        **read_arguments(arguments, FlowArguments),
         object_options=object_options,
         objects=objects,
         cut=cut,

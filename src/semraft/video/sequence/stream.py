@@ -4,7 +4,7 @@ from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Unpack
 
 import numpy as np
 from torch import nn
@@ -22,20 +22,16 @@ from semraft.geometry.camera import Camera
 from semraft.inference.conversions import AnyImage, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import naming_max_side
-from semraft.inference.settings import Finish, NamedStart
+from semraft.inference.settings import Finish
 from semraft.labels import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
 from semraft.models.custom import as_network
 from semraft.sample import Image
-from semraft.storage.paths import PathName
 from semraft.system.notices import inform, warn
+from semraft.video.sequence.arguments import FlowArguments, read_arguments
 from semraft.video.sequence.calibration.stated import describe_missing_distances, describe_unknown_scale
 from semraft.video.sequence.feed.clock import Clock, to_stamp
 from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.options import (
-    Intrinsics,
-    StreamOptions,
-    convert_camera,
-)
+from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.result import ResultBuilder, StreamResult
 
 
@@ -55,30 +51,15 @@ class Stream:
         model: A network, as for `predict`.
         objects: "detect" to label the frames with a pretrained model, "decoder" to use the network's
             decoder, or a function that takes a frame and returns its objects in any form that `push` takes.
-        fast: Use the fast pipeline, as for `predict`.
-        frames_per_s: The camera's frame rate, for speeds and times in seconds if `push` gets no `time_s`.
-            OpenCV's 0 and -1 mean that it is not known. A repeated frame then takes no time, so a file
-            whose rate was raised by repeating frames needs `time_s`.
-        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
-        intrinsics: The camera's matrix K (3, 3), or its values (fx, fy, cx, cy), in the frames' pixels.
-        field_of_view: The horizontal field of view in degrees, in place of `intrinsics`.
-        camera_height: The camera's height above the road in meters. Speeds, distances and depths are None
-            or NaN unless it and the lens are known.
-        independent: Solve each pair independently, as `predict` does.
-        max_side: The working size, as for `predict`.
-        num_updates: Number of flow update iterations. Default: the value stored with the weights.
-        precision: The precision of the network. Default: the value stored with the weights.
-        start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
         finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
         object_options: The options of "detect" and "decoder".
-        camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
-            measures only the lens distortion, so it needs a lens for results in meters.
-        fisheye: `field_of_view`, `intrinsics` or the file `camera` describes an equidistant fisheye lens.
-        average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
-            The average starts again at a cut, and `independent` turns it off.
-        car_shape: Give each near car among the objects the flow of a car's shape.
         label_table: The table of a segmenter's class maps or scores, as for `refine_flow`. By default the
             stream keeps the table of the first frame in which it recognizes one.
+        **arguments: The `CameraArguments` and the `FlowArguments`, such as `camera` and `fast`. Results in
+            meters need a lens and a height, because a stream measures only the lens distortion.
+            `frames_per_s` applies if `push` gets no `time_s`, and OpenCV's 0 and -1 mean that it is not
+            known. A repeated frame then takes no time, so a file whose rate was raised by repeating frames
+            needs `time_s`.
 
     Raises:
         ValueError: An option is invalid.
@@ -97,24 +78,10 @@ class Stream:
         model: nn.Module,
         objects: Literal["detect", "decoder"] | Callable[[Image], Any] | None = None,
         *,
-        fast: bool = False,
-        frames_per_s: float | None = None,
-        mask: PathName | np.ndarray | None = None,
-        intrinsics: Intrinsics | None = None,
-        field_of_view: float | None = None,
-        camera_height: float | None = None,
-        independent: bool = False,
-        max_side: int | None = None,
-        num_updates: int | None = None,
-        precision: str = "as-validated",
-        start: NamedStart | Literal["previous"] = "as-validated",
         finish: Finish = "rigid",
         object_options: ObjectOptions = ObjectOptions(),
-        camera: PathName | Camera | None = None,
-        fisheye: bool = False,
-        average_classes: bool = True,
-        car_shape: bool = True,
         label_table: IdTable | None = None,
+        **arguments: Unpack[FlowArguments],
     ) -> None:
         self._detect = objects if callable(objects) else None
         uses_model = isinstance(objects, str) and objects in ("detect", "decoder")
@@ -122,23 +89,10 @@ class Stream:
             raise ValueError(
                 'objects: expected "detect", "decoder" or a function. Pass detections to push(frame, objects)'
             )
-        if frames_per_s in (0, -1):
-            frames_per_s = None
+        if arguments.get("frames_per_s") in (0, -1):
+            arguments["frames_per_s"] = None
         options = StreamOptions(
-            num_updates=num_updates,
-            precision=precision,
-            start=start,
-            finish=finish,
-            fast=fast,
-            max_side=max_side,
-            independent=independent,
-            average_classes=average_classes,
-            car_shape=car_shape,
-            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
-            field_of_view=field_of_view,
-            camera_height=camera_height,
-            frames_per_s=frames_per_s,
-            object_options=object_options,
+            **read_arguments(arguments, FlowArguments), finish=finish, object_options=object_options
         )
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
@@ -146,9 +100,9 @@ class Stream:
         object_source = None
         if isinstance(objects, str):
             object_source = open_network_objects(
-                network, settings, objects, None, object_options, not independent
+                network, settings, objects, None, object_options, not options.independent
             )
-            warn_of_unused(options.object_options, objects, is_tracked=not independent)
+            warn_of_unused(options.object_options, objects, is_tracked=not options.independent)
         elif replace(options.object_options, label_table=None) != ObjectOptions():
             warn('object_options has no effect unless objects is "detect" or "decoder"')
         self._open_feed = partial(Feed, network, options, settings, object_source, options.head_outputs)
@@ -156,7 +110,7 @@ class Stream:
         self._state = State()
         self._class_names = network.class_names
         self._frames = 0
-        self._clock = Clock(frames_per_s)
+        self._clock = Clock(options.frames_per_s)
         self._latest: _Frame | None = None
         self._results = ResultBuilder()
         self._lens: LiveLens | None = None

@@ -2,7 +2,6 @@
 
 import csv
 import json
-from inspect import signature
 from typing import Annotated, get_origin, get_type_hints
 from unittest.mock import Mock
 
@@ -28,6 +27,7 @@ from semraft.video.adaptation import frames, targets
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
+from tests.documented import accepted_parameters
 from tests.unit.data.frames.clips import frame as panned_frame
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
@@ -354,7 +354,7 @@ def test_adapt_has_every_option_that_describes_the_camera_for_predict():
     of_camera.remove(camera_options.KnownSpeed)  # It gives only meters, and the targets are in pixels.
     hints = get_type_hints(adapt_command.adapt, include_extras=True)
     assert [hint for hint in of_camera if hint not in hints.values()] == []
-    assert {name for name in hints if hints[name] in of_camera} <= set(signature(semraft.adapt).parameters)
+    assert {name for name in hints if hints[name] in of_camera} <= set(accepted_parameters(semraft.adapt))
 
 
 @pytest.mark.extended

@@ -1,6 +1,5 @@
 """A drive in seconds and meters: the camera's options, a stream's clock, the tables and the trajectory."""
 
-import inspect
 import json
 import logging
 from dataclasses import MISSING, fields, replace
@@ -15,6 +14,7 @@ from semraft.cli.predict_command import predict
 from semraft.data.frames import FramePair
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.drive.optics.frames import FrameShape
+from semraft.drive.optics.stated_lens import to_matrix
 from semraft.sample import Estimate
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
@@ -22,12 +22,13 @@ from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.feed.feed import Feed
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.summary import list_outcomes
-from semraft.video.sequence.options import StreamOptions, to_matrix
+from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.writers.captions import caption_pair, draw_captions
 from semraft.video.sequence.writers.outputs import PairOutput, write_files
 from semraft.video.sequence.writers.planes import Planes
 from semraft.video.sequence.writers.tables import TABLES
 from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
+from tests.documented import accepted_parameters
 from tests.unit.video.sequence.drives import drive_frames, turning_pairs, write_folder
 from tests.unit.video.sequence.pair_facts import FLOW, IMAGE, facts_of
 
@@ -55,7 +56,7 @@ def trace(pairs):
     ],
 )
 def test_each_option_is_an_argument_with_the_same_default(function, options, others):
-    parameters = inspect.signature(function).parameters
+    parameters = accepted_parameters(function)
     for field in fields(options):
         if field.name not in others and field.default is not MISSING:
             assert parameters[field.name].default in (field.default, None), field.name
@@ -289,3 +290,9 @@ def test_the_masks_for_colmap_are_black_on_what_moves_in_both_frames(tmp_path):
     write_files(PairOutput(pair, found, fixed=fixed), ["colmap"], lambda name: tmp_path / name)
     masks = [cv2.imread(str(tmp_path / f"{name}.jpeg.png"), cv2.IMREAD_UNCHANGED) for name in "ab"]
     assert [[mask[15, 15], mask[15, 45], mask[-1, 30]] for mask in masks] == [[0, 255, 0], [255, 0, 0]]
+
+
+@pytest.mark.parametrize("keyword", ["field_of_veiw", "is_for_training", "fast"])
+def test_a_keyword_that_a_function_lacks_is_refused(keyword):
+    with pytest.raises(TypeError, match=f"unexpected keyword argument '{keyword}'"):
+        semraft.calibrate("drive.mp4", **{keyword: True})

@@ -4,9 +4,8 @@ import math
 import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Unpack
 
-import numpy as np
 import torch
 
 from semraft import runtime
@@ -21,6 +20,7 @@ from semraft.storage.output_file import OutputFile
 from semraft.storage.output_inputs import FrameDigests
 from semraft.storage.paths import PathName, expand_home, is_same_path, user_path, user_paths
 from semraft.system.notices import inform, option, warn
+from semraft.video.sequence.arguments import CameraArguments, read_arguments
 from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.known_speed import apply_known_speed, check_known_speed, scale_of
@@ -29,7 +29,6 @@ from semraft.video.sequence.calibration.scale import measure_cars
 from semraft.video.sequence.calibration.stated import describe_unknown_scale, state_camera
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import Intrinsics, convert_camera
 
 EFFORT = Effort(scanned=20_000, turns=12)
 DETECTED_FRAMES = 40
@@ -51,18 +50,12 @@ def calibrate(
     *,
     objects: PathName = "",
     known_speed: tuple[float, float] | None = None,
-    camera: PathName | Camera | None = None,
-    intrinsics: Intrinsics | None = None,
-    field_of_view: float | None = None,
-    fisheye: bool = False,
-    camera_height: float | None = None,
-    mask: PathName | np.ndarray | None = None,
     cut: Cut = WHOLE,
-    frames_per_s: float | None = None,
     track: int | None = None,
     object_options: ObjectOptions = ObjectOptions(),
     device: torch.device | str = "cpu",
     overwrite: bool = False,
+    **arguments: Unpack[CameraArguments],
 ) -> Camera:
     """Measure a camera on its own drives, as `semraft calibrate` does.
 
@@ -75,18 +68,13 @@ def calibrate(
         objects: "detect", or a file or folder with the objects of one input. Their cars give the height.
         known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives the
             metric scale, even without a turn.
-        camera: An earlier result or a camera file, whose stated and measured values are kept.
-        intrinsics: The lens, as for `Stream`.
-        field_of_view: The lens, as for `Stream`.
-        fisheye: The lens, as for `Stream`.
-        camera_height: The camera's height above the road in meters.
-        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
         cut: The frames to use.
-        frames_per_s: The frame rate of the input. Default: the video's.
         track: The video track, counted from 0. Default: the main track.
         object_options: The options of `objects`.
         device: The device for the models of "detect".
         overwrite: Replace `out`, even if you have changed it or it was measured on other inputs.
+        **arguments: The `CameraArguments`, such as `camera_height`. The stated and measured values of
+            `camera` are kept.
 
     Returns:
         The camera, which `Stream`, `predict_files` and `adapt` take as `camera`.
@@ -105,10 +93,7 @@ def calibrate(
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
     options = JobOptions(
-        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera, fisheye=fisheye),
-        field_of_view=field_of_view,
-        camera_height=camera_height,
-        frames_per_s=frames_per_s,
+        **read_arguments(arguments),
         cut=cut,
         track=track,
         object_options=object_options,
@@ -118,12 +103,12 @@ def calibrate(
     warn_of_unused(options.object_options, options.objects)
     paths = user_paths(inputs)
     device = runtime.choose_device(str(device)) if options.objects == "detect" else "cpu"
-    output = None if out is None else _open_output(user_path(out), overwrite, camera)
+    output = None if out is None else _open_output(user_path(out), overwrite, arguments.get("camera"))
     sequences = _open_inputs(paths, options, needs_first=known_speed is not None)
     if output is not None:
         clips = dict.fromkeys(sequence.clip for sequence in sequences)
         output = output._replace(inputs=FrameDigests.join([clip.digests for clip in clips]))
-        output.check(mask, options.objects)
+        output.check(arguments.get("mask"), options.objects)
     calibration = state_camera(options, sequences[0].shape, sequences[0].file)
     for sequence in sequences:
         _scale_to(calibration, sequence)
