@@ -62,12 +62,7 @@ def predict_plainly(network: FlowNetwork, pair: PairInputs, settings: Settings, 
         early = estimate.flows[0] if is_last else estimate.flows[:EARLY_UPDATES][-1]
         estimate = fuse(reduced, replace(estimate, flows=estimate.flows[-1:]) if is_last else estimate, early)
     size = pair.image1.shape[:2]
-    if reduced.image1.shape[:2] == size:
-        return estimate
-    if request.enlarges_all:
-        return resize_estimate(estimate, size)
-    enlarged = resize_estimate(replace(estimate, flows=estimate.flows[-1:]), size)
-    return replace(enlarged, flows=[*estimate.flows[:-1], *enlarged.flows])
+    return estimate if reduced.image1.shape[:2] == size else resize_estimate(estimate, size)
 
 
 def fuse(pair: PairInputs, estimate: Estimate, early: Flow) -> Estimate:

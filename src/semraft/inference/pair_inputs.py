@@ -30,8 +30,6 @@ class Request(NamedTuple):
     options: SceneOptions = SceneOptions()
     measures_lens: bool = True
     """Whether a pair without a known lens may show its own."""
-    enlarges_all: bool = True
-    """Without this and without the geometry, all flows but the last stay at the working size."""
 
     def without_labels(self) -> "Request":
         """Return the request for a pass whose decoder need not run."""

@@ -255,23 +255,6 @@ def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path,
     assert len(network.calls) == 4
 
 
-def test_the_iterations_are_checked_at_the_working_size(tmp_path, monkeypatch):
-    class Drifting(torch.nn.Module):
-        def forward(self, image1, image2, num_updates=1):
-            return [px + 0 * image1[:, :2] for px in (0.0, 6.0)]
-
-    def check(pair, flows):
-        widths.extend(flow.shape[1] for flow in flows)
-        return outputs.undone_refinements(pair, flows)
-
-    widths = []
-    monkeypatch.setattr("semraft.video.sequence.jobs.job.undone_refinements", check)
-    frames = write_folder(tmp_path / "in", [cv2.resize(frame(0), (256, 256))] * 2)
-    with pytest.warns(SemraftWarning, match="try num_updates 1"):
-        predict_plain(Drifting(), frames, tmp_path / "out", formats=["flo"], max_side=128, num_updates=2)
-    assert widths == [128, 256]
-
-
 def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypatch):
     def key_of(options):
         arguments = Clip([pan], options), options, options.resolve(network), None

@@ -24,7 +24,7 @@ from semraft.storage import shipped
 from semraft.storage.output_folder import OutputFolder, written_before
 from semraft.storage.shipped import catalog
 from semraft.video.sequence.writers.contact_sheet import contact_sheet, untrusted
-from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
+from semraft.video.sequence.writers.outputs import PairOutput, write_files
 
 
 def picture(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.ndarray:
@@ -101,20 +101,6 @@ def test_the_backward_flow_is_that_of_the_frames_exchanged(rng: np.random.Genera
     assert found.backward_flow is not None
     np.testing.assert_allclose(found.backward_flow, exchanged.flows[-1], atol=1e-5)
     assert estimate(model, image1, image2, 1).backward_flow is None
-
-
-def test_late_refinements_that_undo_earlier_ones_are_found(rng: np.random.Generator) -> None:
-    pair, truth = shifted(rng, 5)
-    dark = FramePair("a", pair.image1, (0.7 * pair.image2).astype(np.uint8))
-    flows = [0 * truth, truth, truth + 0.1, 3 * truth]
-    for frames in (pair, dark):
-        undone = undone_refinements(frames, flows)
-        assert undone is not None
-        assert undone.best == 2
-        assert undone.best_residual < undone.last_residual
-        assert undone_refinements(frames, flows[:3]) is None
-    faint = FramePair("a", pair.image1 // 160, pair.image2 // 160)
-    assert undone_refinements(faint, flows) is None
 
 
 def test_pixels_without_a_way_back_are_not_trusted(rng: np.random.Generator) -> None:

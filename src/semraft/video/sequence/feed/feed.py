@@ -22,7 +22,7 @@ from semraft.geometry.types import SceneOptions
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.input_flows import predict_input_flows
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
-from semraft.inference.pair_inputs import Keep, Request
+from semraft.inference.pair_inputs import Request
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
 from semraft.labels import ObjectSource
@@ -167,10 +167,9 @@ class Feed:
             settings = replace(settings, start=self.start)
         return FedPair(pair, partial(self.labels.find, frames, detections, classes), settings, classes)
 
-    def flow_source(self, fed: FedPair, keep: Keep = "last") -> FlowSource:
+    def flow_source(self, fed: FedPair) -> FlowSource:
         """Return the source of a pair's input flows, which any thread may read."""
-        request = self._request._replace(keep=keep, enlarges_all=False)
-        return partial(predict_input_flows, self.network, fed.settings, request)
+        return partial(predict_input_flows, self.network, fed.settings, self._request)
 
     def note_observation(self, seen: Observation) -> None:
         """Tell the user what a pair shows about the camera."""

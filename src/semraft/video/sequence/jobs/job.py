@@ -45,7 +45,7 @@ from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.scheduling.meter import Meter
 from semraft.video.sequence.writers.flow_picture import find_outlines
-from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
+from semraft.video.sequence.writers.outputs import PairOutput, write_files
 from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
 
 
@@ -293,16 +293,13 @@ class Job:
         """Predict one pair in a worker, write its files to the workspace, and draw it for the overlay."""
         options = self.options
         task = tasks[0]
-        # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
-        is_checked = self.settings.finish != "rigid" and (index == 0 or "sheet" in options.formats)
-        estimate = network_steps[0].solve(task, keeps_all=is_checked)
-        undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
+        estimate = network_steps[0].solve(task)
         is_drawn = options.overlay is not None or options.stored_flow is not None
         shows_objects = is_drawn or not {"objects", "report"}.isdisjoint(options.formats)
         regions = find_moving_regions(task.seen, estimate) if shows_objects else None
         outlines = find_outlines(estimate.moving1 if is_drawn and not task.seen.motion.is_cut else None)
         files: dict[str, Path] = {}
-        solved = Solved(task, estimate, files, outlines, None, regions, undone)
+        solved = Solved(task, estimate, files, outlines, None, regions)
 
         comparison = None
         if self.against is not None:

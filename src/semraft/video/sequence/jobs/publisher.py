@@ -37,7 +37,6 @@ from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.comparison import Comparison
 from semraft.video.sequence.writers.flow_picture import Marks, Outlines
 from semraft.video.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
-from semraft.video.sequence.writers.outputs import Undone
 from semraft.video.sequence.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
 from semraft.video.sequence.writers.tables import TABLES, PairFacts
 from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
@@ -58,7 +57,6 @@ class Solved(NamedTuple):
     outlines: Outlines
     picture: Drawing | None
     regions: Instances | None
-    undone: Undone | None
     against: tuple[Task, Estimate] | None = None
     """The task and the result of a second network."""
     comparison: Comparison | None = None
@@ -105,14 +103,8 @@ class Publisher:
 
     def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        task, estimate, files, outlines, picture, regions, undone, against, comparison = solved
+        task, estimate, files, outlines, picture, regions, against, comparison = solved
         progress = self.progress
-        if undone:
-            warn(
-                f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
-                f"{len(estimate.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
-                f"gray levels): try {option('num_updates')} {undone.best}"
-            )
         motions = steps.conclude(task, estimate, regions)
         if against_steps is not None and against is not None:
             against_steps.conclude(*against, None)

@@ -98,10 +98,10 @@ class Steps:
         incoming, self._last_link = self._last_link, Link()
         return Task(fed, seen, observer, self._tracks, feed_state, incoming, self._last_link)
 
-    def solve(self, task: Task, keeps_all: bool = False) -> Estimate:
+    def solve(self, task: Task) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         try:
-            predict_flow = self.feed.flow_source(task.fed, "all" if keeps_all else "last")
+            predict_flow = self.feed.flow_source(task.fed)
             estimate = estimate_flow(task.incoming, task.outgoing, task.seen, predict_flow)
             return self.feed.add_classes(task.fed, task.seen, estimate)
         finally:

@@ -1,11 +1,11 @@
-"""Write the files of one pair, and check its flow without ground truth."""
+"""Write the files of one pair."""
 
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import cv2
 import numpy as np
@@ -17,8 +17,6 @@ from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.frames import FramePair
 from semraft.data.labels.predicted_labels import write_labels
 from semraft.drive.camera.travel import Travel, metric_depth
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import resize_flow, shrink
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.sample import ClassList, Estimate, Flow, Image, Labels, Mask
@@ -33,26 +31,8 @@ from semraft.video.sequence.writers.contact_sheet import (
 )
 from semraft.video.sequence.writers.panels import draw_class_overlay
 
-UNDONE_RESIDUAL = 1.05
-"""Minimum ratio of the last iteration's residual to an earlier residual for a warning."""
-UNDONE_LEVELS = 0.5
-"""Minimum difference of these residuals. On compressed video, a healthy network loses up to 0.2 levels."""
-UNDONE_PX = 0.5
-"""Minimum mean change of the flow since the better, earlier iteration for a warning."""
-_BLUR_PX = 15
-"""The side of the neighborhood whose mean gray level is removed, because the exposure may change."""
 MARGIN_FRAC = 0.005
 """COLMAP's masks also cover this fraction of the width around an object, where features mix both motions."""
-
-
-class Undone(NamedTuple):
-    """An iteration whose flow matches frame 2 better than the last flow does."""
-
-    best: int
-    """The number of the iteration, from 1."""
-    best_residual: float
-    """The mean absolute difference of frame 1 and frame 2 along the flow, in gray levels."""
-    last_residual: float
 
 
 @dataclass(frozen=True)
@@ -192,37 +172,3 @@ def write_files(output: PairOutput, formats: Collection[str], place: Callable[[s
     if "colmap" in formats:
         _write_colmap(output, place)
     _write_labels(output, formats, place)
-
-
-def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
-    """Return the iteration after which the flow became clearly worse, or None if there is none.
-
-    The residual of an iteration is the mean absolute difference of frame 1 and the warped frame 2, each minus
-    its local mean. Two iterations are compared where both flows stay inside frame 2, at the size of the
-    first flow.
-    """
-    size = flows[0].shape[:2]
-    flows = [*flows[:-1], resize_flow(flows[-1], size)]
-    greys = [to_gray(shrink(image, size)).astype(np.float32) for image in (pair.image1, pair.image2)]
-    contrast1, contrast2 = (grey - cv2.blur(grey, (_BLUR_PX, _BLUR_PX)) for grey in greys)
-
-    def compared(flow: Flow) -> tuple[np.ndarray, Mask]:
-        """Return the residual at each pixel, and the mask of pixels whose flow stays inside frame 2."""
-        warped, seen = user_arrays.warp(contrast2, flow)
-        return np.abs(contrast1 - warped), seen
-
-    last_difference, last_seen = compared(flows[-1])
-    best: Undone | None = None
-    for number, flow in enumerate(flows[:-1], start=1):
-        if 2 * np.abs(flow - flows[-1]).mean() < UNDONE_PX:  # The sum of both components.
-            continue
-        difference, seen = compared(flow)
-        both = seen & last_seen
-        if not both.any():
-            continue
-        here = float(difference[both].mean())
-        last = float(last_difference[both].mean())
-        is_worse = last > max(UNDONE_RESIDUAL * here, here + UNDONE_LEVELS)
-        if is_worse and (best is None or here < best.best_residual):
-            best = Undone(number, here, last)
-    return best
