@@ -15,7 +15,7 @@ from torch import Tensor
 from semraft.config.tensor_names import Layout
 from semraft.export.private_names import portable_history, portable_plugin, portable_tensors
 from semraft.inference.loading import load
-from semraft.inference.network import run_model
+from semraft.inference.network import PairInput, run_batch
 from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
@@ -164,9 +164,8 @@ def _predict_made_pair(model: FlowNetwork, updates: int) -> Float32[np.ndarray, 
     """Predict the flow of `made_pair`, with arbitrary labels for a network that is conditioned on them."""
     image1, image2 = made_pair()
     labels = image1[..., 0] % len(CLASSES)
-    prediction = run_model(
-        model, image1, image2, updates, keep="last", labels1=labels, labels2=labels, start="zero", outputs=()
-    )
+    pair = PairInput(image1, image2, labels, labels)
+    prediction = run_batch(model, [pair], updates, keep="last", start="zero", outputs=())
     return prediction.flow[0].float().cpu().numpy()
 
 

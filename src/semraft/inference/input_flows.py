@@ -7,13 +7,13 @@ import numpy as np
 
 from semraft.drive.inputs import InputFlow
 from semraft.drive.views import Views, resize_estimate
-from semraft.geometry.sizes import resize, resize_mask, shrink
+from semraft.geometry.sizes import limit_side, resize, resize_mask, shrink
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import EARLY_UPDATES
 from semraft.inference.network_passes import run_network, run_short_pass
 from semraft.inference.pair_inputs import ClassMaps, PairInputs, Request
 from semraft.inference.segmentation import has_occlusion_head
-from semraft.inference.settings import Settings, working_size
+from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Flow
 
@@ -78,7 +78,7 @@ def fuse(pair: PairInputs, estimate: Estimate, early: Flow) -> Estimate:
 def _reduce(pair: PairInputs, settings: Settings) -> tuple[PairInputs, Settings]:
     """Reduce the images, their classes and the initial flow to the working size."""
     height, width = pair.image1.shape[:2]
-    size = working_size((height, width), settings)
+    size = limit_side((height, width), settings.max_side)
     if isinstance(settings.start, np.ndarray) and size != (height, width):
         settings = replace(
             settings, start=settings.start * np.array([size[1] / width, size[0] / height], np.float32)

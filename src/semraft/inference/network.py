@@ -45,8 +45,8 @@ class PairInput(NamedTuple):
 
     image1: Image
     image2: Image
-    labels1: Labels | None
-    labels2: Labels | None
+    labels1: Labels | None = None
+    labels2: Labels | None = None
 
     def resized(self, size: tuple[int, int]) -> "PairInput":
         """Return the pair at another height and width."""
@@ -105,22 +105,20 @@ def padding_of(
     return (left, right, top, bottom) if top_padding == "half" else (left, right, 0, top + bottom)
 
 
-def run_model(
+@torch.inference_mode()
+def run_batch(
     model: FlowNetwork,
-    image1: Image,
-    image2: Image,
+    pairs: Sequence[PairInput],
     num_updates: int,
     *,
     precision: Precision = "float32",
     keep: Literal["all", "last"] | int = "all",
     top_padding: TopPadding = "half",
     backward: bool = False,
-    labels1: Labels | None = None,
-    labels2: Labels | None = None,
     start: Start = "as-validated",
     outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
 ) -> Prediction:
-    """Run the network on one pair, and return its prediction on the network's device.
+    """Run the network on pairs of one size, and return its prediction on the network's device.
 
     The images are padded as in RAFT's evaluation, so that published figures can be reproduced. With
     `backward`, the last flow from image2 to image1 is predicted too. The labels are only used by a network
@@ -129,33 +127,6 @@ def run_model(
     Raises:
         ValueError: Such a network gets no labels.
     """
-    return run_batch(
-        model,
-        [PairInput(image1, image2, labels1, labels2)],
-        num_updates,
-        precision=precision,
-        keep=keep,
-        top_padding=top_padding,
-        backward=backward,
-        start=start,
-        outputs=outputs,
-    )
-
-
-@torch.inference_mode()
-def run_batch(
-    model: FlowNetwork,
-    pairs: Sequence[PairInput],
-    num_updates: int,
-    *,
-    precision: Precision,
-    keep: Literal["all", "last"] | int = "all",
-    top_padding: TopPadding,
-    backward: bool = False,
-    start: Start,
-    outputs: Collection[HeadOutput],
-) -> Prediction:
-    """Do what `run_model` does for several pairs of one size, in one call of the network."""
     frames1, frames2, labels1, labels2 = zip(*pairs, strict=True)
     parameter = reference_tensor(model)
     if model.has_default_device and parameter.device.type == "cpu":

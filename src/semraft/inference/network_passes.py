@@ -13,8 +13,9 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
 from semraft.inference.network import (
     EARLY_UPDATES,
+    PairInput,
     network_turn,
-    run_model,
+    run_batch,
     to_estimate,
 )
 from semraft.inference.pair_inputs import PairInputs, Request
@@ -74,17 +75,14 @@ def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, requ
     if picture != size:  # A view, even of the whole frame, shares no work with other pairs.
         image1, image2 = image1[box], image2[box]
     with network_turn(network):
-        prediction = run_model(
+        prediction = run_batch(
             network,
-            resize(image1, small),
-            resize(image2, small),
+            [PairInput(resize(image1, small), resize(image2, small), labels1, labels2)],
             settings.num_updates,
             precision=settings.precision,
             keep=EARLY_UPDATES if request.keep == "last" and settings.finish == "fused" else request.keep,
             top_padding=request.top_padding,
             backward=request.backward,
-            labels1=labels1,
-            labels2=labels2,
             start=start,
             outputs=request.outputs,
         )

@@ -7,9 +7,9 @@ from jaxtyping import Float32
 from torch.nn import functional as F
 
 from semraft.drive.scene.picture.bars import find_picture
-from semraft.geometry.sizes import interpolate, reduced_size, shrink
+from semraft.geometry.sizes import interpolate, limit_side, reduced_size, shrink
 from semraft.inference.network import padding_of, predicting
-from semraft.inference.settings import Settings, working_size
+from semraft.inference.settings import Settings
 from semraft.models.custom import unwrap_module
 from semraft.models.heads import given_by
 from semraft.models.inputs import size_multiple_of
@@ -54,7 +54,7 @@ def require_decoder(network: FlowNetwork, purpose: str) -> None:
 
 def decoder_size(network: FlowNetwork, size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
     """Return the height and width at which frames of this size are segmented."""
-    height, width = working_size(size, settings)
+    height, width = limit_side(size, settings.max_side)
     training_height = getattr(network.decoder, "training_height", 0)
     if training_height and height > MAX_HEIGHT_RATIO * training_height:
         return reduced_size((height, width), training_height**2 * width / height)

@@ -8,7 +8,6 @@ from jaxtyping import Float32
 
 from semraft import runtime
 from semraft.config import Precision
-from semraft.geometry.sizes import limit_side
 from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
@@ -128,11 +127,6 @@ def resolve_settings(
 def settings_without_network(finish: Finish, car_shape: bool) -> Settings:
     """Return the settings that post-process the flow of another method."""
     return Settings(num_updates=0, precision="float32", start="zero", finish=finish, car_shape=car_shape)
-
-
-def working_size(size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
-    """Return the height and width at which images of this size are processed."""
-    return limit_side(size, settings.max_side)
 
 
 def resolve_start(model: FlowNetwork, start: Start) -> Start:

@@ -17,20 +17,24 @@ _UNWRITTEN = "can't be written"
 
 
 @contextmanager
-def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
+def atomic_write(path: Path | str, may_overwrite: bool = False) -> Iterator[BinaryIO]:
     """Open a temporary file that replaces `path` once it is complete and flushed to disk.
 
     After an error, the temporary file is removed and the old file is unchanged. Concurrent writers of one
     path wait for each other. An OSError includes the path and the free space on its disk.
     """
-    with _replacing(Path(path)) as file:
+    path = Path(path)
+    with (
+        errors_with_path(path),
+        open(path, "wb") if is_device(path) else open_replacement(path, may_overwrite) as file,
+    ):
         yield file
 
 
 @contextmanager
 def atomic_path(path: Path) -> Iterator[Path]:
     """Return a temporary name for a library that opens files itself, and write that file atomically."""
-    with _replacing(path) as file:
+    with atomic_write(path) as file:
         if is_device(path):
             yield path
             return
@@ -72,15 +76,6 @@ def trial_folder(folder: Path) -> Iterator[None]:
         raise
 
 
-@contextmanager
-def _replacing(path: Path, may_overwrite: bool = False) -> Iterator[BinaryIO]:
-    with (
-        errors_with_path(path),
-        open(path, "wb") if is_device(path) else open_replacement(path, may_overwrite) as file,
-    ):
-        yield file
-
-
 def is_device(path: Path) -> bool:
     """Return whether a path is a pipe or a device, which must be written in place."""
     # A redirected stream looks like a file, and replacing it would remove the system's link.
@@ -100,7 +95,7 @@ def write_text(path: Path | str, text: str) -> None:
     Windows cannot replace a file that a viewer keeps open, so such a file is overwritten instead.
     """
     content = text.encode()
-    with _replacing(Path(path), may_overwrite=True) as file:
+    with atomic_write(path, may_overwrite=True) as file:
         file.write(content)
 
 

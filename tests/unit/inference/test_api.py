@@ -51,7 +51,8 @@ def test_padding_is_undone_where_it_was_added(
         cv2.copyMakeBorder(image, top, 2 - top, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)
     ]
     whole = api.estimate(model, padded[0], padded[1], 2).flows[-1]
-    flow = network.to_estimate(network.run_model(model, image1, image2, 2, top_padding=top_padding)).flows[-1]
+    prediction = network.run_batch(model, [network.PairInput(image1, image2)], 2, top_padding=top_padding)
+    flow = network.to_estimate(prediction).flows[-1]
     np.testing.assert_allclose(flow, whole[top : top + 70, 1:94], atol=1e-5)
 
 

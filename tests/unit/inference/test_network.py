@@ -6,7 +6,7 @@ import torch
 
 import semraft
 from semraft.export.conversion import made_pair
-from semraft.inference.network import run_model
+from semraft.inference.network import PairInput, run_batch
 
 
 @pytest.mark.extended
@@ -15,7 +15,7 @@ def test_a_coarse_start_passes_the_labels_to_a_network_that_reads_them() -> None
     seen = []
     model.register_forward_pre_hook(lambda _, __, given: seen.append(given), with_kwargs=True)
     labels = np.ones((128, 144), np.uint8)
-    run_model(model, *made_pair(128, 144), 1, labels1=labels, labels2=2 * labels, start="coarse")
+    run_batch(model, [PairInput(*made_pair(128, 144), labels, 2 * labels)], 1, start="coarse")
     coarse, _ = seen
     np.testing.assert_array_equal(coarse["labels1"], np.full((1, 64, 72), 1))
     np.testing.assert_array_equal(coarse["labels2"], np.full((1, 64, 72), 2))

@@ -165,13 +165,13 @@ def test_predict_refines_as_refine_flow_does_and_objects_imply_it():
 
 @pytest.fixture
 def network_sizes(monkeypatch):
-    sizes, run_model = [], network_passes.run_model
+    sizes, run_batch = [], network_passes.run_batch
 
-    def recorded(model, image1, *arguments, **options):
-        sizes.append(image1.shape[:2])
-        return run_model(model, image1, *arguments, **options)
+    def recorded(model, pairs, *arguments, **options):
+        sizes.append(pairs[0].image1.shape[:2])
+        return run_batch(model, pairs, *arguments, **options)
 
-    monkeypatch.setattr(network_passes, "run_model", recorded)
+    monkeypatch.setattr(network_passes, "run_batch", recorded)
     return sizes
 
 
@@ -202,13 +202,13 @@ def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(network_sizes, 
 @pytest.mark.extended
 def test_the_default_runs_all_iterations_only_on_request_or_if_the_scene_is_not_rigid(monkeypatch, rng):
     counts = []
-    run_model = network_passes.run_model
+    run_batch = network_passes.run_batch
 
-    def counted(model, image1, image2, num_updates, **options):
+    def counted(model, pairs, num_updates, **options):
         counts.append(num_updates)
-        return run_model(model, image1, image2, num_updates, **options)
+        return run_batch(model, pairs, num_updates, **options)
 
-    monkeypatch.setattr(network_passes, "run_model", counted)
+    monkeypatch.setattr(network_passes, "run_batch", counted)
     model = semraft.load()
     found = estimate(model, *street()[:2], backward=True)
     assert (counts, len(found.flows)) == ([3, 3], 12)
