@@ -20,7 +20,6 @@ from semraft.inference.arguments import (
     to_one_pair,
     to_pinhole,
     warn_if_rejected,
-    warn_of_unused_table,
 )
 from semraft.inference.conversions import (
     AnyImage,
@@ -136,7 +135,6 @@ def predict(
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
-    warn_of_unused_table(objects, label_table)
     per_pair: Sequence[AnyObjects] = [objects] * len(pairs)
     if not names_model(objects):
         per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
@@ -238,7 +236,6 @@ def estimate(
         max_side=max_side,
         car_shape=car_shape,
     )
-    warn_of_unused_table(objects, label_table)
     if names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))

@@ -4,7 +4,6 @@ import numpy as np
 import torch
 from numpy.typing import ArrayLike
 
-from semraft.config.data import IdTable
 from semraft.drive.optics.frames import FrameShape
 from semraft.drive.optics.pinhole import Pinhole
 from semraft.drive.optics.stated_lens import StatedLens
@@ -78,12 +77,6 @@ def to_pinhole(lens: StatedLens, image: Image, may_be_cropped: bool = False) -> 
 def names_model(objects: AnyObjects) -> bool:
     """Return whether a model is to find the objects."""
     return isinstance(objects, str) and objects in ("detect", "decoder")
-
-
-def warn_of_unused_table(objects: AnyObjects, label_table: IdTable | None) -> None:
-    """Warn if the objects have no classes that the table could explain."""
-    if label_table is not None and (objects is None or names_model(objects)):
-        warn("label_table has no effect unless objects holds a segmenter's classes or scores")
 
 
 def warn_if_rejected(scene: Scene | None) -> None:

@@ -81,7 +81,6 @@ def load(
             f"the head {head} of {model.source} is untrained, so it gives no output: use a checkpoint "
             "that was trained with the head's loss"
         )
-    model.has_default_device = where is None
     return (model if where is None else model.to(where)).eval()
 
 

@@ -22,11 +22,10 @@ from semraft.models.network import FlowNetwork, evaluation_mode, reference_tenso
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.backends import NETWORK_TURN, autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
-from semraft.runtime import has_automatic_gpu
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 from semraft.sample.samples import map_fields
 from semraft.system.full_memory import naming_memory_remedies
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 
 EARLY_UPDATES = 6
 """The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.
@@ -129,12 +128,6 @@ def run_batch(
     """
     frames1, frames2, labels1, labels2 = zip(*pairs, strict=True)
     parameter = reference_tensor(model)
-    if model.has_default_device and parameter.device.type == "cpu":
-        model.has_default_device = False
-        if has_automatic_gpu():
-            warn(
-                'the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`'
-            )
     height, width = frames1[0].shape[:2]
     padding = padding_of(height, width, "half" if model.pads_evenly else top_padding, size_multiple_of(model))
     left, _, top, _ = padding

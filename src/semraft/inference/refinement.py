@@ -16,7 +16,6 @@ from semraft.inference.arguments import (
     to_one_pair,
     to_pinhole,
     warn_if_rejected,
-    warn_of_unused_table,
 )
 from semraft.inference.conversions import (
     AnyImage,
@@ -88,7 +87,6 @@ def refine_flow(
         >>> semraft.refine_flow(sample.image1, sample.image2, flow, sample.instances1).shape
         (160, 320, 2)
     """
-    warn_of_unused_table(objects, label_table)
     pairs = to_image_pairs(image1, image2)
     flows = to_flow_arrays("flow", flow, len(pairs))
     per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
@@ -152,7 +150,6 @@ def estimate_scene(
         ('driving', (160, 320))
     """
     first, second = to_one_pair(image1, image2)
-    warn_of_unused_table(objects, label_table)
     input_flow = None if flow is None else to_flow_arrays("flow", flow, 1)[0]
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
     pair = PairInputs(first, second, instances, fixed=to_fixed_mask(fixed, first.shape))

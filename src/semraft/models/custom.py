@@ -15,7 +15,7 @@ from torch.optim.swa_utils import AveragedModel
 
 from semraft.models.correlation import in_full_precision
 from semraft.models.encoder import STRIDE
-from semraft.models.inputs import check_call, check_range, reject_keywords, size_multiple_of
+from semraft.models.inputs import check_call, check_range, size_multiple_of
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.models.with_heads import NetworkWithHeads
@@ -75,7 +75,6 @@ class CustomNetwork(NetworkWithHeads):
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         keep: Literal["all", "last"] | int = "all",
-        **unknown: object,
     ) -> Prediction:
         """Call the module and check its output. The arguments are as for `RAFT`, and labels are ignored.
 
@@ -84,7 +83,6 @@ class CustomNetwork(NetworkWithHeads):
                 initial flow is given.
             PluginError: The module raised an exception or returned something other than flows.
         """
-        reject_keywords(unknown)
         check_call(image1, image2, num_updates)
         check_range(self, image1=image1, image2=image2)
         if flow_init is not None:

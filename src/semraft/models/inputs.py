@@ -97,15 +97,6 @@ def check_range(network: nn.Module, **images: Tensor) -> None:
     _checked_networks.add(network)
 
 
-def reject_keywords(names: Collection[str]) -> None:
-    """Raise a TypeError that shows the right call, for keywords such as those of RAFT's own code."""
-    if names:
-        raise TypeError(
-            f"the network has no argument {' or '.join(names)}: call model(image1, image2, "
-            "num_updates=N).flow for the final flow, or read .flows for the flow of each iteration"
-        )
-
-
 def reject_half_weights(weight: Tensor) -> None:
     """Raise a ValueError for weights in half precision, which cannot read the float32 correlation."""
     if weight.dtype.itemsize > 2:

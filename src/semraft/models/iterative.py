@@ -27,7 +27,6 @@ from semraft.models.inputs import (
     check_range,
     even_padding,
     reject_half_weights,
-    reject_keywords,
     size_multiple_of,
 )
 from semraft.models.memory import choose_recompute, maybe_checkpoint
@@ -110,7 +109,6 @@ class IterativeNetwork(NetworkWithHeads):
         with_flow: bool = True,
         features: tuple[Tensor, Tensor] | None = None,
         logits: tuple[Tensor, Tensor] | None = None,
-        **unknown: object,
     ) -> Prediction:
         """Predict the flow from image1 to image2 after each of `num_updates` iterations.
 
@@ -128,13 +126,11 @@ class IterativeNetwork(NetworkWithHeads):
             with_flow: If False, only segment the frames. The only flow of the result is then zero.
             features: The results of `encode` for both frames, if they are known.
             logits: The results of `segment` for both frames, if they are known.
-            **unknown: Any other keyword raises a TypeError that shows the right call.
 
         Raises:
             ValueError: The sizes differ or are too small, the images are normalized, `num_updates` is
                 below 1, or required labels are missing.
         """
-        reject_keywords(unknown)
         num_updates = self.architecture.num_updates if num_updates is None else num_updates
         check_inputs(image1, image2, num_updates, flow_init)
         check_range(self, image1=image1, image2=image2)

@@ -133,13 +133,11 @@ def restore_counters(state: Mapping[str, Tensor]) -> dict[str, Tensor]:
 
 def require_finite(state: Mapping[str, Tensor]) -> None:
     """Raise a ValueError if a tensor holds NaN or Inf."""
-    broken = {name: tensor for name, tensor in state.items() if not tensor.isfinite().all()}
-    if not broken:
-        return
-    advice = "use an earlier checkpoint"
-    if all(tensor.dtype == torch.float16 and not tensor.isnan().any() for tensor in broken.values()):
-        advice = "if they overflowed in the conversion to float16, use the checkpoint in float32"
-    raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken, MAX_LISTED)}: {advice}")
+    if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
+        raise ValueError(
+            f"the weights hold NaN or Inf, in {shorten(broken, MAX_LISTED)}: use an earlier checkpoint, or "
+            "one in float32"
+        )
 
 
 def _find_further(state: Mapping[str, Tensor], expected: Mapping[str, torch.Size]) -> set[str]:

@@ -43,7 +43,6 @@ class FlowNetwork(nn.Module):
         validation_start: Initial flow that the weights were validated with (`inference.Start`).
         validation_finish: Post-processing that the weights were validated with (`inference.Finish`).
         source: The name or the file of the weights, or "" if semraft did not load them.
-        has_default_device: Whether `load` left the network on the CPU because no device was named.
         untrained_heads: The heads that a run has added but has not trained, whose output is meaningless.
         initial_settings: In a run, the settings of the initial weights that its checkpoints keep. These are
             the start and the finish, and with frozen flow also the iterations and the precision.
@@ -54,7 +53,7 @@ class FlowNetwork(nn.Module):
         has_stale_mixtures: Whether its flow was last trained without them, so that they are not returned.
     """
 
-    source, has_default_device = "", False
+    source = ""
     untrained_heads: tuple[Head, ...] = ()
     initial_settings: dict[str, Any] | None = None
     plugin: PluginRecord | None = None

@@ -195,8 +195,9 @@ def test_a_network_that_was_cast_to_half_precision_names_the_option(dtype, frame
 
 def test_a_call_in_the_style_of_rafts_code_shows_the_right_one(frames):
     model, images = semraft.raft_tiny(), tensors(frames)
+    with pytest.raises(TypeError, match="iters"):
+        model(*images, iters=4, test_mode=True)
     for call in (
-        lambda: model(*images, iters=4, test_mode=True),
         lambda: model(*images, 1)[-1],
         lambda: [*model(*images, 1)],
     ):

@@ -27,7 +27,7 @@ LIBRARIES = ("semraft", "torch")
 
 _MUTABLE = (list, dict, Tensor, np.ndarray)
 """The types that hold a cache or a log as often as a setting."""
-_BOOKKEEPING = frozenset({*vars(nn.Module()), "source", "plugin", "has_default_device"})
+_BOOKKEEPING = frozenset({*vars(nn.Module()), "source", "plugin"})
 """The attributes that torch and semraft keep in a user's module."""
 _FIRST_VALUES: WeakKeyDictionary[nn.Module, dict[str, object]] = WeakKeyDictionary()
 """The mutable attributes of each module when it was first described. A prediction may fill them, and the

@@ -25,7 +25,6 @@ from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import RECORD, OutputFolder
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.feed import feed
 from semraft.video.sequence.jobs import identity, job_folder, steps
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -416,11 +415,7 @@ def test_formats_without_a_folder_are_refused(pan, tmp_path):
         semraft.predict_files(Shift(), pan, overlay=tmp_path / "flow.mp4", formats=["npy"])
 
 
-def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(feed, "LARGE_PIXELS", 1000)
-    with caplog.at_level("INFO", "semraft"):
-        predict_plain(Shift(), pan, tmp_path / "out", formats=["npy"])
-    assert "max_side" in caplog.text
+def test_large_frames_are_predicted_at_the_working_size(tmp_path):
     large = write_folder(tmp_path / "large", [cv2.resize(frame(n), None, fx=2, fy=2) for n in range(2)])
     predict_plain(Shift(1.0), large, tmp_path / "out", formats=["npy"], max_side=96)
     np.testing.assert_allclose(np.load(tmp_path / "out" / "f0.npy"), np.full((128, 192, 2), 2), atol=1e-5)

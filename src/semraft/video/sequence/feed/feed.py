@@ -29,15 +29,12 @@ from semraft.labels import ObjectSource
 from semraft.labels.traffic import KeyFrames
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Image, required
-from semraft.system.notices import inform, option
+from semraft.system.notices import inform
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.feed.classes import ClassFollower, ClassTask, FrameClasses
 from semraft.video.sequence.feed.labels import LabelFollower
 from semraft.video.sequence.feed.speed_notice import SpeedNotice
 from semraft.video.sequence.options import StreamOptions
-
-LARGE_PIXELS = 4_000_000
-"""Frames with more pixels get a notice that names the option for the working size."""
 
 
 @dataclass(frozen=True)
@@ -116,12 +113,6 @@ class Feed:
         """Take the following frames to come from this camera, which has their size."""
         assert camera.size is not None
         self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
-        height, width = camera.size
-        if height * width > LARGE_PIXELS and self.options.max_side is None:
-            inform(
-                f"frames of {width}x{height} pixels (width x height) take much time and memory: "
-                f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
-            )
 
     def pinhole_for(self, image: Image) -> Pinhole:
         """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""

@@ -13,7 +13,6 @@ from semraft.inference.network import HeadOutput
 from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
 from semraft.storage import shipped
 from semraft.system.notices import inform, option
@@ -63,19 +62,7 @@ def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOption
             require_decoder(model, option("formats", "against-labels"))
     if has_decoder(network) != has_decoder(other):
         inform("the classes are not compared, because only one of the networks has a decoder")
-    if not (has_decoder(network) and has_decoder(other)):
-        return ()
-    first, second = network.class_list or COMMON_LIST, other.class_list or COMMON_LIST
-    for ordinal, extra_names in (
-        ("first", missing_from(second, first)),
-        ("second", missing_from(first, second)),
-    ):
-        if extra_names:
-            inform(
-                f"only the {ordinal} decoder has {quote_names(extra_names)}: "
-                "pixels of these classes are not compared"
-            )
-    return ("labels",)
+    return ("labels",) if has_decoder(network) and has_decoder(other) else ()
 
 
 def _stored_settings(settings: Settings) -> dict[str, object]:
