@@ -5,13 +5,9 @@ writable cache, and the result depends on the versions of Triton and the driver.
 compared with the plain lookup before they are used on a device.
 """
 
-import os
-import re
-import sys
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import IO, Any, get_args
+from typing import Any, get_args
 
 import torch
 from torch import Tensor
@@ -19,7 +15,6 @@ from torch import Tensor
 from semraft.config import KernelChoice
 from semraft.ops.kernels.switch import choose_for_process, needs_plain
 from semraft.system.notices import option, warn
-from semraft.system.shared_state import process_lock
 
 TOLERANCE = 1e-4
 """Largest error of a kernel relative to the largest reference value. Rounding causes less than 1e-5."""
@@ -32,9 +27,6 @@ Reference = Callable[[list[Tensor], Tensor, int], Tensor]
 _passed: set[tuple[torch.device, int, int, int]] = set()
 """The configurations in which the kernels were verified. Triton compiles each configuration separately."""
 _rejected: set[torch.device] = set()
-_REDIRECTION_TURN = process_lock()
-_COMPILER_LINE = re.compile(rb"(In file included from )?\S+\.[ch]:| +\d* \||compilation terminated")
-"""Matches a diagnostic of the C compiler, and the source code that it quotes."""
 
 
 @contextmanager
@@ -79,13 +71,10 @@ def kernels_work(
     """Compare all four kernels with the plain lookup on first use, and reject them if any fails."""
     trial = (device, levels, radius, channels)
     if trial not in _passed and device not in _rejected:
-        with tempfile.TemporaryFile() as log:
-            try:
-                with _REDIRECTION_TURN, _standard_error_to(log):
-                    reason = _first_mismatch(kernels, reference, *trial)
-            except Exception as error:  # Triton's build step and its compiler raise errors of many types.
-                log.seek(0)
-                reason = describe_error(error, log.read().decode(errors="replace"))
+        try:
+            reason = _first_mismatch(kernels, reference, *trial)
+        except Exception as error:  # Triton's build step and its compiler raise errors of many types.
+            reason = describe_error(error)
         if reason:
             reject_kernels(device, reason)
         else:
@@ -93,30 +82,10 @@ def kernels_work(
     return device not in _rejected
 
 
-def describe_error(error: Exception, compiler_output: str = "") -> str:
-    """Summarize an error in one line. The C compiler's own message is preferred to its command line."""
-    complaints = [line.partition("error:")[2] for line in compiler_output.splitlines() if "error:" in line]
-    first = next(iter(complaints or str(error).strip().splitlines()), "").strip()
+def describe_error(error: Exception) -> str:
+    """Summarize an error in one line."""
+    first = next(iter(str(error).strip().splitlines()), "").strip()
     return f"{type(error).__name__}: {first}" if first else type(error).__name__
-
-
-@contextmanager
-def _standard_error_to(file: IO[bytes]) -> Iterator[None]:
-    """Redirect the stderr file descriptor, to capture the output of the C compiler that Triton runs.
-
-    The messages of all threads arrive there too, so every other line is passed on afterwards.
-    """
-    sys.stderr.flush()
-    saved = os.dup(2)
-    os.dup2(file.fileno(), 2)
-    try:
-        yield
-    finally:
-        sys.stderr.flush()
-        os.dup2(saved, 2)
-        file.seek(0)
-        with open(saved, "wb") as original:
-            original.writelines(line for line in file if not _COMPILER_LINE.match(line))
 
 
 def _first_mismatch(

@@ -80,7 +80,7 @@ def test_a_kernel_with_wrong_values_is_replaced(
 
 
 @pytest.mark.usefixtures("as_command")
-def test_a_failing_compiler_costs_one_line_with_its_message(
+def test_a_failing_compiler_shows_its_message_before_the_warning(
     kernels: ModuleType, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """Triton starts the C compiler with `check_call`, so the compiler writes to the terminal itself."""
@@ -88,8 +88,9 @@ def test_a_failing_compiler_costs_one_line_with_its_message(
     compiler = [sys.executable, "-S", "-c", f"raise SystemExit({output!r})"]
     kernels.look_up = lambda *_: subprocess.check_call(compiler)
     assert_lookup_is_right("auto")
-    (line,) = capfd.readouterr().err.splitlines()
-    assert "Python.h: No such file" in line
+    *of_compiler, warning = capfd.readouterr().err.splitlines()
+    assert of_compiler == output.splitlines()
+    assert "the Triton kernels cannot be used" in warning
 
 
 @pytest.mark.usefixtures("kernels")
