@@ -35,9 +35,7 @@ from semraft.models.refinement import (
     EncodedPair,
     Refinement,
     check_refinement,
-    has_unread_start,
     require_shape,
-    watch_start,
     with_padded_cells,
 )
 from semraft.models.with_heads import NetworkWithHeads
@@ -48,7 +46,7 @@ from semraft.ops.kernels.switch import is_tracing
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 
 SMALL_BATCH_PX = 40_000
 """Up to this many pixels in a batch, Python's overhead is about half of the encoder's time."""
@@ -175,7 +173,7 @@ class IterativeNetwork(NetworkWithHeads):
             correlation=self.correlation,
             recompute=recompute,
         )
-        pair = watch_start(with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair)
+        pair = with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair
         with self._reporting_errors(self.refine):
             results = self._select_kept(self.refine(pair), pair, image1)
         prediction.flows = [result.flow for result in results]
@@ -290,11 +288,6 @@ class IterativeNetwork(NetworkWithHeads):
             results.append(Refinement(*parts))
         if not results:
             raise ValueError("refine yielded nothing: yield a semraft.Refinement after each iteration")
-        if has_unread_start(pair):
-            warn(
-                f"the initial flow has no effect, because network {self.arch!r} never reads it: start its "
-                f"`refine` from pair.initial_flow(), or use {option('start', 'zero')}"
-            )
         if len(results) < pair.num_updates:  # The network has skipped the others itself.
             return results[-1:] if pair.keep == "last" else results
         first = pair.num_updates + 1 - len(results)

@@ -1,7 +1,7 @@
 """What an iterative network and its base class exchange: an encoded pair, and its refinements."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
 import torch
@@ -64,36 +64,6 @@ class EncodedPair:
         read = make_lookup(self.features1, self.features2, levels, radius, self.num_updates, self.correlation)
         cells = cell_positions(self.features1)
         return lambda flow: read(cells + flow.detach())
-
-
-class WatchedPair(EncodedPair):
-    """A pair that records whether its initial flow has been read."""
-
-    is_start_read: bool
-    _start: Tensor | None
-
-    @property
-    def flow_init(self) -> Tensor | None:
-        object.__setattr__(self, "is_start_read", True)
-        return self._start
-
-    @flow_init.setter
-    def flow_init(self, flow: Tensor | None) -> None:
-        object.__setattr__(self, "_start", flow)
-
-
-def watch_start(pair: EncodedPair) -> EncodedPair:
-    """Return an equal pair, for which `has_unread_start` can tell later whether its initial flow was used."""
-    if pair.flow_init is None or torch.compiler.is_compiling():
-        return pair
-    watched = WatchedPair(**{field.name: getattr(pair, field.name) for field in fields(pair)})
-    object.__setattr__(watched, "is_start_read", False)  # A type checker may have read every field.
-    return watched
-
-
-def has_unread_start(pair: EncodedPair) -> bool:
-    """Return whether a result of `watch_start` has an initial flow that nothing has read."""
-    return isinstance(pair, WatchedPair) and not pair.is_start_read
 
 
 def with_padded_cells(pair: EncodedPair) -> EncodedPair:

@@ -113,18 +113,6 @@ def test_a_stream_sees_a_change_of_its_network(build, change, frames):
     np.testing.assert_array_equal(stream.push(frames[2]).flow, semraft.predict(model, *frames[1:3], 1))
 
 
-def test_an_initial_flow_that_a_network_never_reads_is_reported(frames):
-    class OwnStart(WithBatchNorm):
-        def first_flow(self, pair):
-            return torch.zeros_like(pair.features1[:, :2])
-
-    start = np.full((66, 75, 2), 20, np.float32)
-    semraft.predict(WithBatchNorm(), *frames[:2], 1, start=start)
-    semraft.predict(OwnStart(), *frames[:2], 1)
-    with pytest.warns(semraft.SemraftWarning, match="initial_flow"):
-        semraft.predict(OwnStart(), *frames[:2], 1, start=start)
-
-
 def test_the_range_of_the_first_images_is_checked_on_any_accelerator():
     model = semraft.raft_tiny()
     normalized = torch.linspace(-1, 1, 9)
