@@ -36,7 +36,6 @@ from semraft.inference.pair_inputs import Keep, PairInputs, Request
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
 from semraft.inference.settings import (
     Finish,
-    NamedStart,
     Start,
     TopPadding,
     require_one_of,
@@ -124,10 +123,6 @@ def predict(
         >>> semraft.predict(semraft.raft_tiny(), images, images, num_updates=2).shape
         torch.Size([2, 2, 64, 96])
     """
-    require_one_of("top_padding", top_padding, TopPadding)
-    require_one_of("finish", finish, Finish)
-    if isinstance(start, str):
-        require_one_of("start", start, NamedStart)
     if precision is not None:
         require_one_of("precision", precision, Precision)
     network = as_network(model)

@@ -87,10 +87,7 @@ def load(
 def choose_network(weights: str = "", arch: str = "", device: str = "auto") -> FlowNetwork:
     """Load the network that a command's options --weights, --arch, --plugin and --device select."""
     runtime.keep_freed_memory()
-    network = load(weights, arch or None, plugins=[part.module for part in active_plugins()], device=device)
-    if network.source and (warning := shipped.warning(network.source)):
-        warn(warning)
-    return network
+    return load(weights, arch or None, plugins=[part.module for part in active_plugins()], device=device)
 
 
 def describe_network(network: FlowNetwork) -> str:

@@ -99,10 +99,6 @@ class CustomNetwork(NetworkWithHeads):
         mixtures = prediction.mixtures and select(prediction.mixtures)
         return replace(prediction, flows=select(prediction.flows), mixtures=mixtures)
 
-    def add_occlusion_head(self, seed: int) -> None:
-        """Add the head `warp-occlusion` if it is missing. It reads only the frames and their flow."""
-        self.add_heads(["warp-occlusion"], seed)
-
     def _run_module(self, image1: Tensor, image2: Tensor, num_updates: int) -> Prediction:
         """Call the module with images of its `size_multiple`, and return its output at their own size."""
         # The module gets copies, because losses read the images after a module may have changed them.
@@ -166,7 +162,7 @@ class CustomNetwork(NetworkWithHeads):
         """Load weights that were saved with any wrappers, or inside a checkpoint of other training code."""
         of_head = {name: value for name, value in state_dict.items() if str(name).startswith(HEAD_PREFIX)}
         if of_head or self.heads:
-            self.add_occlusion_head(seed=0)
+            self.add_heads(["warp-occlusion"], seed=0)
             renamed = {name.removeprefix(HEAD_PREFIX): value for name, value in of_head.items()}
             required(self.occlusion_head).load_state_dict(renamed, strict, assign)
             state_dict = {name: value for name, value in state_dict.items() if name not in of_head}

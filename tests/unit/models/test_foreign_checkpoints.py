@@ -190,7 +190,7 @@ def test_the_network_is_found_beside_another_one_under_a_usual_key(state):
 @pytest.mark.parametrize("wrap", [lambda module: module, nn.DataParallel])
 def test_a_module_that_holds_a_custom_network_loads_its_own_state_dict(wrap):
     saved, loaded = (nn.ModuleDict({"flow": CustomNetwork(wrap(nn.Linear(2, 2)))}) for _ in range(2))
-    saved.flow.add_occlusion_head(seed=1)
-    loaded.flow.add_occlusion_head(seed=2)
+    saved.flow.add_heads(["warp-occlusion"], seed=1)
+    loaded.flow.add_heads(["warp-occlusion"], seed=2)
     loaded.load_state_dict(saved.state_dict())
     torch.testing.assert_close(loaded.state_dict(), saved.state_dict())

@@ -17,9 +17,6 @@ HERE = Path(__file__).parent
 DEFAULT = "small"
 """The weights that are used if none are given."""
 
-SHA256 = {known.file: known.sha256 for known in catalog.PRINCETON_FILES}
-"""Digests of the RAFT authors' files. The names of torchvision's files end in their first eight digits."""
-
 
 def shipped_names() -> list[str]:
     """Return the names of the included weights."""
@@ -34,12 +31,6 @@ def is_shipped(file: Path) -> bool:
 def card(name: str) -> dict[str, Any]:
     """Read the model card of included weights."""
     return read_json(HERE / f"{name}.json", dict)
-
-
-def warning(named: str) -> str:
-    """Return the warning in the model card of included weights, or "" if there is none."""
-    name = named or DEFAULT
-    return str(card(name).get("warning", "")) if name in shipped_names() else ""
 
 
 def weights_file(named: str) -> Path:
