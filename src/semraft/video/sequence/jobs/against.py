@@ -8,7 +8,7 @@ import numpy as np
 from semraft.evaluation.comparison import equalize
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import identify_network
-from semraft.inference.identity.requests import USER_PARTS, Request
+from semraft.inference.identity.requests import Request
 from semraft.inference.network import HeadOutput
 from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
@@ -26,7 +26,7 @@ class Against(NamedTuple):
 
     network: FlowNetwork
     entries: Request
-    """The digests of its weights and of the user's code in it, for the description of a job."""
+    """The digest of its weights and of the user's code in it, for the description of a job."""
     captions: tuple[str, str]
     """The names of the first and the second network in the images."""
     outputs: tuple[HeadOutput, ...]
@@ -48,9 +48,8 @@ def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOption
     first, second = equalize(networks, stored, keeps_iterations=True)[0].values()
     captions = name_networks(network.source, other.source)
     identity = identify_network(other)
-    entries = {"against": digest(identity.weights, identity.own_code, _stored_settings(second))}
-    if identity.user_parts:
-        entries[f"against {USER_PARTS}"] = identity.user_parts
+    stated = {name: getattr(second, name) for name in ("finish", "start", "num_updates", "precision")}
+    entries = {"against": digest(identity.weights, identity.own_code, identity.user_parts, stated)}
     outputs = _choose_outputs(network, other, options)
     return Against(other, entries, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs, (first, second))
 
@@ -63,10 +62,6 @@ def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOption
     if has_decoder(network) != has_decoder(other):
         inform("the classes are not compared, because only one of the networks has a decoder")
     return ("labels",) if has_decoder(network) and has_decoder(other) else ()
-
-
-def _stored_settings(settings: Settings) -> dict[str, object]:
-    return {name: getattr(settings, name) for name in ("finish", "start", "num_updates", "precision")}
 
 
 def name_networks(*sources: str) -> list[str]:

@@ -35,7 +35,6 @@ DIGESTED = {
     "camera": "the camera",
     "calibration": "the calibration beside the frames",
     "against": "the compared network",
-    f"against {USER_PARTS}": "the compared network",
 }
 """What each entry of a description stands for, if its value is a digest."""
 

@@ -8,7 +8,6 @@ from itertools import chain, islice
 from pathlib import Path
 
 from semraft.data.frames import FramePair
-from semraft.data.frames.reading import open_pairs
 from semraft.drive.description import find_moving_regions
 from semraft.drive.known_scale import measured_travel
 from semraft.geometry.camera import Camera
@@ -212,11 +211,7 @@ class Job:
 
     def _count_pairs(self) -> int:
         """Read the input once more, and count the pairs that can be read."""
-        options = self.options
-        frame_pairs = open_pairs(
-            self.clip.inputs, options.cut, options.track, options.frames_per_s, options.chapters
-        )
-        return sum(1 for _ in frame_pairs.pairs)
+        return sum(1 for _ in Clip(self.clip.inputs, self.options, quiet=True).frame_pairs.pairs)
 
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         frame_pairs = self.clip.frame_pairs

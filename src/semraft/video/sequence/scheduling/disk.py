@@ -19,8 +19,6 @@ OVERLAY_COPIES = 3
 TABLE_BYTES_PER_PAIR = 200
 DISK_CHECK = "SEMRAFT_DISK_CHECK"
 """With the value 0, this variable lets a job start on a file system that compresses or grows."""
-LARGE_FRAC = 0.03
-"""The formats with at least this fraction of the total are listed."""
 
 
 class Extent(NamedTuple):
@@ -104,9 +102,7 @@ def _check(place: Path, sizes: Counter[str]) -> None:
     if total <= free:
         inform(f"writing {amounts}")
         return
-    large = (
-        f"{name} {format_bytes(size)}" for name, size in sizes.most_common() if size >= LARGE_FRAC * total
-    )
+    large = (f"{name} {format_bytes(size)}" for name, size in sizes.most_common(3) if size)
     advice = (
         f"({', '.join(large)}): choose smaller {option('formats')}, such as pairs and report, or fewer "
         "frames, or another disk"

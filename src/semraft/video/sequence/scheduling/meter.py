@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Protocol, runtime_checkable
+from typing import Any
 
 from semraft.storage.atomic import append_line
 from semraft.system.notices import SemraftWarning, inform, logger, warn
@@ -17,14 +17,6 @@ from semraft.system.progress_bar import ProgressBar
 
 REPORT_EVERY_S = 0.5
 """A journal gets the number of finished pairs at most this often."""
-
-
-@runtime_checkable
-class Meter(Protocol):
-    """The receiver of a job's progress."""
-
-    def record(self, name: str, done: int, count: int) -> None:
-        """Note that an input has this many pairs, of which the first `done` are finished."""
 
 
 class PairBar(ExitStack):
@@ -115,7 +107,7 @@ class Journal(logging.Handler):
         finally:
             logger.removeHandler(self)
 
-    def repeat(self, meter: Meter, name: str) -> None:
+    def repeat(self, meter: "Meter", name: str) -> None:
         """Pass on the new lines of the file. A message gets the name of its input unless it contains it."""
         added = b""
         with suppress(OSError), self.path.open("rb") as file:
@@ -134,3 +126,7 @@ class Journal(logging.Handler):
             is_named = not name or re.search(rf"(?<![^\s/]){re.escape(name)}[:_.]", content)
             report = warn if kind == "warn" else inform
             report(content if is_named else f"{name}: {content}")
+
+
+Meter = PairBar | Journal
+"""The receiver of a job's progress."""
