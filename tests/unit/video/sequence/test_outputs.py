@@ -59,6 +59,7 @@ def test_files_can_be_read_back(tmp_path: Path, rng: np.random.Generator) -> Non
 
 def test_outputs_of_heads_are_written(tmp_path: Path, rng: np.random.Generator) -> None:
     heads = build_model(ModelConfig(arch="tiny", heads=("occlusion", "decoder")), 1)
+    heads.untrained_heads = ()  # An untrained head gives no output.
     pair = FramePair("a", picture(rng), picture(rng))
     found = estimate(heads, pair.image1, pair.image2, 2, keep="last")
     write_prediction(tmp_path, pair, found, ())
