@@ -15,7 +15,7 @@ from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate
 from semraft.storage import shipped
-from semraft.system.notices import inform, option
+from semraft.system.notices import option
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.writers.class_comparison import compare_classes
 from semraft.video.sequence.writers.comparison import Comparison
@@ -55,12 +55,10 @@ def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOption
 
 
 def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> tuple[HeadOutput, ...]:
-    """Compare the classes if both networks have a decoder, and report what cannot be compared."""
+    """Compare the classes if both networks have a decoder."""
     if "against-labels" in options.formats:
         for model in (network, other):
             require_decoder(model, option("formats", "against-labels"))
-    if has_decoder(network) != has_decoder(other):
-        inform("the classes are not compared, because only one of the networks has a decoder")
     return ("labels",) if has_decoder(network) and has_decoder(other) else ()
 
 

@@ -63,14 +63,6 @@ def find_photographs(inputs: Sequence[Path], network: FlowNetwork, options: JobO
     return FramePairs(frames=len(files), count=0, names=dict(zip(files, name_files(files), strict=True)))
 
 
-def segment_photographs(
-    photographs: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
-) -> JobResult:
-    """Write the classes of all images that `find_photographs` has returned."""
-    count = _segment(photographs.names, photographs, network, options, settings)
-    return JobResult("", photographs, written=count, segmented=count)
-
-
 def segment_unpaired(
     result: JobResult, frame_pairs: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
 ) -> JobResult:
@@ -87,7 +79,7 @@ def segment_unpaired(
     names = {path: name for path, name in frame_pairs.names.items() if path not in paired}
     # The job has reported the corrupt files among its pairs.
     problems = FramePairs(frames=0, count=0)
-    count = _segment(names, problems, network, options, settings)
+    count = segment_images(names, problems, network, options, settings)
     added = [line for line in problems.left_out if line not in result.found.left_out]
     result.found.left_out += added
     result.found.damaged += len(added)
@@ -145,7 +137,7 @@ def _have_same_size(path1: Path, path2: Path, default: bool = False) -> bool:
     return default
 
 
-def _segment(
+def segment_images(
     names: Mapping[Path, str],
     report: FramePairs,
     network: FlowNetwork,

@@ -30,7 +30,7 @@ from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.photographs import find_photographs, segment_photographs, segment_unpaired
+from semraft.video.sequence.jobs.photographs import find_photographs, segment_images, segment_unpaired
 from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.lengths import read_length
 from semraft.video.sequence.scheduling.disk import Extent, has_space, require_space
@@ -168,7 +168,8 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
     options = method.options if recording.is_first_camera else method.options.for_other_camera()
     options = replace(options, overlay=recording.overlay)
     if not recording.name and (photographs := find_photographs(recording.paths, method.network, options)):
-        return segment_photographs(photographs, method.network, options, method.settings)
+        count = segment_images(photographs.names, photographs, method.network, options, method.settings)
+        return JobResult("", photographs, written=count, segmented=count)
     clip = Clip(recording.paths, options, recording.name)
     if recording.name and not clip.frame_pairs.count and not clip.frame_pairs.left_out:
         clip.frame_pairs.left_out.append(f"{recording.paths[0]} has fewer than two frames")
