@@ -1,8 +1,7 @@
-"""The file in which a training process tells its study about its device, and when it validates."""
+"""The file in which a training process tells its study about its device."""
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import TypedDict
 
@@ -24,8 +23,6 @@ class DeviceFacts(TypedDict, total=False):
     """Why the device has failed its trial, which does not depend on the run."""
     failure: str
     """An error of the device during the run, such as a lack of memory. The run may be at fault."""
-    is_validating: bool
-    """Whether the device is busy with a validation, during which the run logs no steps."""
 
 
 def log_device(facts: DeviceFacts) -> None:
@@ -33,19 +30,6 @@ def log_device(facts: DeviceFacts) -> None:
     if path := os.environ.get(DEVICE_LOG):
         with suppress(OSError):  # On a full disk, the run's own error matters more.
             append_line(Path(path), facts)
-
-
-@contextmanager
-def logging_validation(is_main: bool) -> Iterator[None]:
-    """Tell the study that a block is a validation. Only the main process of a run does so."""
-    if not is_main:
-        yield
-        return
-    log_device(DeviceFacts(is_validating=True))
-    try:
-        yield
-    finally:
-        log_device(DeviceFacts(is_validating=False))
 
 
 def read_device_log(path: Path) -> DeviceFacts:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from semraft.results.analysis.initial import NAME
-from semraft.runs.device_log import read_device_log
 from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment
 from semraft.runs.scores import error_text, read_scores
@@ -18,12 +17,10 @@ from semraft.studies.preflight import check_comparable, find_versions, started_j
 from semraft.system.engine.bytecode import cache_bytecode
 from semraft.system.engine.tasks import Engine
 from semraft.system.files import remove_file
-from semraft.system.notices import join_some, warn
+from semraft.system.notices import warn
 from semraft.system.progress_bar import ProgressBar, print_result
 
 WATCH_S = 1.0
-MAX_VALIDATING = 2
-"""The most runs that the progress bar names. Further names would leave no room for the bar."""
 
 
 def run_jobs(
@@ -77,25 +74,6 @@ def _waiting_notices(jobs: Sequence[Job]) -> set[str]:
     return {f"{name}: {record['notice']}" for name, record in times.items() if record and record["notice"]}
 
 
-def _validating(unfinished: Sequence[Job]) -> list[str]:
-    """Return the names of the jobs that are validating. The jobs without steps do nothing else."""
-    names = (
-        job.name if job.steps else "the initial weights"
-        for job in unfinished
-        if not job.steps or read_device_log(device_log_of(job)).get("is_validating")
-    )
-    return list(dict.fromkeys(names))
-
-
-def _describe_state(count: str, failures: int, validating: Sequence[str]) -> str:
-    parts = [count]
-    if failures:
-        parts.append(f"{failures} failed")
-    if validating:
-        parts.append(f"validating {join_some(validating, MAX_VALIDATING)}")
-    return ", ".join(parts)
-
-
 class _StartWarnings:
     """Shows each warning that the runs record at their start, once and with the first run's name."""
 
@@ -130,9 +108,7 @@ def _watch(
     jobs = [job for job in jobs if job.steps]
     done = sum(map(is_done, jobs))
     steps = sum(job.steps for job in jobs)
-    unfinished = list(missing)
-    validating = _validating(unfinished)
-    state = _describe_state(f"{done} of {len(jobs)} runs done", 0, validating)
+    state = f"{done} of {len(jobs)} runs done"
     with ProgressBar(
         total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study", postfix=state
     ) as bar:
@@ -158,17 +134,11 @@ def _watch(
                 done = sum(map(is_done, jobs))
             text = f"{done} of {len(jobs)} runs done"
             for job, error in ended.items():
-                unfinished.remove(job)
                 if error == NO_GPU:  # These jobs share one line at the end.
                     continue
                 print_result(f"{_finished_line(job, error)} ({text})")
             failures = sum(job in failed for job in jobs)
-            validating_before = validating
-            validating = _validating(unfinished)
-            bar.set_postfix_str(_describe_state(text, failures, validating), refresh=False)
+            bar.set_postfix_str(f"{text}, {failures} failed" if failures else text, refresh=False)
             bar.update(sum(map(last_step, jobs)) - bar.n)
-            if validating != validating_before:
-                bar.show_now()
-            else:
-                bar.refresh()
+            bar.refresh()
     return failed

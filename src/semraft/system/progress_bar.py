@@ -22,11 +22,6 @@ class ProgressBar(tqdm):  # type: ignore[misc]
             options |= {"ncols": 0, "leave": False}  # tqdm then leaves out the bar, and adds no last line.
         super().__init__(iterable, desc, **options)
 
-    def show_now(self) -> None:
-        """Show a change of the state without waiting until the next line is due."""
-        self._due_s = -math.inf
-        self.refresh()
-
     def status_printer(self, file: Any) -> Callable[[str], None]:
         """Return the function that writes a state."""
 
@@ -57,7 +52,8 @@ class ProgressBar(tqdm):  # type: ignore[misc]
         """Show the final state."""
         with suppress(OSError, ValueError):  # The stream may be closed.
             if self._is_logged:
-                self.show_now()
+                self._due_s = -math.inf
+                self.refresh()
             super().close()
 
 

@@ -16,7 +16,6 @@ from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.models.network import reference_tensor
 from semraft.runs import directory
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
-from semraft.runs.device_log import logging_validation
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.atomic import append_line
@@ -202,7 +201,7 @@ class Session:
         The first pairs are saved for the report after the last step, or if `keep_pairs` is set.
         """
         self._finish_records()
-        with self.timer.timing("validation"), logging_validation(self.processes.is_main):
+        with self.timer.timing("validation"):
             self._validate(keep_pairs)
         self.timer.write()
 
