@@ -46,18 +46,3 @@ def shares_pct(seconds: Mapping[str, float]) -> dict[str, float]:
     """Return the percentage of each measured activity. The result is empty if no time has passed."""
     total_s = sum(seconds.values())
     return {name: 100 * seconds[name] / total_s for name in ACTIVITIES if name in seconds and total_s > 0}
-
-
-def format_shares(seconds: Mapping[str, float]) -> dict[str, str]:
-    """Format the share of each activity, by the words for that activity."""
-    shares = shares_pct(seconds)
-    return {
-        words: f"{shares[name]:.1f} %" if name in shares else "not measured"
-        for name, words in ACTIVITIES.items()
-    }
-
-
-def format_total(seconds: Mapping[str, float]) -> str:
-    """Format the time of all activities in minutes or hours."""
-    minutes = sum(seconds.values()) / 60
-    return f"{minutes:.1f} min" if minutes < 120 else f"{minutes / 60:.1f} h"

@@ -28,7 +28,7 @@ from semraft.runs.directory import CONFIG, ENVIRONMENT, ROLLBACKS
 from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import BROKEN
 from semraft.runs.study_layout import study_of
-from semraft.runs.times import format_total, read_times
+from semraft.runs.times import read_times
 from semraft.storage.atomic import append_line, atomic_write, write_text
 from semraft.storage.paths import absolute_path
 from semraft.storage.records import DamagedFile
@@ -87,8 +87,9 @@ class FailedRun:
         steps = sum(max(0, end - max(start, last_step(self._job_of(change)))) for change in changes)
         text = f"{self.run}: repeating steps {start + 1} to {end} in {count} runs takes {steps} steps"
         if (times := read_times(self.run)) and self.record.last_step:
-            seconds = sum(times["seconds"].values()) * steps / self.record.last_step
-            text += f", or about {format_total({'all': seconds})} of one device"
+            minutes = sum(times["seconds"].values()) * steps / self.record.last_step / 60
+            duration = f"{minutes:.1f} min" if minutes < 120 else f"{minutes / 60:.1f} h"
+            text += f", or about {duration} of one device"
         return f"{text}. If no change cures the run, a few more runs follow. The same command resumes."
 
     def make_job(self, change: Change) -> Job:

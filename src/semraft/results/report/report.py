@@ -56,7 +56,6 @@ from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
 from semraft.results.report.text_layout import unbroken
-from semraft.results.report.time_shares import time_rows
 from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.directory import scalar_name
@@ -260,8 +259,6 @@ def write_page(
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),
         "wheel": data_uri(color_wheel_legend(96), "flat"),
         "settings": differences([group[0] for group in groups.values()]),
-        "data_rows": _data_rows(runs),
-        "time_rows": time_rows(runs),
     }
     values["questions"] = dict(_questions(values))
     write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
@@ -363,19 +360,3 @@ def _short(value: Any) -> str:
     """Format an environment value for a table, abbreviating commit hashes and fingerprints."""
     text = "-" if value is None else str(value)
     return text if len(text) <= 30 else f"{text[:12]}…{text[-8:] if text.endswith('+changes') else ''}"
-
-
-def _data_rows(runs: Sequence[Run]) -> list[tuple[str, ...]]:
-    """Return one row per recorded dataset: its name, use, pairs, problems, fingerprint and runs."""
-    rows: dict[tuple[str, ...], list[str]] = {}
-    for run in runs:
-        data = run.environment.get("data", {})
-        for entry in data.get("train", []):
-            recorded = (_short(entry.get(field)) for field in ("pairs", "problems", "fingerprint"))
-            row = (str(entry.get("name")), "training", *recorded)
-            rows.setdefault(row, []).append(run.name)
-        for name, entry in data.get("validation", {}).items():
-            pairs, fingerprint = str(len(entry.get("ids", []))), _short(entry.get("fingerprint"))
-            row = (name, "validation", pairs, "-", fingerprint)
-            rows.setdefault(row, []).append(run.name)
-    return [(*row, "all" if len(names) == len(runs) else ", ".join(names)) for row, names in rows.items()]
