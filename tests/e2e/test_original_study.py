@@ -1,6 +1,5 @@
 """docs/original-study.md, on tiny archives with the layout of the real ones."""
 
-import html
 import io
 import json
 import re
@@ -23,7 +22,6 @@ from semraft.results.analysis.runs import load_run
 from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.manual import DOCS, GUIDE, SHORT_RUN, TOY, commands_of, printed_line
-from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = pytest.mark.extended
 
@@ -223,12 +221,3 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
 def test_the_diagnosis_lists_the_check_of_the_resized_labels(toy, capsys):
     assert main.run(["diagnose", str(toy / "overfit/runs/v1-seed0"), "--checks"]) == 0
     assert "label resize" in " ".join(capsys.readouterr().out.split())
-
-
-def test_the_reports_command_compares_two_versions(toy, monkeypatch):
-    monkeypatch.chdir(toy.parent)
-    write_folder(toy.parent / "VIDEO", drive_frames()[:3])
-    page = html.unescape((toy / "study" / "report.html").read_text("utf-8"))
-    command = re.search("<code>semraft (predict .*?)</code>", page)[1]
-    assert main.run(shlex.split(command)) == 0
-    assert (toy.parent / "comparison.mp4").stat().st_size > 0

@@ -48,7 +48,6 @@ from semraft.results.report.pair_pictures import (
     data_uri,
     error_colors,
     pair_pictures,
-    shown_runs,
 )
 from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotlib, write_figure
 from semraft.results.report.score_grids import curve_grid
@@ -57,19 +56,15 @@ from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, t
 from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
 from semraft.results.report.text_layout import unbroken
 from semraft.results.report.upsampling_chart import logit_chart
-from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_compared_runs
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
 from semraft.system.notices import option, warn
-from semraft.system.quoting import shell_command
 
 PAGE_SUFFIXES = (".html", ".htm", "")
 """The suffixes that promise no other format than a page. A device, such as /dev/null, has none."""
 
-EXTREMES = 5
-"""The number of pairs that are listed with the largest gains, and with the largest losses."""
 
 MAX_COLUMNS = 5
 """A table with one column per variant is split after this many variants, so that it fits on the page."""
@@ -235,7 +230,6 @@ def write_page(
             if (strata := forest.map_groups(numbers, split, metric))
         ],
         "map_remarks": {(e["split"], e["variant"]): e.get("remark") for e in numbers["comparisons"]},
-        "extremes": list(_extreme_pairs(numbers)),
         "caveats": numbers["warnings"],
         "training": list(_training_charts(plotted, marks)),
         "validation": [
@@ -247,7 +241,6 @@ def write_page(
         "histories": list(step_histories(numbers, marks)),
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
-        "against_command": _against_command(runs, numbers),
         "command": command,
         "health": health,
         "curves": curve_grid(numbers),
@@ -275,32 +268,8 @@ def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "steps", f"Was {compared[0] if len(compared) == 1 else 'a variant'} better at an earlier step?"
     if values["iteration_errors"] or values["iteration_losses"]:
         yield "iterations", "What happens at each iteration?"
-    if values["pairs"] or values["extremes"]:
+    if values["pairs"]:
         yield "pairs", f"How do the {'versions' if compared else 'predictions'} look?"
-
-
-def _against_command(runs: Sequence[Run], numbers: Summary) -> str:
-    """Return the command that shows the flows of the first variant and its reference, or "" without them."""
-    weights = {
-        variant: run.path / CHECKPOINTS / (f"step-{run.result_step:06d}.pt" if run.result_step else "last.pt")
-        for run, _, variant in shown_runs(runs)
-        if not run.is_flow_frozen
-    }
-    for variant, reference in numbers["against"].items():
-        if all(each in weights and weights[each].is_file() for each in (variant, reference)):
-            options = ("--weights", weights[variant], "--against", weights[reference])
-            return shell_command("semraft", "predict", "VIDEO", *options, "--overlay", "comparison.mp4")
-    return ""
-
-
-def _extreme_pairs(numbers: Summary) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
-    """Yield the split, the variant, and the pairs with its largest gains and losses, largest gain first."""
-    for split in numbers["splits"]:
-        for variant in numbers["against"]:
-            entries = [e for e in numbers["pairs"] if e["split"] == split and variant in e["difference"]]
-            ordered = sorted(entries, key=lambda entry: entry["difference"][variant])
-            if ordered:
-                yield split, variant, ordered[:EXTREMES] + ordered[EXTREMES:][-EXTREMES:]
 
 
 def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Iterator[Chart]:
