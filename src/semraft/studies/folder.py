@@ -112,7 +112,7 @@ def require_same_study(folder: Path, study: Study) -> None:
     old = read_study(folder)  # This also refuses another program's file.
     if not started:
         return
-    require_same_protocol(folder, _compare_with_stored(folder, study), sum(stored_extensions(folder)))
+    require_same_protocol(folder, _compare_with_stored(folder, study))
     if old["name"] != study.name or old["base"] != study.base:
         raise OutputExists(
             f"{folder} holds study {old['name']} with base {old['base']}: choose another {option('out')}"

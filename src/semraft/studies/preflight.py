@@ -33,16 +33,6 @@ from semraft.system.notices import option
 
 SETTLED = ("precision", "model.batch_norm")
 """The fields whose value `auto` is resolved by each run, depending on its machine and weights."""
-CHOOSE_PAIRS = (
-    "data.split",
-    "data.train_split",
-    "data.label_table",
-    "data.draw_seed",
-    "data.validation_pairs",
-    "data.world.",
-    "data.shapes.",
-)
-"""The fields, and prefixes of fields, that determine which pairs of a dataset are used."""
 
 
 class StudyStopped(RuntimeError):
@@ -105,7 +95,10 @@ def _compare(started: Sequence[Job], base: str) -> None:
                 "run's folder away to train it again"
             )
     for mismatch in data_differences(list(runs.values())):
-        raise InputsChanged(f"{mismatch}: {_advice(mismatch.first, mismatch.second)}")
+        raise InputsChanged(
+            f"{mismatch}: give all variants the same data settings and choose another {option('out')}, or "
+            "restore the dataset's files and remove the run that started without them"
+        )
     groups: dict[str, list[Run]] = {}
     for job, run in runs.items():
         groups.setdefault(job.variant, []).append(run)
@@ -148,11 +141,3 @@ def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
     if has_same_start:
         settings["model.weights"] = wanted["model.weights"]
     require_settings(replace(run, config=settings), wanted)
-
-
-def _advice(run: Run, other_run: Run) -> str:
-    """Return advice on how to give two runs the same data, by changing an option or by restoring files."""
-    for field, value in run.config.items():
-        if field.startswith(CHOOSE_PAIRS) and value != other_run.config.get(field):
-            return f"give all variants the same {field}, and choose another {option('out')}"
-    return "restore the dataset's files, and remove the run that started without them to repeat it"
