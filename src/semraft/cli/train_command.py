@@ -170,26 +170,13 @@ def _resumed_config(run: Path, words: Sequence[str]) -> RunConfig:
         peak = _take_number(options, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
     config = load_config(run / "config.json")
     if options:
-        raise ValueError(f"--resume cannot change the settings of a run: {_advise(options, config)}")
+        raise ValueError(
+            f"--resume cannot change the settings of a run: remove {' '.join(options)}, and add steps with "
+            "--extend or start a new run with --from RUN (`semraft train --help` lists what may change)"
+        )
     if accepted:
         config = run_config(config, accepted, "train --resume", is_stored=True)
     return config if steps is None else extend_run(run, config, int(steps), peak)
-
-
-def _advise(refused: Sequence[str], config: RunConfig) -> str:
-    """Say what to do about the options that a resumed run refuses."""
-    others = separate_values(refused, ["--optim.steps"])
-    total = "".join(_take(others, "--optim.steps")[1:])
-    if total.isdecimal() and (added_steps := int(total) - config.optim.steps) > 0:
-        removal = f", and remove {' '.join(others)}" if others else ""
-        return (
-            f"to train {added_steps} steps beyond its {config.optim.steps}, replace --optim.steps {total} by "
-            f"--extend {added_steps}{removal}"
-        )
-    return (
-        f"remove {' '.join(refused)}, or start a new run with --from RUN (`semraft train --help` lists what "
-        "may change)"
-    )
 
 
 def _take(options: list[str], name: str) -> list[str]:

@@ -96,8 +96,8 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
         ("--extend 2 --peak 0", "--peak is '0'"),
         ("--extend 2 --seed 3", "remove --seed 3"),
         ("--extend 2", "no checkpoint"),
-        ("--optim.steps 100030", "by --extend 30"),
-        ("--optim.steps=100030 --seed 3", "--extend 30, and remove --seed 3"),
+        ("--optim.steps 100030", "remove --optim.steps 100030, and add steps with --extend"),
+        ("--optim.steps=100030 --seed 3", "remove --optim.steps=100030 --seed 3"),
         ("--optim.steps 30", "remove --optim.steps 30"),
     ],
 )
