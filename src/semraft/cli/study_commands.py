@@ -44,8 +44,6 @@ class RunOptions:
     only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = ""
     """Comma-separated names or patterns of the variants to run, such as `base,semantic-*`. Default: all
     variants that are not optional."""
-    first_seed: bool = False
-    """Run the first seed of each variant and write a report before running the other seeds."""
     ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = ""
     """Address of a Ray cluster that shares the study's folder, or `auto` for this machine's cluster."""
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""
@@ -129,7 +127,6 @@ def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) 
         jobs=options.jobs,
         ray=options.ray,
         launcher=launcher,
-        first_seed=options.first_seed,
         extend=options.extend,
         details=options.details,
         overwrite=options.overwrite,

@@ -84,13 +84,9 @@ def _failed_trial(job: Job) -> str:
 
 
 class JobQueue:
-    """Submits each job until it has finished or failed for good.
+    """Submits each job until it has finished or failed for good."""
 
-    Args:
-        reported_faults: The faults of devices that the study has already reported. New ones are added.
-    """
-
-    def __init__(self, jobs: Sequence[Job], submit: Submit, reported_faults: set[str] | None = None) -> None:
+    def __init__(self, jobs: Sequence[Job], submit: Submit) -> None:
         self._submit = submit
         self._tasks = {
             job: QueuedJob(**{field.name: getattr(job, field.name) for field in fields(Job)}) for job in jobs
@@ -100,7 +96,7 @@ class JobQueue:
         self._postponed: list[Job] = []
         """The jobs that got DEVICE_FAILED. They wait until a finished run has freed a device that works."""
         self._failures: dict[Job, str] = {}
-        self._reported_faults = set() if reported_faults is None else reported_faults
+        self._reported_faults: set[str] = set()
         self._has_announced_wait = False
         self._queue(jobs)
 

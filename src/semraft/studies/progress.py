@@ -23,17 +23,10 @@ from semraft.system.progress_bar import ProgressBar, print_result
 WATCH_S = 1.0
 
 
-def run_jobs(
-    jobs: Sequence[Job],
-    base: str,
-    engine: Engine,
-    announced: Sequence[str] = (),
-    reported_faults: set[str] | None = None,
-) -> dict[str, str]:
+def run_jobs(jobs: Sequence[Job], base: str, engine: Engine, announced: Sequence[str] = ()) -> dict[str, str]:
     """Run the unfinished jobs, and return the error message of each failed job by its name.
 
-    The warnings of each run's start are shown, unless they are part of a text in `announced`. The calls
-    of one study share the `reported_faults` of its `JobQueue`.
+    The warnings of each run's start are shown, unless they are part of a text in `announced`.
 
     Raises:
         ValueError, StudyStopped: If `check_comparable` rejects a run that has just started. All jobs are
@@ -49,7 +42,7 @@ def run_jobs(
                 remove_file(device_log_of(job))  # It may describe another machine.
     cache_bytecode()
     with engine() as submit:
-        failed = _watch(jobs, missing, JobQueue(missing, submit, reported_faults), base, announced)
+        failed = _watch(jobs, missing, JobQueue(missing, submit), base, announced)
     # Another command may have finished a run that failed here.
     return {_path_of(job): failed[job] for job in missing if job in failed and not is_done(job)}
 

@@ -44,7 +44,6 @@ class Execution:
     jobs: int | None = None
     ray: str = ""
     launcher: Sequence[str] = ()
-    first_seed: bool = False
     extend: int | None = None
     details: bool = False
     overwrite: bool = False
@@ -53,15 +52,8 @@ class Execution:
     """The command that continues the study, without the options that select or place its runs."""
 
 
-def run_study(
-    study: Study,
-    folder: Path,
-    execution: Execution,
-    is_start: bool = False,
-    reported_faults: set[str] | None = None,
-) -> dict[str, str]:
+def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
-    reported_faults = set() if reported_faults is None else reported_faults
     requested_study = override(study, _with_architecture)
     study = _with_stored_spellings(requested_study, folder)
     copies = copied_weights(requested_study, study)
@@ -85,9 +77,7 @@ def run_study(
         record_inputs(folder, inputs)
         if requested_study.start and not variants.isdisjoint(study.continuing):
             start_execution = replace(execution, only=["*"], extend=None)
-            if failed := run_study(
-                requested_study.start, folder / START, start_execution, True, reported_faults
-            ):
+            if failed := run_study(requested_study.start, folder / START, start_execution, True):
                 return failed
         else:
             _store_starts(study, folder)
@@ -96,17 +86,15 @@ def run_study(
         jobs = [replace(job, _weights_file=files[job.variant]) for job in jobs]
         _check_kept_files(jobs)
         inform(f"Study {study.name}: {study.question or study.about}")
-        first_seed_jobs = [job for job in jobs if job.seed == study.seeds[0]]
 
         def run(part: Sequence[Job]) -> dict[str, str]:
-            return run_jobs(part, study.base, lambda: choose_engine()(), announced, reported_faults)
+            return run_jobs(part, study.base, lambda: choose_engine()(), announced)
 
-        for part in (first_seed_jobs, jobs) if execution.first_seed else (jobs,):
-            failed = _run_with_extensions(part, extensions, run)
-            record_started_runs(folder)
-            text = report(folder, study, execution.details, execution.overwrite)
-            # A start shows only the path of its report, so that the command prints one answer.
-            print(text.rpartition("\n")[2] if is_start else text)
+        failed = _run_with_extensions(jobs, extensions, run)
+        record_started_runs(folder)
+        text = report(folder, study, execution.details, execution.overwrite)
+        # A start shows only the path of its report, so that the command prints one answer.
+        print(text.rpartition("\n")[2] if is_start else text)
     _print_failures(failed, folder)
     return failed
 

@@ -62,7 +62,7 @@ def listed_variants(arguments, capsys):
     return [dict(re.findall(r"(?m)^  (\S+)(.*(?:\n   .*)*)", text)) for text in (usual, optional)]
 
 
-@pytest.mark.parametrize("arguments", ["viper", "--only objects --first-seed viper", "--out=smoke viper"])
+@pytest.mark.parametrize("arguments", ["viper", "--only objects --details viper", "--out=smoke viper"])
 def test_the_help_of_a_study_lists_its_variants(arguments, capsys):
     usual, optional = listed_variants(arguments.split(), capsys)
     assert list(usual) == ["base", "v1", "v1-no-labels"]

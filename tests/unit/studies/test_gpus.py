@@ -104,10 +104,9 @@ def test_a_batch_that_is_too_large_retires_no_gpu(run_on, capsys):
 
 
 @pytest.mark.parametrize("gpus", ["broken", "broken0,broken1,broken2"])
-@pytest.mark.parametrize("options", [(), ("--first-seed",)])
-def test_a_fault_of_all_gpus_is_reported_once(gpus, options, run_on, capsys):
-    assert run_on(gpus, "--seeds", "0", "1", "2", *options) == 1
-    assert len(listed("tried")) == len(gpus.split(",")) * (1 + len(options))
+def test_a_fault_of_all_gpus_is_reported_once(gpus, run_on, capsys):
+    assert run_on(gpus, "--seeds", "0", "1", "2") == 1
+    assert len(listed("tried")) == len(gpus.split(","))
     output, messages = capsys.readouterr()
     assert (output + messages).count("ECC error") == (output + messages).count("--device cpu") == 1
     assert all(f"GPU {gpu} " in messages for gpu in gpus.split(","))

@@ -308,22 +308,6 @@ def test_the_last_step_of_a_file_that_is_being_written(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    reported: list[list[str]] = []
-
-    def report(folder: Path, study: Study, details: bool, overwrite) -> str:
-        reported.append(sorted(job.name for job in runner.jobs_of(study, folder) if is_done(job)))
-        return study.base
-
-    monkeypatch.setattr(runner, "report", report)
-    monkeypatch.setenv("FAKE", '{"fails": "semantic-v1-seed1"}')
-    arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--jobs", "2", "--optim.steps", "3"]
-    assert main.run(["study", "run", "smoke", "--first-seed", *arguments]) == 1
-    first = ["base-seed0", "semantic-v1-seed0"]
-    assert reported == [first, ["base-seed0", "base-seed1", "semantic-v1-seed0"]]
-
-
-@pytest.mark.extended
 def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--jobs", "2", "--optim.steps", "3"]
