@@ -45,12 +45,12 @@ def paragraphs_of(function: Callable[..., object]) -> list[str]:
     return inspect.cleandoc(function.__doc__ or "").partition("\n\nArgs:")[0].split("\n\n")
 
 
-def wrap(text: str, start: str = "") -> list[str]:
+def wrap(text: str, start: str = "", width: int = WIDTH) -> list[str]:
     """Break a text into lines that are aligned behind `start`."""
     indent = " " * len(start)
     return textwrap.wrap(
         text,
-        WIDTH,
+        width,
         initial_indent=start,
         subsequent_indent=indent,
         break_on_hyphens=False,

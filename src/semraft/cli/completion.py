@@ -1,5 +1,6 @@
 """Shell completion for semraft's commands, options, recipes and studies."""
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 
@@ -43,24 +44,14 @@ def words_of(command: str, function: Callable[..., object]) -> list[str]:
 def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
     if command in ("train", "study run"):
         from semraft.cli.study_commands import RunOptions
+        from semraft.cli.train_command import TRAIN_HELP
         from semraft.cli.train_help import options_of
         from semraft.config import RunConfig
         from semraft.config.recipes import RECIPES
         from semraft.studies.experiments.catalog import STUDIES
 
         names = list(RECIPES)
-        flags = [
-            "resume",
-            "extend",
-            "peak",
-            "from",
-            "profile",
-            "json",
-            "max-minutes",
-            "stop-after",
-            "validate-only",
-            "print-config",
-        ]
+        flags = ["json", *re.findall(r"(?m)^  --([a-z-]+)", TRAIN_HELP)]
         if command == "study run":
             names = list(STUDIES)
             flags = [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]

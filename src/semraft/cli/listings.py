@@ -1,12 +1,12 @@
 """Print recipes and studies in groups."""
 
 import shutil
-import textwrap
 from collections.abc import Mapping, Sequence
 from typing import Annotated, NamedTuple
 
 import tyro
 
+from semraft.cli.command_help import wrap
 from semraft.cli.options import Json, print_table
 from semraft.config.purpose import Purpose, purpose_of
 from semraft.config.recipes import RECIPES
@@ -88,10 +88,4 @@ def _format_group(purpose: Purpose, descriptions: Mapping[str, str]) -> str:
 
 def _wrap(text: str, prefix: str) -> str:
     width = min(max(shutil.get_terminal_size((MAX_WIDTH, 0)).columns, MIN_WIDTH), MAX_WIDTH)
-    return textwrap.fill(
-        text,
-        width,
-        initial_indent=prefix,
-        subsequent_indent=" " * len(prefix),
-        break_on_hyphens=False,  # Options and recipe names must stay in one piece.
-    )
+    return "\n".join(wrap(text, prefix, width))
