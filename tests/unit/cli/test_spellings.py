@@ -30,7 +30,7 @@ def parse(monkeypatch, tmp_path):
     for name in main.COMMANDS.keys() - {"train", "study run"}:
         monkeypatch.setitem(main.COMMANDS, name, recorder(main.COMMANDS[name]))
     monkeypatch.setattr("semraft.training.loop.train", lambda config, run, *_: calls.append((config, run)))
-    monkeypatch.setattr(study_commands, "_run", lambda study, out, _: calls.append((study.variants, out)))
+    monkeypatch.setattr(study_commands, "_run", lambda study, out, *_: calls.append((study.variants, out)))
     return parse
 
 
