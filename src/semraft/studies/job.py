@@ -26,7 +26,6 @@ from semraft.storage.atomic import write_text
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
 from semraft.studies.study import settings_of
-from semraft.system.engine.tasks import Slot
 from semraft.system.engine.worker import GRACE_S
 from semraft.system.files import remove_file, when_closed
 from semraft.system.locks import NO_LOCKS, lock_file, take_inheritable
@@ -38,7 +37,7 @@ from semraft.training.records.resuming import has_finished
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""
 TAKEN = -1000
-"""The result of a job that did not wait for its lock. No process has this exit code."""
+"""The result of a job whose lock another process holds. No process has this exit code."""
 LAUNCHED = (
     *("RANK", "WORLD_SIZE", "LOCAL_RANK"),
     *("SLURM_NTASKS", "SLURM_STEP_NUM_TASKS", "SLURM_PROCID", "SLURM_LOCALID"),
@@ -110,16 +109,6 @@ class Job:
     def last_checkpoint(self) -> Path:
         """The checkpoint that the run resumes from."""
         return self.run / LAST
-
-    def execute(self, slot: Slot) -> int:
-        """Do what `run_job` does, as a task of an engine."""
-        return run_job(
-            self,
-            environment=slot.environment,
-            directory=slot.directory,
-            launcher=slot.launcher,
-            stopped=slot.is_stopped,
-        )
 
 
 class Attempt(TypedDict):
@@ -253,7 +242,6 @@ def run_job(
     directory: Path,
     launcher: Sequence[str] = (),
     stopped: Callable[[], bool] = lambda: False,
-    waits: bool = True,
 ) -> int:
     """Start or resume a job and wait until it ends.
 
@@ -263,17 +251,12 @@ def run_job(
         launcher: A command to put in front of the training command, such as torchrun or srun.
         stopped: A function that is polled several times per second. When it returns True, the run saves a
             checkpoint and stops.
-        waits: Whether to wait while another process holds the job's lock, instead of returning TAKEN.
 
     Returns:
-        0 if the job is finished, and otherwise a nonzero exit code.
+        0 if the job is finished, TAKEN if another process holds its lock, and otherwise a nonzero exit code.
     """
-    while (lock := _take_lock(job)) is None:
-        if stopped():
-            return STOPPED
-        if not waits:
-            return TAKEN
-        time.sleep(0.2)
+    if (lock := _take_lock(job)) is None:
+        return STOPPED if stopped() else TAKEN
     with lock:
         if is_done(job):
             return 0

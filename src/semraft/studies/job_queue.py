@@ -30,7 +30,7 @@ _GPU_NAME = re.compile(r"GPU [^\s:]+")
 
 
 class QueuedJob(Job):
-    """A job that neither waits in its slot nor takes the blame for its GPU."""
+    """A job as the task of an engine. It does not take the blame for its GPU."""
 
     def execute(self, slot: Slot) -> int:
         """Return the result of `run_job`, or DEVICE_FAILED.
@@ -48,7 +48,6 @@ class QueuedJob(Job):
             directory=slot.directory,
             launcher=slot.launcher,
             stopped=slot.is_stopped,
-            waits=False,
         )
         if code in (0, TAKEN, STOPPED):
             return code
