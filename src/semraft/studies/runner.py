@@ -20,7 +20,7 @@ from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.study_layout import JOBS, START, StudyInputs
 from semraft.storage.output_places import require_output_folder
-from semraft.studies.folder import open_report, record_started_runs, require_same_study, started_variants
+from semraft.studies.folder import open_report, record_started_runs, require_same_study
 from semraft.studies.hardware import engine, require_hardware, require_valid_options, study_gpus
 from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
@@ -29,7 +29,7 @@ from semraft.studies.lock import lock_study
 from semraft.studies.outdated import find_outdated, set_aside
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
-from semraft.studies.study import OptionalReferences, Study, override
+from semraft.studies.study import Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.system.engine.tasks import Engine
 from semraft.system.notices import collect_warnings, inform, join_some, option, switch, warn
@@ -71,7 +71,6 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
             warn_of_unused_options(_all_variants(study))
             _require_present_code(study, folder, execution)
         extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
-    _warn_of_absent_references(study, variants, started_variants(folder))
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
         record_inputs(folder, inputs)
@@ -142,19 +141,6 @@ def _require_present_code(study: Study, folder: Path, execution: Execution) -> N
     with suppress(OSError):  # The study may be read-only.
         record_inputs(folder, {"outdated": text, "command": execution.command})
     raise InputsChanged(text)
-
-
-def _warn_of_absent_references(study: Study, selected: set[str], started: set[str]) -> None:
-    if isinstance(study.against, OptionalReferences) and study.base in selected | started:
-        return
-    by_reference: dict[str, list[str]] = {}
-    for name in sorted(selected - {study.base}):
-        by_reference.setdefault(study.against.get(name, study.base), []).append(name)
-    for reference in sorted(by_reference.keys() - selected - started):
-        warn(
-            f"there will be no verdict on {', '.join(by_reference[reference])} against {reference}, which "
-            f"has no run: add {reference} to {option('only')}"
-        )
 
 
 def _warn_of_untested_terms(study: Study, variants: set[str], added_steps: int) -> None:
