@@ -32,7 +32,6 @@ from semraft.cli.predict_command import predict
 from semraft.cli.predict_help import predict_help
 from semraft.cli.spellings import translate_spellings
 from semraft.cli.streams import accept_any_text
-from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.config import TermConfig
 from semraft.storage.output_file import open_output
@@ -242,7 +241,7 @@ def _format_help(command: str, options: Sequence[str]) -> str:
     if command == "predict":
         return predict_help(everything="--help-all" in options)
     if command == "study run":
-        return study_help(options)
+        return command_help(command, study_commands.RunOptions)
     return command_help(command, COMMANDS[command])
 
 

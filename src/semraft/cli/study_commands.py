@@ -43,7 +43,7 @@ class RunOptions:
     """Number of runs to train in parallel. Default: one per GPU, or as many as the cores and memory allow."""
     only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = ""
     """Comma-separated names or patterns of the variants to run, such as `base,semantic-*`. Default: all
-    variants that are not optional."""
+    variants that are not optional. `semraft study list --json` lists those of the built-in studies."""
     ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = ""
     """Address of a Ray cluster that shares the study's folder, or `auto` for this machine's cluster."""
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""

@@ -1,5 +1,6 @@
 """The list of commands follows the manual, and each command's help describes that command."""
 
+import json
 import re
 from pathlib import Path
 
@@ -8,7 +9,6 @@ import pytest
 import semraft
 from semraft.cli.completion import words_of
 from semraft.cli.main import COMMANDS, GROUPS, run
-from semraft.studies.experiments.catalog import STUDIES
 
 PAGE = Path(__file__).parents[3] / "docs/reference/commands.md"
 
@@ -53,31 +53,7 @@ def test_the_overview_leads_to_the_original_study(capsys):
     assert all(name in text for name in ("VIPER", "V1", "study run viper", "original-study.md"))
 
 
-def listed_variants(arguments, capsys):
-    """Return the description of each usual variant in a study's help, and of each optional one."""
-    with pytest.raises(SystemExit) as ended:
-        run(["study", "run", *arguments, "--help"])
-    assert ended.value.code == 0
-    usual, _, optional = capsys.readouterr().out.partition("\nvariants:")[2].partition("\noptional")
-    return [dict(re.findall(r"(?m)^  (\S+)(.*(?:\n   .*)*)", text)) for text in (usual, optional)]
-
-
-@pytest.mark.parametrize("arguments", ["viper", "--only objects --details viper", "--out=smoke viper"])
-def test_the_help_of_a_study_lists_its_variants(arguments, capsys):
-    usual, optional = listed_variants(arguments.split(), capsys)
-    assert list(usual) == ["base", "v1", "v1-no-labels"]
-    assert tuple(optional) == STUDIES["viper"].optional
-    assert "labels=none" in usual["v1-no-labels"]
-    assert all(name in optional["as-committed"] for name in ("as-committed-base", "unscaled-mask"))
-
-
-def test_the_help_of_a_study_file_lists_its_variants(capsys):
-    usual, _ = listed_variants([str(PAGE.parents[2] / "benchmarks/results/next_steps.py")], capsys)
-    assert list(usual) == ["base", "segmentation", "warp-flow", "warp-backward", "warp-predicted"]
-
-
 @pytest.mark.parametrize(("name", "wanted"), [("answer", "streets"), ("divergence", "as-committed")])
 def test_a_study_with_a_misleading_name_points_to_the_right_one(name, wanted, capsys):
-    with pytest.raises(SystemExit):
-        run(["study", "run", name, "--help"])
-    assert wanted in capsys.readouterr().out
+    assert run(["study", "list", "--json"]) == 0
+    assert wanted in json.loads(capsys.readouterr().out)[name]["about"]
