@@ -4,12 +4,12 @@ import math
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
-from semraft.results.analysis.answer import Entry
+from semraft.results.analysis.answer import Entry, table_rows
 from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change, format_interval, list_words
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.changes import change_tables, count_seeds, stated_changes, tested_changes
+from semraft.results.report.changes import count_seeds, stated_changes, tested_changes
 from semraft.results.report.grid import BEST, Grid
 from semraft.results.report.tables import Row, Table
 from semraft.runs.scores import EPE, PHOTOMETRIC
@@ -143,9 +143,7 @@ def _relative(change: Change, with_interval: bool) -> str:
 def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     """Yield for each metric of the answer the differences from the references, the base and the controls."""
     by_metric: dict[str, list[tuple[Entry, Change]]] = {}
-    for entry in (
-        entry for table in change_tables(numbers) if table.split == split for entry, _ in table.rows
-    ):
+    for entry in (entry for entry in table_rows(numbers) if entry["split"] == split):
         for change in tested_changes(numbers, entry):
             by_metric.setdefault(change["metric"], []).append((entry, change))
     heading = ["variant", "against", "seeds", "difference", "relative", "95 % interval", "verdict"]
