@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from itertools import zip_longest
 from typing import Any
 
+from semraft.cli.command_help import wrap
 from semraft.config.architectures import ARCHITECTURES
 from semraft.storage.shipped.catalog import ADVICE
 
@@ -41,13 +42,15 @@ def table_cells(rows: Rows) -> list[list[str]]:
 def format_weights(rows: Rows) -> str:
     """Format the table, followed by the full names of the known files under their sources."""
     blocks = [_format_row(cells) for cells in (list(COLUMNS), *table_cells(rows))]
-    blocks.append(_fill(NOTES))
+    blocks.append("\n".join(wrap(NOTES, width=WIDTH)))
     sources: dict[str, list[str]] = {}
     for name, row in rows.items():
         if "." in name or "/" in name:
             action = "Downloaded by name" if row["url"] else "Download these yourself"
             sources.setdefault(f"{action} from {row['source']}:", []).append(name)
-    blocks += [f"{heading}\n{_fill('  '.join(names), '  ')}" for heading, names in sources.items()]
+    blocks += [
+        "\n".join([heading, *wrap("  ".join(names), "  ", WIDTH)]) for heading, names in sources.items()
+    ]
     return "\n\n".join(blocks)
 
 
@@ -58,7 +61,3 @@ def _format_row(cells: Sequence[str]) -> str:
     widths = COLUMNS.values()
     lines = zip_longest(*map(textwrap.wrap, cells, widths), fillvalue="")
     return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
-
-
-def _fill(text: str, indent: str = "") -> str:
-    return textwrap.fill(text, WIDTH, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False)

@@ -4,7 +4,7 @@ Each detector takes a `Record` and yields a `Finding` with the first step of the
 thresholds were set on other runs than the ones they were evaluated on (docs/reference/runs.md).
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import numpy as np
@@ -41,9 +41,6 @@ class Finding:
 
     def __str__(self) -> str:
         return f"{self.name.replace('-', ' ')} since step {self.first_step}: {self.evidence}"
-
-
-Detector = Callable[[Record], Iterator[Finding]]
 
 
 def last_healthy_step(finding: Finding) -> int:

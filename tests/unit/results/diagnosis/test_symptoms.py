@@ -97,7 +97,7 @@ def test_ordinary_noise_is_healthy(seed: int) -> None:
     ],
 )
 def test_a_sign_is_seen_where_it_begins(
-    detector: symptoms.Detector, name: str, change: Callable[..., np.ndarray], near: int
+    detector, name: str, change: Callable[..., np.ndarray], near: int
 ) -> None:
     record = sound(3)
     assert not list(detector(record))
@@ -131,7 +131,7 @@ def quiet() -> Record:
     ],
 )
 def test_a_change_too_small_or_too_short_is_no_sign(
-    detector: symptoms.Detector,
+    detector,
     name: str,
     too_little: Callable[..., np.ndarray],
     enough: Callable[..., np.ndarray] | None,
