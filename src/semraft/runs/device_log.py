@@ -15,10 +15,6 @@ DEVICE_LOG = "SEMRAFT_DEVICE_LOG"
 class DeviceFacts(TypedDict, total=False):
     """What a training process has learned about its device."""
 
-    precision: str
-    """The precision that the run was asked for."""
-    automatic_precision: str
-    """The meaning of `auto` on the device."""
     unusable: str
     """Why the device has failed its trial, which does not depend on the run."""
     failure: str

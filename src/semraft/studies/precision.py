@@ -5,12 +5,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from semraft.config import load_config
-from semraft.runs.device_log import read_device_log
 from semraft.runs.directory import CONFIG, has_results
 from semraft.storage.records import DamagedFile
-from semraft.studies.job import Job, clear_empty_run, device_log_of, if_idle, is_running
+from semraft.studies.job import Job, clear_empty_run, if_idle, is_running
 from semraft.studies.study import Study
-from semraft.system.notices import option
 
 
 def fixes_precision(job: Job) -> bool:
@@ -44,17 +42,4 @@ def _recorded_precision(job: Job) -> str:
     with suppress(FileNotFoundError, DamagedFile):
         if (job.run / CONFIG).exists():
             return load_config(job.run / CONFIG).precision
-    return ""
-
-
-def precision_warning(job: Job) -> str:
-    """Return a warning if the precision of a job's last attempt does not suit its device, or else ""."""
-    facts = read_device_log(device_log_of(job))
-    used = facts.get("precision")
-    automatic = facts.get("automatic_precision")
-    advice = f"to train in {automatic}, start again with another {option('out')}"
-    if (used, automatic) == ("bfloat16", "float16"):
-        return f"the study trains in bfloat16, for which this GPU has no fast convolutions: {advice}"
-    if job.precision and used != automatic:
-        return f"the study keeps the {used} of its first run, but this device prefers {automatic}: {advice}"
     return ""

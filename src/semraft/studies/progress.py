@@ -10,13 +10,11 @@ from semraft.runs.scores import error_text, read_scores
 from semraft.runs.study_layout import INITIAL
 from semraft.runs.times import read_times
 from semraft.storage.records import read_json
-from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
+from semraft.studies.job import Job, is_done, last_step
 from semraft.studies.job_queue import NO_GPU, JobQueue
-from semraft.studies.precision import precision_warning
 from semraft.studies.preflight import check_comparable, find_versions, started_jobs
 from semraft.system.engine.bytecode import cache_bytecode
 from semraft.system.engine.tasks import Engine
-from semraft.system.files import remove_file
 from semraft.system.notices import warn
 from semraft.system.progress_bar import ProgressBar, print_result
 
@@ -36,10 +34,6 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine, announced: Sequence
     missing = [job for job in jobs if not is_done(job)]
     if not missing:
         return {}
-    for job in missing:
-        with if_idle(job) as is_idle:
-            if is_idle:
-                remove_file(device_log_of(job))  # It may describe another machine.
     cache_bytecode()
     with engine() as submit:
         failed = _watch(jobs, missing, JobQueue(missing, submit), base, announced)
@@ -93,7 +87,7 @@ def _watch(
 ) -> dict[Job, str]:
     """Show the progress, check each run as soon as it has started, and return the errors of failed jobs."""
     checked: list[Job] = []
-    warned = {""}
+    warned: set[str] = set()
     start_warnings = _StartWarnings(announced)
     earlier_notices = _waiting_notices(missing)  # They may describe another machine.
     new_notices: set[str] = set()
@@ -118,9 +112,6 @@ def _watch(
                         warn(text)
                         warned.add(subject)
                 check_comparable(jobs, base)
-            for warning in sorted(set(map(precision_warning, missing)) - warned):
-                warn(warning)
-                warned.add(warning)
             if not new_notices and (new_notices := _waiting_notices(missing) - earlier_notices):
                 warn(min(new_notices))  # One is enough, because the runs share their data.
             if ended:

@@ -12,14 +12,12 @@ from semraft.runs.device_log import DeviceFacts, log_device
 
 @contextmanager
 def training_device(config: RunConfig) -> Iterator[torch.device]:
-    """Choose a run's device, and log its precision and its errors in a `with` block for the run's study."""
+    """Choose a run's device, and log its errors in a `with` block for the run's study."""
     try:
         device = runtime.choose_training_device(config.device)
     except (ValueError, RuntimeError) as error:
         log_device(DeviceFacts(unusable=_first_line(error.__cause__ or error)))
         raise
-    automatic = runtime.choose_precision("auto", device)
-    log_device(DeviceFacts(precision=config.precision, automatic_precision=automatic))
     try:
         yield device
     except Exception as error:

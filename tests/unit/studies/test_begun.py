@@ -1,7 +1,6 @@
 """What the runs that a study has begun fix for its other runs, and what they leave open."""
 
 import json
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,11 +15,9 @@ from semraft.runs.lock import lock_run
 from semraft.runs.study_layout import START
 from semraft.studies import runner
 from semraft.studies.experiments.catalog import STUDIES
-from semraft.studies.hardware import local_engine
 from semraft.studies.job import run_job
 from semraft.studies.study import override
 from semraft.system.locks import take_inheritable
-from semraft.system.notices import SemraftWarning
 from tests.unit.studies.fake_study import BASE, FAKE, STUDY, prints
 
 FOLDER = Path("st")
@@ -75,15 +72,6 @@ def test_a_run_without_results_fixes_the_precision_only_while_it_trains(precisio
             runner.prepare(with_all(precision="bfloat16"), FOLDER)
     assert {job.precision for job in runner.prepare(with_all(precision=precision), FOLDER)} == {""}
     assert not (first.run / "config.json").exists()
-
-
-def test_a_kept_precision_that_the_device_would_not_choose_gets_a_warning(monkeypatch):
-    begin(STUDY)
-    facts = json.dumps({"precision": "float32", "automatic_precision": "bfloat16"})
-    code = f"import os; open(os.environ['SEMRAFT_DEVICE_LOG'], 'wb').write(b{facts!r})"
-    monkeypatch.setattr("semraft.studies.job.training_command", lambda _: [sys.executable, "-c", code])
-    with pytest.warns(SemraftWarning, match="float32.*bfloat16"):
-        runner.run_jobs(runner.prepare(STUDY, FOLDER)[1:2], "base", lambda: local_engine(1, [], {}))
 
 
 def test_a_run_that_is_trained_outside_its_study_keeps_its_records():

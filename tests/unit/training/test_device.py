@@ -34,4 +34,4 @@ def test_only_an_error_of_the_device_is_logged(error, failure, log):
     with pytest.raises(type(error)), training_device(RunConfig(device="cpu", precision="float32")):
         raise error
     facts = read_device_log(log)
-    assert (facts["precision"], facts.get("failure"), facts.get("unusable")) == ("float32", failure, None)
+    assert (facts.get("failure"), facts.get("unusable")) == (failure, None)
