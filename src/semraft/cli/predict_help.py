@@ -45,18 +45,6 @@ COMMON = {
     },
 }
 """The options that `--help` lists, each with a summary."""
-ADVANCED = {
-    "output": ("overlay-scale",),
-    "network": ("num-updates", "start", "precision", "arch"),
-    "speed": ("workers", "jobs", "ray", "kernels"),
-    "video": ("restart", "track", "chapters", "independent", "average-classes"),
-    "objects": (
-        *("object-classes", "min-score", "model", "mask-model", "detect-every"),
-        *("objects-format", "objects-start", "objects-step", "label-table", "car-shape"),
-    ),
-    "camera": ("intrinsics", "fisheye", "mask"),
-}
-"""The options that `--help-all` adds to each group. It lists any others at the end."""
 
 
 def predict_help(everything: bool = False) -> str:
@@ -78,7 +66,7 @@ def predict_help(everything: bool = False) -> str:
 
     lines += ["", *wrap(details), *format_section("input", [inputs])]
     for group, summaries in COMMON.items():
-        lines += format_section(group, [options.pop(name) for name in (*summaries, *ADVANCED[group])])
-    lines += format_section("other", options.values())
+        lines += format_section(group, [options.pop(name) for name in summaries])
+    lines += format_section("advanced", options.values())
     formats = [Argument(name, f"NAME{kind.ending}: {kind.about}") for name, kind in FORMATS.items()]
     return "\n".join([*lines, *format_section("formats", formats)])
