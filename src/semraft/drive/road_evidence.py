@@ -99,4 +99,4 @@ def _is_scenery_passing(picture: Picture, matched: MatchedPair, geometry: TwoVie
 
 def _cover(mask: Region, region: Region) -> float:
     """Return the fraction of a region that a mask covers."""
-    return np.count_nonzero(mask & region) / max(np.count_nonzero(region), 1)
+    return int(np.count_nonzero(mask & region)) / max(int(np.count_nonzero(region)), 1)
