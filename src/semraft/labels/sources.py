@@ -89,7 +89,10 @@ class ModelSource:
                     )
             return self._labeler
 
-    labeler = property(load)
+    @property
+    def labeler(self) -> "Labeler":
+        """The models, which are loaded on first use."""
+        return self.load()
 
     @property
     def description(self) -> str:

@@ -169,7 +169,7 @@ def _unwrap_camera(document: Mapping[str, Any]) -> list[tuple[str, Any]]:
     for parent in cameras[0] if cameras else ():
         outer += [(key, value) for key, value in document.items() if key != parent]
         document = document[parent]
-    items = []
+    items: list[tuple[str, Any]] = []
     for key, value in (*document.items(), *outer):
         is_group = _is_section(value) and {"k1", "k2"} <= value.keys()
         items += value.items() if is_group else [(key, value)]

@@ -50,7 +50,7 @@ def check_fit(samples: Samples, has_untitled_sizes: bool) -> None:
     boxes, ends = _stack(samples)
     # Both faults enlarge the boxes to the right and downward.
     is_cut = _fractions_inside(boxes.clip(0), ends) < MIN_INSIDE_FRAC
-    if has_untitled_sizes and _may_hold_corners(boxes, ends, is_cut.any()):
+    if has_untitled_sizes and _may_hold_corners(boxes, ends, bool(is_cut.any())):
         doubt(
             "the widths and heights may be the right and bottom edges",
             "if they are, convert them, or give a text file the header "

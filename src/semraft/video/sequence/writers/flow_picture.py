@@ -69,7 +69,7 @@ def find_outlines(moving: Mask | None) -> Outlines:
     contours, _ = cv2.findContours(moving.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
     # A contour runs through the centers of its pixels, so it encloses only half of them.
     return tuple(
-        contour.ravel().tolist()
+        contour.ravel().astype(int).tolist()
         for contour in contours
         if cv2.contourArea(contour) + cv2.arcLength(contour, True) / 2 >= MIN_REGION_FRAC * moving.size
     )

@@ -77,9 +77,13 @@ class Overlay:
 
     def write(self, frame: Image, flow: Flow) -> None:
         """Append a frame and its flow."""
-        self.append(draw_planes(frame, flow, self.fastest_px))
+        self.append_planes(draw_planes(frame, flow, self.fastest_px))
 
-    def append(self, planes: Planes) -> None:
+    def append(self, picture: Image) -> None:
+        """Append an RGB image, such as a result of `StreamResult.draw_overlay`."""
+        self.append_planes(Planes.from_rgb(picture))
+
+    def append_planes(self, planes: Planes) -> None:
         """Append a result of `draw_planes`."""
         height, width = planes.luma.shape
         self.size = self.size or (height, round(width * self._stretch))
@@ -175,7 +179,7 @@ class OverlayParts(ExitStack):
             path = part_path(self.folder, state.parts, whole.path)
             self._part = self.enter_context(Overlay(path, whole.frames_per_s, 1.0, whole.pixel_aspect))
             self._part.size = state.size
-        self._part.append(planes)
+        self._part.append_planes(planes)
         pictures = (*state.pictures, planes)
         self.state = replace(state, size=self._part.size, pictures=pictures, times_s=(*state.times_s, time_s))
         if len(pictures) == PART_FRAMES or len(pictures) * planes.luma.size > PART_PIXELS:
