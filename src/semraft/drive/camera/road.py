@@ -56,8 +56,10 @@ MIN_FORWARD_COSINE = 0.8
 """A side camera sees little road and much traffic and paint, so it measures no distance."""
 MIRROR_WIDTH = 0.15
 """A patch may mirror the corners within this angle to either side, in radians."""
-MIRROR_MARGIN = 1.5
-"""It may mirror corners up to this multiple of its dip above the horizon, and of their inverse depth."""
+MIRROR_HEIGHT = 1.5
+"""It may mirror corners up to this multiple of its dip above the horizon."""
+MIRROR_MARGIN = 1.2
+"""A reflection has up to this multiple of their inverse depth. A wider margin harms a dry road."""
 
 
 class RoadMatches(NamedTuple):
@@ -192,7 +194,7 @@ def _find_mirrored_depth(
     off_axis_px = odometry.camera.intrinsics[0, 0] * np.hypot(aside, corner_dip)
     least_depth = inverse_depth - CLEAR_PX / (off_axis_px + 1)
     is_mirrored = np.abs(aside / ahead - places[:, 1:] / places[:, :1]) < MIRROR_WIDTH
-    is_mirrored &= (corner_dip < 0) & (corner_dip > -MIRROR_MARGIN * dip[:, None])
+    is_mirrored &= (corner_dip < 0) & (corner_dip > -MIRROR_HEIGHT * dip[:, None])
     # The nearest corner may be a false track.
     return np.asarray(MIRROR_MARGIN * np.sort(least_depth * is_mirrored)[:, -2:-1])
 
