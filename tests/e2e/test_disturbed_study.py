@@ -231,13 +231,13 @@ def test_a_harmful_change_is_named_in_the_terminal_and_in_the_report(action, tmp
         desk.rng.choice([Desk.move_the_data, Desk.write_comments])(desk)
         name = action(desk)
         capsys.readouterr()
-        assert desk.study() == (0 if name.endswith(".py") else 2)
+        assert desk.study() == 2
     assert name in capsys.readouterr().err
     summary = json.loads((tmp_path / "st/summary.json").read_text("utf-8"))
-    (sentence,) = summary["versions"] or summary["changes"]
+    (sentence,) = [summary["outdated"]] if name.endswith(".py") else summary["changes"]
     assert name in sentence
     assert sentence in (tmp_path / "st/report.html").read_text("utf-8")
-    assert not name.endswith(".py") or "mine-seed0 / mine-seed1" in sentence
+    assert not name.endswith(".py") or "--retrain" in sentence
 
 
 @pytest.mark.slow

@@ -31,7 +31,7 @@ def late_study(tmp_path, monkeypatch):
 
 
 def summary_at(step=None):
-    return " ".join(short_summary(*summarize_study(Path("st"), step)).split())
+    return " ".join(short_summary(summarize_study(Path("st"), step)[1]).split())
 
 
 @pytest.mark.usefixtures("late_study")

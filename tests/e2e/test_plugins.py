@@ -85,7 +85,7 @@ def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
     call(f"{TRAIN} --model.weights plain.pth --output tuned --max-minutes 0", 75)
     Path("mine.py").write_text(PLUGIN.replace("- 9", "- 8"))
     assert "mine.py has changed" in call("train --resume tuned --plugin mine.py")
-    assert "has changed" in call("report tuned")
+    assert "has changed" in call("report tuned --out tuned.html")
     assert not {"length", "shifted", "mynet"} & {*TERMS, *DATASETS, *CUSTOM_ARCHITECTURES}
 
 

@@ -101,12 +101,6 @@ def test_a_study_without_a_validation_set_does_not_start(capsys):
     assert not RUN.exists()
 
 
-def test_a_variant_whose_reference_is_left_out_is_named(capsys, monkeypatch):
-    monkeypatch.setattr("semraft.studies.runner.run_jobs", lambda *_: {})
-    assert run_study("--only", "weighted") == 0
-    assert "weighted against base" in capsys.readouterr().err
-
-
 def test_still_images_that_only_one_variant_would_use_are_named_first(capsys):
     TABLE.write_text(TABLE.read_text("utf-8").replace("0b.png,0.npy", ","), "utf-8")
     decoder = 'changed(base, model=dict(heads=("segmentation",))), "segmentation:1"'

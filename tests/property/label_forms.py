@@ -188,6 +188,8 @@ def class_scores(street, choices):
     scores = to_scores(*draw_classes(street, table, choices.pick), choices)
     labels = Labels(np.moveaxis(scores, 0, choices.pick(0, 2)), choices.pick(table, table, None), True)
     choices.mark("unknown classes", not labels.table or choices.has("void first"))
+    # Without a sky, nothing may show at which end the void class was added.
+    choices.mark("unknown classes", choices.has("void last") and choices.has("building"))
     return labels
 
 

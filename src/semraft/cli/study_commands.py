@@ -31,8 +31,9 @@ from semraft.system.quoting import shell_command, split_command
 class RunOptions:
     """Run the missing runs of a study, then write its summary.json and report.html.
 
-    Any setting of a run can be added, as for `semraft train`. It applies to every run, and must not be one of
-    the settings that distinguish the variants. With `--device cuda:N`, the study uses only that GPU.
+    Any setting of a run can be added, as `semraft train RECIPE --help` lists them. It applies to every run,
+    and must not be one of the settings that distinguish the variants. With `--device cuda:N`, the study uses
+    only that GPU.
     """
 
     study: Positional[Annotated[str, tyro.conf.arg(metavar="STUDY")]]

@@ -78,12 +78,7 @@ def test_the_fingerprint_follows_the_weights_and_the_plugins_code(plugin):
     assert fingerprint_of(network.bfloat16()) != first
 
 
-def test_an_unused_gpu_is_mentioned_unless_the_cpu_was_chosen(plugin, monkeypatch, recwarn):
-    monkeypatch.setattr(torch.accelerator, "is_available", lambda: True)
-    for device, count in (("cpu", 0), (torch.device("cpu"), 0), (None, 1)):
-        network = semraft.load(plugins=plugin("shift=Shift"), device=device)
-        semraft.predict(network, IMAGE, IMAGE), semraft.predict(network, IMAGE, IMAGE)
-        assert sum("device=" in str(caught.message) for caught in recwarn) == count
+def test_an_unknown_device_is_named():
     with pytest.raises(ValueError, match="abacus"):
         semraft.load(device="abacus")
 

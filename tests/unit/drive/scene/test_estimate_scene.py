@@ -122,6 +122,8 @@ def test_degenerate_input_gives_finite_results_and_the_same_bits_again(case, rng
         objects[:70:2, :200:2] = rng.integers(1, 6, (35, 100))
     elif case == "all-objects":
         objects = np.ones((HEIGHT, WIDTH), int)
+    if case in ("many", "scattered"):  # As plain arrays, these could be classes or blended ids.
+        objects = semraft.Instances(objects)
     fixed = np.full(flow.shape[:2], case == "all-fixed")
     found, again = (semraft.estimate_scene(image1, image2, flow, objects, fixed=fixed) for _ in range(2))
     assert found.flow.shape == flow.shape
