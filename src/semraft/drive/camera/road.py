@@ -60,6 +60,8 @@ MIRROR_HEIGHT = 1.5
 """It may mirror corners up to this multiple of its dip above the horizon."""
 MIRROR_MARGIN = 1.2
 """A reflection has up to this multiple of their inverse depth. A wider margin harms a dry road."""
+MIRRORED_NATS = 3.0
+"""The evidence that possible reflections must add to a level for it to count as theirs."""
 
 
 class RoadMatches(NamedTuple):
@@ -69,6 +71,8 @@ class RoadMatches(NamedTuple):
     """The odds that each patch is road, if the camera has driven each of `LEVELS`."""
     places: Float[np.ndarray, "P 2"]
     """The position of each patch ahead of the camera and to the side, in camera heights."""
+    mirrored_level: float | None = None
+    """The level that the patches show clearly if they are no reflections, and otherwise do not show."""
 
     def log_likelihood(self) -> Values:
         """Return the evidence of all patches for each of `LEVELS`.
@@ -171,13 +175,18 @@ def match_road(
     *ground, dip = to_ground @ to_homogeneous(centers).T
     places = np.transpose(ground / dip)
     odds = _odds_of_road(costs, patches, unmoved, dip, priors)
+    mirrored_level = None
     if odometry is not None:
+        with_mirrored = RoadMatches(odds, places).log_likelihood()
         may_be_mirrored = np.outer(dip, LEVELS) < _find_mirrored_depth(odometry, to_ground, places, dip)
         np.minimum(odds, odds[:, :1].copy(), out=odds, where=may_be_mirrored)
+        best = with_mirrored.argmax()
+        if with_mirrored[best] > RoadMatches(odds, places).log_likelihood()[best] + MIRRORED_NATS:
+            mirrored_level = float(LEVELS[best])
     # This is the relative error of each patch's distance. The verges are seldom in the road's plane.
     errors = np.sqrt((0.004 * places[:, 0]) ** 2 + (0.025 * places[:, 1] ** 2) ** 2 + 0.015**2)
     smooth_rows(odds, errors / LEVEL_STEP)
-    return RoadMatches(odds, places)
+    return RoadMatches(odds, places, mirrored_level)
 
 
 def _find_mirrored_depth(

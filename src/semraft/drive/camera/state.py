@@ -106,7 +106,9 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
 
     # A camera that is not upright and rigid, or that may be on a pole, gets no speed, and no road from it.
     if measured.odometry is not None:
-        mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, level, duration_s)
+        # The lower half of a turned camera is farther than the upper half, so it seems to be a reflection.
+        shown = level or (measured.road and measured.road.mirrored_level) or None
+        mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, shown, duration_s)
         state = replace(state, mounting=mounting)
     fault = state.mounting.fault
     if not state.is_stationary and (
