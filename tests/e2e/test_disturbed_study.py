@@ -1,5 +1,6 @@
 """A study is interrupted several times, and its owner goes on working in between."""
 
+import html
 import json
 import os
 import random
@@ -236,7 +237,7 @@ def test_a_harmful_change_is_named_in_the_terminal_and_in_the_report(action, tmp
     summary = json.loads((tmp_path / "st/summary.json").read_text("utf-8"))
     (sentence,) = [summary["outdated"]] if name.endswith(".py") else summary["changes"]
     assert name in sentence
-    assert sentence in (tmp_path / "st/report.html").read_text("utf-8")
+    assert sentence in html.unescape((tmp_path / "st/report.html").read_text("utf-8"))
     assert not name.endswith(".py") or "--retrain" in sentence
 
 

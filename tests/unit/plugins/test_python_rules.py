@@ -154,7 +154,7 @@ def test_the_functions_of_two_plugins_get_and_record_their_own_forks():
         body = f"    sys.path.append('{name}/core')", "    from forked import NAME", "    return NAME"
         plugins.append(plugin("def build():", *body, name=f"{name}/mine.py"))
     assert [one.module.build() for one in 2 * plugins] == ["a", "b", "a", "b"]
-    assert changed_files(*(one.record([]) for one in plugins)) == ["core/forked.py", "mine.py"]
+    assert changed_files(*(one.record([]) for one in plugins)) == ["core/forked.py"]
 
 
 def test_a_plugin_without_a_namesake_gets_the_module_of_the_working_directory():

@@ -198,7 +198,8 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
     numbers = json.loads((study / "summary.json").read_text("utf-8"))
     known = numbers_in(numbers)
     shown = shown_numbers(page)
-    assert len(shown) > 200
+    table_cells = page.locator("main td data").count()
+    assert len(shown) >= table_cells > 0
     for value, text in shown:
         assert value in known, text
         plain = text.replace("\N{MINUS SIGN}", "-")

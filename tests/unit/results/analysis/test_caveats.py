@@ -98,7 +98,7 @@ def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:
         '{"step": 3, "id": "scene/000007", "path": "x.png", "reason": "truncated"}\n'
     )
     said = texts([load_run(path)], "warning")
-    assert re.search("cut: stopped.*step 200 of 400", said)
+    assert re.search("cut: unfinished.*step 200 of 400", said)
     assert "cut: no validation yet." in said
     assert re.search("cut: line 3 of metrics.jsonl.*incomplete", said)
     assert re.search("cut: total_loss.*finite.* 1 .*step 200", said)

@@ -206,7 +206,7 @@ def test_health_lists_a_stopped_run_and_links_to_its_diagnosis(browser, tmp_path
     log.write_text("".join(line for line in lines if json.loads(line)["step"] <= 150))
     with serving(study) as site:
         for page in opened(browser, site, width):
-            row = page.locator("#health tr", has_text="v1-seed2")
+            row = page.locator("#health > .scroll tr", has_text="v1-seed2")
             expect(row).to_contain_text(re.compile("unfinished.*150 of 400.*has not failed"))
             chart = page.locator(f"#curves .chart[aria-label^='{SPLIT}-epe ']")
             assert "v1 seed 2 (unfinished)" in read_tip(chart, 1)

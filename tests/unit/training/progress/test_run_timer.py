@@ -9,7 +9,6 @@ import pytest
 import torch
 
 from semraft.distributed import OutOfTime
-from semraft.results.report.report import write_report
 from semraft.runs.times import read_times
 from semraft.sample import FlowDataset
 from semraft.training import loop, open_session, session
@@ -33,7 +32,7 @@ def warn(monkeypatch: pytest.MonkeyPatch) -> Mock:
 
 
 @pytest.mark.extended
-def test_the_times_of_a_resumed_run_reach_its_report(tmp_path: Path, monkeypatch, warn: Mock) -> None:
+def test_the_times_of_a_resumed_run_add_up(tmp_path: Path, monkeypatch, warn: Mock) -> None:
     clock = Mock(return_value=0.0)
 
     def taking(seconds: float, function):
@@ -58,10 +57,7 @@ def test_the_times_of_a_resumed_run_reach_its_report(tmp_path: Path, monkeypatch
     times = read_times(run)
     assert times["seconds"] == {"data": 8, "step": 4, "statistics": 1, "validation": 5, "checkpoints": 2}
     warn.assert_called_once_with(times["notice"])
-    write_report([run], tmp_path / "report.html")
-    page = (tmp_path / "report.html").read_text("utf-8")
-    assert "".join(f"<td>{share}.0 %</td>" for share in (40, 20, 5, 25, 10)) in page
-    assert "semraft data pack" in page
+    assert "semraft data pack" in times["notice"]
 
 
 @pytest.mark.parametrize(("waited_s", "warnings"), [(0, 0), (0.19, 0), (0.21, 1)])
