@@ -46,7 +46,7 @@ class Planes(NamedTuple):
         frame = av.VideoFrame(width, height, "yuvj420p" if is_full_range else "yuv420p")
         sources = (self.luma, 219, 16), (self.blue, 224, 15.6), (self.red, 224, 15.6)
         for plane, (source, levels, black) in zip(frame.planes, sources, strict=True):
-            memory = memoryview(plane)  # type: ignore[arg-type]  # PyAV's stubs omit the buffer protocol.
+            memory = memoryview(plane)
             target = np.ndarray((plane.height, plane.width), np.uint8, memory, strides=(plane.line_size, 1))
             rows, columns = source.shape
             gain, offset = (1, 0) if is_full_range else (levels / 255, black)
