@@ -36,7 +36,8 @@ HOOD_TOP_FRAC = 0.75
 """Motionless texture below this fraction of the height may belong to a hood that was not found."""
 AHEAD_FRAC = 0.1
 """The scenery within this fraction of the width around the heading hardly moves in a drive."""
-MIN_SCENERY_FRAC, MAX_STILL_SCENERY_FRAC = 0.01, 0.4
+MIN_SCENERY_FRAC = 0.01
+MAX_STILL_SCENERY_FRAC = 0.4
 """The scenery shows a drive if its texture covers this much of the image, and this much at most rests."""
 
 

@@ -13,7 +13,10 @@ from jaxtyping import Bool, Int64
 from semraft.results.diagnosis.record import Record, lines_with_floor, lines_with_truth
 from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, cumulative_sum_alarm, first
 
-DOMINANT, BIASED, CONFLICT, DEAD = "term-dominant", "term-biased", "gradient-conflict", "dead-term"
+DOMINANT = "term-dominant"
+BIASED = "term-biased"
+CONFLICT = "gradient-conflict"
+DEAD = "dead-term"
 
 LOSS_LINES = 10
 """Number of log lines over which a share of the loss is averaged."""
