@@ -37,8 +37,9 @@ HOOD_TOP_FRAC = 0.75
 AHEAD_FRAC = 0.1
 """The scenery within this fraction of the width around the heading hardly moves in a drive."""
 MIN_SCENERY_FRAC = 0.01
+"""The scenery can show a drive if its texture covers this fraction of the image."""
 MAX_STILL_SCENERY_FRAC = 0.4
-"""The scenery shows a drive if its texture covers this much of the image, and this much at most rests."""
+"""It shows none if a larger fraction of that texture is motionless."""
 
 
 def is_road_refuted(
