@@ -67,6 +67,16 @@ def test_changed_labels_give_the_right_objects(form):
     assert any(not choices.ambiguities for _, choices in results)
 
 
+@pytest.mark.parametrize(
+    ("name", "seed", "outcome"),
+    [("masks", 905260, "same"), ("class_map", 905048, "rejected")],
+    ids=["a small mask that was divided by 255", "a class map with negative ringing"],
+)
+def test_rare_labels_are_not_misread(name, seed, outcome):
+    (form,) = (form for form in FORMS if form.__name__ == name)
+    assert try_seed(form, seed)[0] == outcome
+
+
 def search(seeds):
     for form in FORMS:
         outcomes = Counter()

@@ -98,6 +98,8 @@ def cut_masks(stack: np.ndarray) -> list[np.ndarray]:
     are_divided = lowest < 0.5 and stack.max() < 0.5 and find_scale(np.unique([*levels.values()]))
     if lowest <= 0.5 and not are_divided:
         warn(f"objects: a mask of {lowest:.2g} is left out as improbable: to keep it, pass `masks > 0`")
+    if are_divided:  # A small mask has no flat level, but it was divided like the others.
+        levels = dict.fromkeys(range(len(stack)), lowest) | levels
     for at, level in levels.items():
         if are_divided or level >= 1:
             masks[at] = stack[at] > level / 2

@@ -70,7 +70,9 @@ def interpret_floats(array: np.ndarray, known: Meaning) -> ScoreMap:
         return _from_ids(scaled, scores)
     if scores.max() >= MIN_GRAY_PEAK and np.median(scores) > -1:
         return ScoreMap(array)
-    if scores.min() < -MAX_OVERSHOOT and np.mean(scores < 0) > np.mean(scores == 0):
+    # Bicubic interpolation gives a class map a few negative values, but leaves most of its ids whole.
+    is_class_map = np.mean((scores > 0) & (scores == np.rint(scores))) > 0.5
+    if scores.min() < -MAX_OVERSHOOT and np.mean(scores < 0) > np.mean(scores == 0) and not is_class_map:
         return ScoreMap(scores > 0, "logits")
     if scores.min() < -MAX_OVERSHOOT or scores.max() >= 1 + MAX_OVERSHOOT:
         raise ValueError("the values may be ids or scores: pass ids as integers, and scores as `array > 0`")
