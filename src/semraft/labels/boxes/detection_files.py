@@ -174,7 +174,8 @@ class DetectionFiles:
         """Read a file, and name the classes that it only numbers."""
         if file.suffix.lower() == ".json":
             return read_json_file(file)
-        content, names = read_text_file(file, self._stated, self.yolo), dict[str, str]()
+        content = read_text_file(file, self._stated, self.yolo)
+        names: dict[str, str] = {}
         if content.format in MOT_TRUTHS and self.has_numbered_list:
             names = self.classes
         elif content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.

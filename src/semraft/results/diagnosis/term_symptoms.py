@@ -55,7 +55,8 @@ HEAVY_SHARE_PCT = 45.0
 """Percentage of the loss above which a term has as much influence as the flow loss."""
 RULED = 0.05
 """A term dominates the flow if it falls below this fraction of its value on the ground truth."""
-LINES_PER_PULL, MAX_PULLS = 10, 10
+LINES_PER_PULL = 10
+MAX_PULLS = 10
 """A long run has more batches that look biased by chance. A bias therefore requires one such batch per
 LINES_PER_PULL lines of the planned run, at most MAX_PULLS, within twice that number of lines."""
 
