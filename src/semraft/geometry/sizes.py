@@ -44,8 +44,10 @@ def interpolate(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
 
 @once_per_frame
 def shrink(image: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
-    """Reduce an image nearly as `resize` does, but faster: OpenCV averages quickly only over whole pixels."""
+    """Reduce an image nearly as `resize` does, but faster: OpenCV averages quickly only over 2 x 2 pixels."""
     factor = round(image.shape[1] / size[1])
+    if factor > 3:
+        return shrink(shrink(image, (image.shape[0] // 2, image.shape[1] // 2)), size)
     return resize(image if factor < 2 else interpolate(image, (factor * size[0], factor * size[1])), size)
 
 

@@ -156,10 +156,11 @@ def _describe_blocks(gray: np.ndarray) -> tuple[np.ndarray, np.ndarray, np.ndarr
     values = gray[with_margins.ravel(), : columns * BLOCK_PX].astype(np.float32)
     curvature = np.array([1, -2, 1], np.float32)
     detail = cv2.sepFilter2D(values, -1, curvature / 6, curvature)
+    weights = np.full(BLOCK_PX, 1 / BLOCK_PX, np.float32)
 
     def average(strips: np.ndarray) -> np.ndarray:
-        lines = strips.reshape(*with_margins.shape, -1)[:, 1:-1].mean(axis=1)
-        return np.asarray(lines.reshape(-1, BLOCK_PX).mean(axis=1))
+        lines = weights @ strips.reshape(*with_margins.shape, -1)[:, 1:-1]
+        return np.asarray(lines.reshape(-1, BLOCK_PX) @ weights)
 
     mean = average(values)
     return mean, np.sqrt(np.abs(average(values * values) - mean * mean)), np.sqrt(average(detail * detail))

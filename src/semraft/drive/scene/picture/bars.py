@@ -26,9 +26,8 @@ def find_picture(image1: Image, image2: Image) -> Box:
 
     Flow into a bar leaves the image, but without cropping it would look like a bad match.
     """
-    rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
-    columns = _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
-    return rows, columns
+    rows = _between_bars(image1, image2)
+    return rows, _between_bars(image1[rows].swapaxes(0, 1), image2[rows].swapaxes(0, 1))
 
 
 def mark_bars(image1: Image, image2: Image, fixed: Mask | None = None) -> Mask | None:
@@ -78,8 +77,11 @@ def _brightest(image1: Image, image2: Image) -> np.ndarray:
     return np.asarray(reduce(np.maximum, channels))
 
 
-def _between_bars(lines: np.ndarray) -> slice:
-    """Return the range of the lines without the black ones at both ends."""
+def _between_bars(image1: Image, image2: Image) -> slice:
+    """Return the range of the rows without the black ones at both ends."""
+    if min(image1[0, ::16].max(), image1[-1, ::16].max()) > BLACK_LEVEL:
+        return slice(0, len(image1))
+    lines = _brightest(image1[:, ::16], image2[:, ::16])
     lit = np.flatnonzero(lines.max(axis=1) > BLACK_LEVEL)
     if len(lit) < MIN_PICTURE_PX:
         return slice(0, len(lines))
