@@ -16,10 +16,13 @@ from semraft.drive.optics.camera_file import read_camera, write_camera
 from semraft.drive.optics.pinhole import Pinhole
 from semraft.drive.optics.rectification import Rectifier
 from semraft.geometry.camera import STATED, Certainty
+from semraft.video.sequence.calibration import automatic
+from semraft.video.sequence.calibration.lens_search import LensResult
 from semraft.video.sequence.jobs import pipeline
 from semraft.video.sequence.jobs.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
+from tests.unit.data.frames.clips import write_clip
 from tests.unit.drive.known_speeds import film, follow
 from tests.unit.labels.pretrained.tiny_models import save_tiny_models
 from tests.unit.video.sequence.drives import drive_frames, write_folder
@@ -308,3 +311,20 @@ def test_the_turn_of_kitti_gives_its_focal_length(tmp_path):
     assert camera.focal_certainty.source == "measured"
     assert camera.intrinsics[0, 0] == pytest.approx(718.9, rel=0.03)
     assert camera.is_pinhole
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("options", "searches"), [({}, 0), ({"camera_height": 1.5}, 1), ({"out": "out"}, 1), ({"fast": False}, 1)]
+)
+@pytest.mark.filterwarnings("ignore:.*have no speed")
+def test_a_fast_overlay_searches_for_turns_only_if_it_can_show_meters(
+    options, searches, tmp_path, monkeypatch
+):
+    calls = []
+    undetermined = LensResult(None, 0, [])
+    monkeypatch.setattr(automatic, "measure_lens", lambda *inputs: calls.append(inputs) or undetermined)
+    monkeypatch.chdir(tmp_path)
+    video = write_clip(tmp_path / "a.mp4", turn()[1][:12], rate=30)
+    semraft.predict_files(semraft.load(), video, **{"out": None, "fast": True} | options, overlay="flow.mp4")
+    assert len(calls) == searches

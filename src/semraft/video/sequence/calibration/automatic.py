@@ -9,6 +9,7 @@ from semraft.drive.optics.frames import FrameShape
 from semraft.geometry.camera import Camera
 from semraft.labels import ObjectSource
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
+from semraft.sample import required
 from semraft.system.notices import inform
 from semraft.video.sequence.calibration.distortion_search import (
     apply_distortion,
@@ -77,7 +78,13 @@ def find_camera(
     if not is_drive or options.camera is not None or len(footage.available) == 1:
         return camera
 
-    if not is_calibrated(camera, sequence, options, is_drive):
+    frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
+    is_height_assumed = camera.height_certainty.source == "assumed"
+    measures_cars = source is not None and is_height_assumed and frames >= CAR_FRAMES[0]
+    # The search for turns reads the footage once more, and an overlay shows their lens only in its meters.
+    may_get_meters = measures_cars or not is_height_assumed or options.known_speed is not None
+    skips_turns = options.fast and not (options.needs_large_flow or may_get_meters)
+    if skips_turns or not is_calibrated(camera, sequence, options, is_drive):
         return measure_distortion(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
     effort = Effort(
         scanned=min(SCANNED_PER_PAIR * len(sequence), MAX_EFFORT.scanned),
@@ -93,9 +100,8 @@ def find_camera(
             camera = lens.camera
             inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
 
-    frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
-    if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:
-        heights = measure_cars(camera, footage, source, frames, fixed)
+    if measures_cars:
+        heights = measure_cars(camera, footage, required(source), frames, fixed)
         return _with_height_of_cars(camera, heights, clip.name)
     return camera
 
