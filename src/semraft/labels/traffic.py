@@ -25,8 +25,6 @@ MAX_INTERVAL_S = 0.6
 """The time after which a key frame is due in any case."""
 MIN_INTERVAL_S = 0.2
 """The least time between two key frames."""
-MEAN_INTERVAL_S = 0.4
-"""The mean time between key frames stays above this, which bounds the cost in dense traffic."""
 MAX_TURN_FRAC = 0.1
 """A key frame is needed once a turn has brought this fraction of the width into view."""
 MAX_GROWTH = 1.35
@@ -39,9 +37,6 @@ MIN_MASKED_FRAC = 0.02
 """The same limit as a fraction of the frame's width."""
 MAX_MASK_AGE_S = 1.5
 """A mask is carried for at most this time, because the object turns and is uncovered."""
-MAX_MASKS = 8
-MAX_FAST_MASKS = 4
-"""The number of masks that a key frame computes at most. The largest objects come first."""
 MIN_FILLED_FRAC = 0.4
 """A mask that fills less of a vehicle's box is dropped, and the vehicle fills the box."""
 MIN_SPANNED_FRAC = 0.7
@@ -55,6 +50,19 @@ GOOD_OVERLAP = 0.6
 TRUSTED_SIGHTINGS = 2
 """An object that was detected in this many key frames in a row is carried through one that misses it."""
 _ROUNDING_S = 1e-3
+
+
+class Budget(NamedTuple):
+    """What bounds the cost of the models in dense traffic."""
+
+    interval_s: float
+    """The mean time between key frames stays above this."""
+    masks: int
+    """The number of masks that a key frame computes at most. The largest objects come first."""
+
+
+BUDGET = Budget(interval_s=0.4, masks=8)
+FAST_BUDGET = Budget(interval_s=0.6, masks=4)
 
 
 class Outline(NamedTuple):
@@ -76,8 +84,8 @@ class KeyFrames:
 
     since_s: float = MAX_INTERVAL_S
     """The time since the last key frame."""
-    saved_s: float = 2 * MEAN_INTERVAL_S
-    """Time accrues here, and each key frame spends `MEAN_INTERVAL_S`."""
+    saved_s: float = 2 * MAX_INTERVAL_S
+    """Time accrues here, up to two intervals of the budget, and each key frame spends one."""
     turn_px: float = 0.0
     """The sum of the turns since the last key frame."""
     focus: tuple[float, float] | None = None
@@ -93,7 +101,7 @@ class KeyFrames:
         return replace(
             self,
             since_s=self.since_s + step_s,
-            saved_s=min(self.saved_s + step_s, 2 * MEAN_INTERVAL_S),
+            saved_s=self.saved_s + step_s,
             turn_px=self.turn_px + outlook.turn_px,
             outlines={
                 key: outline._replace(age_s=outline.age_s + step_s) for key, outline in self.outlines.items()
@@ -114,16 +122,16 @@ def follow_traffic(
     keys: KeyFrames,
     image: Image,
     outlook: Outlook,
-    max_masks: int = MAX_MASKS,
+    budget: Budget = BUDGET,
 ) -> tuple[Instances, KeyFrames]:
     """Return the objects of the next frame, and the next value of `keys`. This advances the tracker."""
     if tracker.gray.shape != image.shape[:2]:
         keys = KeyFrames()
-    keys = replace(keys, focus=outlook.focus or keys.focus)
+    keys = replace(keys, focus=outlook.focus or keys.focus, saved_s=min(keys.saved_s, 2 * budget.interval_s))
     carried = _without_slivers(tracker.update(image, None))
     # The caller of a stream may have given some objects.
     keys = replace(keys, outlines=_describe_outlines(carried, {}) | keys.outlines)
-    if not _is_due(keys, carried):
+    if not _is_due(keys, carried, budget):
         return carried, keys.advanced(outlook)
     reused_outlines: dict[int, Outline] = {}
     votes: dict[int, int] = {}
@@ -132,7 +140,7 @@ def follow_traffic(
         detections, reused_outlines = _keep_outlines(detections, carried, keys.outlines)
         detections, votes = _vote_on_classes(detections, carried, keys.votes)
         if source.labeler.sam is not None:
-            detections = _add_masks(detections, image, source.labeler.sam, source.precision, max_masks)
+            detections = _add_masks(detections, image, source.labeler.sam, source.precision, budget.masks)
         instances = paint(detections, image.shape)
         source.record(instances)
     else:
@@ -140,7 +148,7 @@ def follow_traffic(
     instances = tracker.assign(_without_slivers(instances), carried=reused_outlines)
     keys = KeyFrames(
         since_s=0.0,
-        saved_s=max(keys.saved_s - MEAN_INTERVAL_S, 0.0),
+        saved_s=max(keys.saved_s - budget.interval_s, 0.0),
         focus=keys.focus,
         outlines=_describe_outlines(instances, keys.outlines) | reused_outlines,
         votes=votes,
@@ -153,11 +161,11 @@ def _without_slivers(objects: Instances) -> Instances:
     return objects.select((objects.boxes[:, 2:] - objects.boxes[:, :2]).min(axis=1) >= MIN_VISIBLE_PX)
 
 
-def _is_due(keys: KeyFrames, carried: Instances) -> bool:
+def _is_due(keys: KeyFrames, carried: Instances, budget: Budget) -> bool:
     """Return whether the time has come for a key frame, or one is needed and can be afforded."""
     if keys.since_s > MAX_INTERVAL_S - _ROUNDING_S:
         return True
-    if keys.since_s < MIN_INTERVAL_S - _ROUNDING_S or keys.saved_s < MEAN_INTERVAL_S - _ROUNDING_S:
+    if keys.since_s < MIN_INTERVAL_S - _ROUNDING_S or keys.saved_s < budget.interval_s - _ROUNDING_S:
         return False
     width = carried.ids.shape[1]
     if keys.turn_px > MAX_TURN_FRAC * width:

@@ -100,6 +100,33 @@ def test_an_outline_that_was_only_carried_does_not_measure_the_distance():
         assert reading.distance_m == (None if at < 3 else pytest.approx(12, rel=0.08))
 
 
+def test_a_carried_outline_measures_its_foot_once_if_the_road_is_found_after_it():
+    image, objects = frame(12, is_blank=True)
+    tracks = {}
+    variances = []
+    for at in range(4):
+        facts = facts_of(8)._replace(carried=frozenset([7] if at else []))
+        _, tracks = follow_objects(
+            tracks, objects, (image, image), facts if at > 1 else facts._replace(down=None)
+        )
+        variances.append(tracks[7].covariance[State.TILT, State.TILT])
+    assert (np.diff(variances) < 0).tolist() == [False, True, False]
+
+
+@pytest.mark.parametrize(("own_m_s", "measured"), [(0, [0, 1, 2, 3, 4, 5]), (-8, [0, 1, 2, 3, 4, 5, 6, 8])])
+def test_carried_pairs_measure_a_settled_car_only_if_it_moves(own_m_s, measured):
+    frames = [frame(depth) for depth in 12 + (own_m_s - 8) * np.arange(-9, 2) / 20]
+    tracks = {}
+    readings = []
+    for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
+        facts = facts_of(8, 0.05)._replace(carried=frozenset([7] if at > 5 else []), is_brief=at > 0)
+        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), facts)
+        readings.append(reading)
+    assert [at for at, reading in enumerate(readings) if reading.matched] == measured
+    assert readings[-1].moves is (own_m_s != 0)
+    assert readings[-1].distance_m == pytest.approx(12, rel=0.08)
+
+
 def test_a_car_that_first_showed_only_a_part_gets_its_distance_once_it_is_whole():
     readings, _ = follow([frame(12, jitter_px=14 * (at < 3)) for at in range(8)], 8)
     assert readings[2].distance_m > 14

@@ -32,7 +32,7 @@ SMALL = Detection((100.0, 30.0, 112.0, 40.0), "car", 0.9)
 def follow(monkeypatch):
     """Follow still frames, whose key frames show the given detections in turn, and then the last again."""
 
-    def run(shown, frames, duration_s=0.1, turn_px=0.0, growth=1.0):
+    def run(shown, frames, duration_s=0.1, turn_px=0.0, growth=1.0, budget=traffic.BUDGET):
         outlook = Outlook(duration_s, turn_px=turn_px)
         log = SimpleNamespace(keys=[], masked=[], found=[])
 
@@ -54,7 +54,7 @@ def follow(monkeypatch):
         source.find_boxes = find_boxes
         tracker, keys = Tracker(), KeyFrames()
         for _ in range(frames):
-            found, keys = follow_traffic(source, tracker, keys, IMAGE, outlook)
+            found, keys = follow_traffic(source, tracker, keys, IMAGE, outlook, budget)
             log.found.append(found)
             if growth != 1:
                 step = cv2.getRotationMatrix2D((60, 45), 0, growth)
@@ -72,6 +72,7 @@ def test_key_frames_follow_the_time_and_not_the_count(frames_per_s, keys, follow
 
 def test_a_turn_brings_key_frames_forward_within_the_budget(follow):
     assert follow([[]], 20, turn_px=50.0).keys == [0, 2, 4, 8, 12, 16]
+    assert follow([[]], 20, turn_px=50.0, budget=traffic.FAST_BUDGET).keys == [0, 2, 6, 12, 18]
 
 
 @pytest.mark.parametrize(

@@ -52,17 +52,7 @@ class Instances:
     @cached_property
     def boxes(self) -> Integer[np.ndarray, "N 4"]:
         """The left, top, right and bottom edge of each object. Right and bottom lie just outside it."""
-        from scipy import ndimage  # The import takes half a second, and only labeled frames need it.
-
-        left, top, width, height = cv2.boundingRect((self.ids != 0).view(np.uint8))
-        window = self.ids[top : top + max(height, 1), left : left + max(width, 1)]
-        edges = [
-            (left + box[1].start, top + box[0].start, left + box[1].stop, top + box[0].stop)
-            if box
-            else (0,) * 4
-            for box in ndimage.find_objects(window)
-        ]
-        return np.array(edges, np.int64).reshape(-1, 4)
+        return find_boxes(self.ids, bound(self.ids != 0))
 
     @property
     def numbers(self) -> list[int]:
@@ -71,16 +61,41 @@ class Instances:
 
     def select(self, keep: np.ndarray | None = None) -> "Instances":
         """Return the objects that have a pixel and for which `keep` is true, numbered from 1 again."""
-        present = np.bincount(self.ids[self.ids != 0])[1:] > 0
+        present = self.boxes[:, 2] > 0
         kept = np.flatnonzero(present if keep is None else present & keep[: len(present)])
         numbers = np.zeros(len(present) + 1, np.int32)
         numbers[kept + 1] = np.arange(1, len(kept) + 1)
         arrays = self.scores, self.track_ids, self.is_region, self.may_be_car
-        return Instances(
-            self.ids.astype(np.int32) if len(kept) == len(present) else numbers[self.ids],
+        selected = Instances(
+            self.ids.astype(np.int32) if len(kept) == len(present) else numbers.take(self.ids),
             None if self.classes is None else tuple(self.classes[at] for at in kept),
             *(None if values is None else np.asarray(values)[kept] for values in arrays),
         )
+        return with_boxes(selected, self.boxes[kept])
+
+
+def with_boxes(objects: Instances, boxes: Integer[np.ndarray, "N 4"]) -> Instances:
+    """Give new objects their known boxes, which saves two passes through a large frame."""
+    vars(objects).update(boxes=boxes, count=len(boxes))
+    return objects
+
+
+def bound(mask: Mask) -> tuple[slice, slice]:
+    """Return the rows and columns around a mask, with at least one pixel."""
+    left, top, width, height = cv2.boundingRect(np.ascontiguousarray(mask).view(np.uint8))
+    return slice(top, top + max(height, 1)), slice(left, left + max(width, 1))
+
+
+def find_boxes(ids: np.ndarray, window: tuple[slice, slice]) -> Integer[np.ndarray, "N 4"]:
+    """Return the value of `Instances.boxes` for objects that all lie in a window."""
+    from scipy import ndimage  # The import takes half a second, and only frames with objects need it.
+
+    top, left = (part.start for part in window)
+    edges = [
+        (left + box[1].start, top + box[0].start, left + box[1].stop, top + box[0].stop) if box else (0,) * 4
+        for box in ndimage.find_objects(ids[window])
+    ]
+    return np.array(edges, np.int64).reshape(-1, 4)
 
 
 def number_parts(mask: Mask) -> Int32[np.ndarray, "H W"]:

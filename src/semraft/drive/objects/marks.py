@@ -46,7 +46,7 @@ def useful_labels(objects: Instances | None, readings: Sequence[Reading]) -> Obj
     if not is_kept.any():
         return None
     numbers = np.where(is_kept, np.arange(len(is_kept)), 0).astype(np.int32)
-    return np.asarray(numbers[objects.ids])
+    return np.asarray(numbers.take(objects.ids))
 
 
 def mark_tracked(
@@ -57,7 +57,7 @@ def mark_tracked(
         return scene
     if scene.moving.shape != size:  # The labels have exact outlines.
         scene = scene.resized(size, None if fixed is None else resize_mask(fixed, size))
-    reduced = Instances(resize_mask(objects.ids, size))
+    reduced = _reduce(objects, size)
     moving = scene.moving.copy()
     for number, ((left, top, right, bottom), reading) in enumerate(
         zip(reduced.boxes, readings, strict=False), 1
@@ -78,7 +78,7 @@ def restore_outlines(scene: Scene, objects: Instances | None) -> Scene:
     """
     if objects is None or not objects.classes or not scene.moving.any():
         return scene
-    reduced = Instances(resize_mask(objects.ids, scene.moving.shape))
+    reduced = _reduce(objects, scene.moving.shape)
     moving = scene.moving.copy()
     for number, (box, name) in enumerate(zip(reduced.boxes.tolist(), objects.classes, strict=False), 1):
         left, top, right, bottom = box
@@ -93,6 +93,10 @@ def restore_outlines(scene: Scene, objects: Instances | None) -> Scene:
             moving[window][reduced.ids[window] == 0] = False
             moving[window][mask] = marked_frac > MIN_MARKED_FRAC
     return replace(scene, moving=moving)
+
+
+def _reduce(objects: Instances, size: Size) -> Instances:
+    return objects if objects.ids.shape == size else Instances(resize_mask(objects.ids, size))
 
 
 def confirm_moving(previous: Scene | None, scene: Scene, objects: ObjectIds | None) -> Scene:

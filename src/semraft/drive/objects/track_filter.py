@@ -129,6 +129,8 @@ class Track:
     """The length that has passed `MIN_DEPTH_M`. The state describes the rest of the object."""
     was_whole: bool = False
     """Whether the object has shown its whole height. Until then, its depth is a guess."""
+    awaits_road: bool = False
+    """Whether its latest outline was measured without a road, so that its foot has told nothing."""
     moves: bool | None = None
     speed_m_s: float | None = None
     """The latest reading's values, which a repeated pair reports again."""
@@ -260,7 +262,9 @@ def add_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: b
     outline = measure_outline(track, box, facts, is_labeled)
     if is_labeled and outline.innovation[0] > UNCOVERED:
         track = track.with_noise([State.DEPTH], outline.innovation[0])
-    return replace(track.updated(outline), was_whole=True, passed_length_m=0.0)
+    return replace(
+        track.updated(outline), was_whole=True, awaits_road=facts.down is None, passed_length_m=0.0
+    )
 
 
 def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: bool) -> Measurement:

@@ -9,7 +9,15 @@ import numpy as np
 
 from semraft.data.labels.synonyms import is_car
 from semraft.drive.body import Body
-from semraft.drive.objects.instances import Instances, box_overlaps, match_greedily, number_parts
+from semraft.drive.objects.instances import (
+    Instances,
+    bound,
+    box_overlaps,
+    find_boxes,
+    match_greedily,
+    number_parts,
+    with_boxes,
+)
 from semraft.drive.objects.kinds import kind_of
 from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.geometry.camera import Camera, to_homogeneous
@@ -140,7 +148,9 @@ class Tracker:
     def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
         """Move the tracks to the next frame, and end those that have left it."""
         points = [_NO_POINTS if track.step.size else _sample(track, gray.shape) for track in self.tracks]
-        sides = [np.ptp(starts, axis=0).max() for starts in points if len(starts)]
+        # A missing object is not drawn, so only its rough place matters.
+        drawn = [starts for track, starts in zip(self.tracks, points, strict=True) if not track.misses]
+        sides = [np.ptp(starts, axis=0).max() for starts in drawn if len(starts)]
         if flow is None and max(sides, default=0) > MAX_SMALL_FRAC * gray.shape[1]:
             flow = _coarse_flow(self.gray, gray)
         if flow is None:
@@ -217,7 +227,7 @@ class Tracker:
             self.tracks.append(track._replace(is_region=is_region, may_be_car=bool(may_be_car[index])))
         self.carried = 0
         self.outlined = set(numbers.tolist()) - set(carried)
-        return replace(detections, track_ids=numbers, may_be_car=may_be_car)
+        return with_boxes(replace(detections, track_ids=numbers, may_be_car=may_be_car), detections.boxes)
 
     def _paint(self) -> Instances:
         """Draw the objects of the last detections where they are now, from far to near."""
@@ -248,11 +258,8 @@ class Tracker:
 
 def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     """Return the connected parts of a mask of moving pixels that lie mostly outside the labeled objects."""
-    left, top, width, height = cv2.boundingRect(moving.astype(np.uint8, order="C"))
-    box, ids = (
-        np.s_[top : top + max(height, 1), left : left + max(width, 1)],
-        np.zeros(moving.shape, np.int32),
-    )
+    box = bound(moving)
+    ids = np.zeros(moving.shape, np.int32)
     numbers = number_parts(moving[box])[moving[box]]
     sizes = np.bincount(numbers, minlength=1)
     if labeled is not None:
@@ -260,7 +267,7 @@ def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     unlabeled_sizes = np.bincount(numbers, minlength=len(sizes))
     is_kept = (2 * unlabeled_sizes > sizes) & (unlabeled_sizes >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
     ids[box][moving[box]] = (np.cumsum(is_kept) * is_kept)[numbers]
-    return Instances(ids)
+    return with_boxes(Instances(ids), find_boxes(ids, box))
 
 
 def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> Flow:

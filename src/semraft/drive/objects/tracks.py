@@ -31,7 +31,7 @@ GUESSED_SPEEDS = 1.0, 0.0, 0.5, 1.5, 2.0, 2.5, 3.0
 MIN_HEIGHT_PX = 12
 """A smaller object has too little texture to be matched."""
 SETTLED_PAIRS = 6
-"""After so many matches in a row, a fast video measures an object only in every second carried pair."""
+"""After so many matches in a row, a fast video measures a moving object in every second carried pair."""
 BORDER_FRAC = 0.01
 """A label within this fraction of the width from the image's border may be cut by that border."""
 MAX_HIDDEN_FRAC = 0.9
@@ -66,16 +66,17 @@ def follow_objects(
         kind, votes = vote_on_kind(earlier.get(number), labeled_kind, is_new_outline)
         track = replace(continue_track(earlier, number, kind, height_px, facts), votes=votes)
 
-        # The outline measures the depth.
+        # The outline measures the depth. A carried one counts once, if the road was found after it.
         is_flat = width_px > kind.max_aspect * height_px
-        if is_new_outline and not is_flat and is_whole(objects.ids, box, mask, facts.fixed):
+        finds_road = track.awaits_road and facts.down is not None and not facts.is_repeated
+        if (is_new_outline or finds_road) and not is_flat and is_whole(objects.ids, box, mask, facts.fixed):
             track = add_outline(track, box, facts, is_labeled)
 
         # The texture measures the rate.
         body = _body_of(track, kind, box, facts)
         matched = None
         followed = earlier[number].followed_pairs if number in earlier else 0
-        is_resting = facts.is_brief and followed >= SETTLED_PAIRS and followed % 2 and not is_new_outline
+        is_resting = facts.is_brief and not is_new_outline and _may_rest(earlier.get(number))
         if not (facts.is_repeated or is_resting) and height_px >= MIN_HEIGHT_PX:
             guesses = iter([body.shift]) if facts.is_brief and followed else _guess_shifts(body, facts)
             if flow is not None:
@@ -94,7 +95,7 @@ def follow_objects(
         readings.append(reading._replace(matched=matched))
         tracks[number] = replace(
             track,
-            followed_pairs=followed + 1 if matched or is_resting else 0,
+            followed_pairs=followed + 1 if matched or (is_resting and followed) else 0,
             unseen_s=0.0,
             moves=reading.moves,
             speed_m_s=reading.speed_m_s,
@@ -104,6 +105,15 @@ def follow_objects(
         return readings, earlier
     present = {number: track for number, track in tracks.items() if track.unseen_s < LOST_S}
     return readings, {number: track.advanced(facts.duration_s) for number, track in present.items()}
+
+
+def _may_rest(track: Track | None) -> bool:
+    """Return whether a carried pair need not measure an object. A lost one waits for the next solved pair."""
+    if track is None:
+        return False
+    if track.followed_pairs < SETTLED_PAIRS:
+        return track.followed_pairs == 0
+    return track.moves is False or track.followed_pairs % 2 == 1
 
 
 def _halve_repeatedly(image: Image) -> list[np.ndarray]:

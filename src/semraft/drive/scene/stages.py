@@ -5,7 +5,7 @@ import numpy as np
 
 from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.cars.stage import is_car_shape_enabled, shape_cars
-from semraft.drive.scene.choice.proposals import MatchedPair, Proposals, match_pair, propose
+from semraft.drive.scene.choice.proposals import MatchedPair, Proposals, add_labels, match_pair, propose
 from semraft.drive.scene.choice.selection import Selection, select
 from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
 from semraft.drive.scene.corrections.labels import apply_labels
@@ -50,9 +50,14 @@ def select_flow(proposed: Proposed) -> Draft:
     height, width = proposals.pair.size
     size = (height // 2, width // 2) if is_coarse else full.size
     input_flow = resize_flow(dense_flow, size) if full.flow is None else full.flow
-    selection = select(proposals, input_flow, None)
     objects = None if full.objects is None else resize_mask(full.objects, input_flow.shape)
-    if objects is not None:
+    # A fast video saves the selection without labels if they cannot be misplaced, as those of a file can.
+    is_detected = len(full.hints.incomplete) == len(full.hints.bodies) > 0
+    is_trusted = is_coarse and is_detected and not full.hints.regions
+    if objects is not None and is_trusted:
+        proposals = add_labels(proposals, resize_mask(objects, proposals.pair.size), working.hints, options)
+    selection = select(proposals, input_flow, objects if is_trusted else None)
+    if objects is not None and not is_trusted:
         proposals, selection, objects = apply_labels(
             proposals, selection, input_flow, objects, working.hints, options
         )

@@ -10,7 +10,7 @@ from semraft.inference.decoder_objects import DecoderSource
 from semraft.labels import Instances, ObjectSource, Tracker
 from semraft.labels.files.file_source import FileSource
 from semraft.labels.sources import ModelSource
-from semraft.labels.traffic import MAX_FAST_MASKS, MAX_MASKS, KeyFrames, follow_source, follow_traffic
+from semraft.labels.traffic import BUDGET, FAST_BUDGET, KeyFrames, follow_source, follow_traffic
 from semraft.video.sequence.feed.classes import ClassTask
 
 
@@ -23,7 +23,7 @@ class LabelFollower:
         reads_second: Also read the objects of each pair's second frame, if the user's files have them.
         tracker: The state of the tracker to continue from.
         key_frames: The state of the detector's schedule.
-        fast: Let the mask model outline fewer objects in each key frame.
+        fast: Run the models on fewer frames and objects.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class LabelFollower:
         self.reads_second = reads_second
         self.tracker = Tracker.from_state(tracker)
         self.key_frames = key_frames
-        self.max_masks = MAX_FAST_MASKS if fast else MAX_MASKS
+        self.budget = FAST_BUDGET if fast else BUDGET
 
     def find(
         self, pair: FramePair, detections: Instances | None, classes: ClassTask | None, outlook: Outlook
@@ -74,7 +74,7 @@ class LabelFollower:
             return self.tracker.update(pair.image1, self.source.instances(pair.source, pair.image1))
         if isinstance(self.source, ModelSource) and self.source.follows_traffic:
             objects, self.key_frames = follow_traffic(
-                self.source, self.tracker, self.key_frames, pair.image1, outlook, self.max_masks
+                self.source, self.tracker, self.key_frames, pair.image1, outlook, self.budget
             )
             return objects
         return follow_source(self.source, self.tracker, pair.source, pair.image1)
