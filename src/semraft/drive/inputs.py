@@ -38,7 +38,7 @@ class DrivePair(NamedTuple):
     may_be_carried: bool = False
     """Whether the scene of the preceding pair may be carried to this one, instead of solving it."""
     needs_large_flow: bool = True
-    """Otherwise the flows, in the pixels of the frames, may stay on the grid on which they were solved."""
+    """Otherwise the flow is only drawn, so it may stay on its grid, and a scene may be carried further."""
 
 
 class FrameLabels(NamedTuple):

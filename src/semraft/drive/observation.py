@@ -166,7 +166,7 @@ def follow_schedule(schedule: Schedule, seen: Observation) -> tuple[Observation,
     schedule = schedule if seen.follows else Schedule()
     if not (seen.pair.may_be_carried and seen.is_in_drive):
         return seen, schedule
-    schedule = schedule.followed_by(seen.facts.travel.duration_s)
+    schedule = schedule.followed_by(seen.facts.travel.duration_s, not seen.pair.needs_large_flow)
     return seen._replace(must_solve=schedule.must_solve), schedule
 
 

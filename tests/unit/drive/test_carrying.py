@@ -68,6 +68,23 @@ def test_a_pair_is_due_after_a_sixth_of_a_second_or_a_dropped_frame(durations_s,
     assert [index for index, latest in enumerate(schedules[1:]) if latest.must_solve] == solved
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize(("has_out", "expected"), [(True, [0, 1, 2, 7, 12]), (False, [0, 1, 2, 9])])
+def test_a_flow_that_is_only_drawn_is_carried_further(has_out, expected, tmp_path, monkeypatch):
+    video = write_clip(tmp_path / "a.mp4", frames_of(street()), options={"crf": "10"}, rate=30)
+    solve = step.solve
+    solved = []
+
+    def note(incoming, outgoing, views, predict_flow):
+        solved.append(int(views.seen.pair.frames.name[-6:]))
+        return solve(incoming, outgoing, views, predict_flow)
+
+    monkeypatch.setattr(step, "solve", note)
+    out = tmp_path / "out" if has_out else None
+    semraft.predict_files(semraft.load(), video, out, overlay=tmp_path / "flow.mp4", fast=True, **CAMERA)
+    assert sorted(solved) == expected
+
+
 def test_a_pole_hides_the_background_and_leaves_no_trail():
     flow = np.zeros((6, 20, 2), np.float32)
     nearness = np.zeros((6, 20), np.float32)

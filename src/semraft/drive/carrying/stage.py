@@ -19,6 +19,8 @@ GRID_PIXELS = 60_000
 """A scene is carried on a grid of at most this size."""
 MAX_CHANGED_FRAC = 0.02
 """A pair is solved if the images contradict the carried flow on more of its pixels."""
+MAX_OVERLAY_CHANGED_FRAC = 0.06
+"""The same for a flow that is only drawn. These pixels get the measured flow in either case."""
 CONTRADICTION = 0.7
 """A smaller change of the flow, in steps of the grid, is a drift that the measurement corrects well."""
 MAX_NEW_MARKS_FRAC = 0.005
@@ -55,7 +57,8 @@ def carry_scene(memory: Memory, views: Views, fixed: Region) -> Memory | None:
     measured, is_changed = measure_changes(prediction, pixels, (gray1, gray2), fixed)
     flow = prediction.scene.flow
     changes = np.linalg.norm(measured[is_changed] - flow[is_changed], axis=1)
-    if np.count_nonzero(changes > CONTRADICTION) > MAX_CHANGED_FRAC * is_changed.size:
+    max_frac = MAX_CHANGED_FRAC if views.seen.pair.needs_large_flow else MAX_OVERLAY_CHANGED_FRAC
+    if np.count_nonzero(changes > CONTRADICTION) > max_frac * is_changed.size:
         return None
     flow[is_changed] = measured[is_changed]
     if new_marks is not None:
