@@ -43,7 +43,7 @@ def synthesize(
     """Generate synthetic driving data with exact ground truth, in the layout of a public dataset, or a video.
 
     Args:
-        root: A new or empty folder to write to, or a new file for a video.
+        root: The folder to write to, or the file for a video.
         layout: The dataset whose folders, file names and encodings are used. "video" writes one drive of
             a dashcam, with its true camera and labels beside it as NAME.camera.yaml and NAME.labels.json.
         train: Number of training pairs.
@@ -270,7 +270,7 @@ def pack(
 
     Args:
         root: The folder of the dataset.
-        out: A new or empty folder for the pack.
+        out: The folder for the pack.
         split: The splits to pack. Include every split that will be read from this pack.
         images: Store images as `pixels`, or as `files`, which need a fifth of the space but are half as fast.
         workers: Number of threads that read and pack pairs.

@@ -55,12 +55,12 @@ class ObjectReading:
 
     objects_format: Literal["auto", MaskFormat, TextFormat] = "auto"
     """What the images or text files of --objects hold. auto: recognize it from their content. corners and
-    centers: what the columns x and y of a table are. boxes: any format of boxes, also if they look
-    implausible."""
+    centers: what the columns x and y of a table are. boxes: read the boxes as their format defines them,
+    also if they may be misread."""
     objects_start: int | None = None
     """The number that the files of --objects give to the first frame. Default: found from the files."""
     objects_step: Annotated[int | None, arg(metavar="N")] = field(default=None, kw_only=True)
-    """The files of --objects count only every Nth frame, as with Ultralytics' vid_stride. The objects are
+    """The files of --objects label only every Nth frame, as with Ultralytics' vid_stride. The objects are
     carried along the flow in between."""
     object_classes: ObjectClasses = ()
     min_score: MinScore = None

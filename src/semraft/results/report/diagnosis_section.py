@@ -119,7 +119,7 @@ def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
     for name, diagnosis in zip(names, diagnoses, strict=True):
         remark = f", cause: {cause['name']}" if (cause := diagnosis.cause) else ""
         lines.append(f"  {name:{width}}  {state_of(diagnosis)}{remark}")
-    sound = sum(diagnosis.outcome == "sound" for diagnosis in diagnoses)
+    sound = sum(diagnosis.outcome in ("sound", "recovered") for diagnosis in diagnoses)
     count = f"{sound} of {len(diagnoses)} runs are sound"
     title = f"{folder}: {count}" if folder else count
     faulty = [diagnosis.run for diagnosis in diagnoses if _has_fault(diagnosis)]
