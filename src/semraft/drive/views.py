@@ -86,7 +86,7 @@ class Views(NamedTuple):
         if (height, width) != size and estimate.scene is None:
             estimate = resize_estimate(estimate, size)
         elif (height, width) != size and estimate.scene is not None:
-            keeps_grid = rectifier is None and not self.seen.pair.needs_large_flow
+            keeps_grid = not self.seen.pair.needs_large_flow and (rectifier is None or border_flow is None)
             scene = estimate.scene.resized(
                 size, self.rectified.hints.fixed, on_demand=True, keeps_grid=keeps_grid
             )

@@ -51,14 +51,18 @@ def shrink(image: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     return resize(image if factor < 2 else interpolate(image, (factor * size[0], factor * size[1])), size)
 
 
+def scale_vectors(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
+    """Scale the vectors of a flow to the pixels of another height and width, but keep its grid."""
+    return np.asarray(cv2.transform(flow, scaling(flow.shape, size)[:2, :2]))
+
+
 def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
     """Resize a flow to a height and width, and scale its vectors to the new pixels."""
     if flow.shape[:2] == size[:2]:
         return flow
-    factors = scaling(flow.shape, size)[:2, :2]
     if size[1] > flow.shape[1]:  # The smaller of the two is scaled, which is faster.
-        return interpolate(cv2.transform(flow, factors), size)
-    return np.asarray(cv2.transform(interpolate(flow, size), factors))
+        return interpolate(scale_vectors(flow, size), size)
+    return np.asarray(cv2.transform(interpolate(flow, size), scaling(flow.shape, size)[:2, :2]))
 
 
 def read_at(values: np.ndarray, size: tuple[int, ...], x: np.ndarray, y: np.ndarray) -> np.ndarray:

@@ -3,7 +3,6 @@
 from dataclasses import dataclass, replace
 from typing import Literal
 
-import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
@@ -11,7 +10,7 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, resize_flow, resize_mask, scaling
+from semraft.geometry.sizes import interpolate, resize_flow, resize_mask, scale_vectors, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
 Region = Bool[np.ndarray, "_ _"]
@@ -154,7 +153,7 @@ class Scene(Deferring):
 
         def convert(values: np.ndarray, on_fixed: float = 0) -> np.ndarray:
             if values.ndim == 3 and keeps_grid:
-                resized = np.asarray(cv2.transform(values, scaling(values.shape, size)[:2, :2]))
+                resized = scale_vectors(values, size)
             else:
                 resized = resize_flow(values, size) if values.ndim == 3 else interpolate(values, size)
             if fixed is None:

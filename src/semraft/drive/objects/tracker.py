@@ -22,7 +22,7 @@ from semraft.drive.objects.kinds import kind_of
 from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.geometry.camera import Camera, to_homogeneous
 from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import read_at, reduced_size, scaling, shrink
+from semraft.geometry.sizes import read_at, reduced_size, scale_vectors, shrink
 from semraft.sample import Flow, Image, Mask
 from semraft.system.notices import warn
 
@@ -275,8 +275,7 @@ def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> Flow:
     size = tuple(max(side, 32) for side in reduced_size(gray1.shape, FLOW_PIXELS))
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
     dis.setFinestScale(0)
-    flow = dis.calc(shrink(gray1, size), shrink(gray2, size), _NOTHING)
-    return np.asarray(cv2.transform(flow, scaling(size, gray1.shape)[:2, :2]))
+    return scale_vectors(dis.calc(shrink(gray1, size), shrink(gray2, size), _NOTHING), gray1.shape)
 
 
 def _follow_points(

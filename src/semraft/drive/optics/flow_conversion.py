@@ -9,7 +9,7 @@ from jaxtyping import Float32
 from torch.nn import functional as F
 
 from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, reduced_size
+from semraft.geometry.sizes import interpolate, reduced_size, scaling
 
 Field = Float32[np.ndarray, "_ _ 2"]
 """A position or a flow for each pixel."""
@@ -22,26 +22,36 @@ class FlowConverter:
         positions: The position in the source of each pixel of the target.
         table: The position in the target of each point of a grid in and around the source.
         to_table: The map from the source's pixels to that grid.
+        source_size: The height and width of the source.
     """
 
-    def __init__(self, positions: Field, table: Field, to_table: Matrix) -> None:
+    def __init__(
+        self, positions: Field, table: Field, to_table: Matrix, source_size: tuple[int, ...]
+    ) -> None:
         self._positions = positions
         self._table = table
         self._to_table = to_table
+        self._source_size = source_size
         self._grids: dict[tuple[int, ...], tuple[Field, Field]] = {}
 
     def convert(self, flow: Field, max_pixels: float) -> Field:
-        """Convert a flow on a grid of at most `max_pixels`, and return it at the target's size."""
+        """Convert a flow on a grid of at most `max_pixels`, and return it at the target's size.
+
+        A flow that is given on a coarse grid, with vectors in the source's pixels, is returned on one.
+        """
         full_size = self._positions.shape[:2]
-        size = reduced_size(full_size, max_pixels)
+        is_coarse = flow.shape[:2] != self._source_size
+        size = reduced_size(full_size, min(max_pixels, flow[..., 0].size) if is_coarse else max_pixels)
         if size not in self._grids:
             positions = interpolate(self._positions, size)
             self._grids[size] = positions, self._look_up(positions)
         positions, starts = self._grids[size]
-        ends = positions + sample_at(flow, positions)
+        to_grid = scaling(self._source_size, flow.shape)[:2]
+        ends = positions + sample_at(flow, cv2.transform(positions, to_grid) if is_coarse else positions)
         converted = np.asarray(self._look_up(ends) - starts)
         is_finite = np.isfinite(ends)  # A diverged network must not seem to work.
-        return interpolate(converted if is_finite.all() else np.where(is_finite, converted, ends), full_size)
+        converted = converted if is_finite.all() else np.where(is_finite, converted, ends)
+        return converted if is_coarse else interpolate(converted, full_size)
 
     def _look_up(self, positions: Field) -> Field:
         """Interpolate the table. OpenCV would round to 1/32 of a cell, which spoils a slow flow."""

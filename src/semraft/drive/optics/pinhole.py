@@ -14,7 +14,7 @@ from semraft.drive.optics.rectification import Rectifier
 from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import enable_cache
-from semraft.geometry.sizes import resize_flow
+from semraft.geometry.sizes import scale_vectors
 from semraft.geometry.types import CameraMotion
 from semraft.sample import Image, Mask, required
 
@@ -76,7 +76,7 @@ class Pinhole:
     def restore_flow(self, flow: Field, size: tuple[int, ...]) -> Field:
         """Convert a flow of the pinhole, which may be reduced, to the vectors of frames of this size."""
         if self.rectifier is not None:
-            return self.rectifier.flow_to_frame(resize_flow(flow, self.rectifier.size), flow[..., 0].size)
+            return self.rectifier.flow_to_frame(scale_vectors(flow, self.rectifier.size))
         return flow if flow.shape[:2] == size[:2] else flow * np.float32(size[1] / flow.shape[1])
 
 

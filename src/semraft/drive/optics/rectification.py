@@ -12,7 +12,7 @@ from semraft.drive.optics.flow_conversion import Field, FlowConverter, sample_at
 from semraft.geometry.camera import Camera, has_only_distortion
 from semraft.geometry.derived import once_per_frame
 from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, scaling
+from semraft.geometry.sizes import interpolate, resize_mask, scaling
 from semraft.geometry.types import CameraMotion, Region, Scene
 
 MAX_TANGENTS = (1.8, 1.0)
@@ -60,7 +60,7 @@ class Rectifier:
 
         table_size, to_table = _lay_out_table(self.size)
         table = _project_grid(camera, to_table @ self.intrinsics, table_size)
-        self._to_frame = FlowConverter(self._from_pinhole, table, to_table)
+        self._to_frame = FlowConverter(self._from_pinhole, table, to_table, self.size)
 
     def complete_hints(self, hints: Hints, fixed: Region | None) -> Hints:
         """Add the pinhole's matrix K to its hints, and its pixels that are unseen or `fixed` in the frame."""
@@ -111,24 +111,26 @@ class Rectifier:
     def _to_pinhole(self) -> FlowConverter:
         size, to_table = _lay_out_table(self.beyond.shape)
         rays = _rays_of_pixels(self.camera.warped(to_table, size), size)
-        return FlowConverter(self._from_frame, cv2.transform(rays, self.intrinsics[:2]), to_table)
+        table = cv2.transform(rays, self.intrinsics[:2])
+        return FlowConverter(self._from_frame, table, to_table, self.beyond.shape)
 
     def motion_to_frame(self, motion: CameraMotion | None) -> CameraMotion | None:
         """Give a motion the matrix K of the frames, which holds near their center."""
         return None if motion is None else replace(motion, intrinsics=self.camera.intrinsics.copy())
 
-    def scene_to_frame(self, scene: Scene, flow: Field) -> Scene:
+    def scene_to_frame(self, scene: Scene, flow: Field, detail_pixels: float) -> Scene:
         """Convert a scene of the pinhole's size, given its converted flow. Beyond it, nothing is known."""
         is_known = ~self.beyond
 
         def convert(values: np.ndarray) -> np.ndarray:
             return np.asarray(_sample_nearest(values, self._from_pinhole) * is_known)
 
-        of_border = flow[self.beyond]  # The caller may change the flow before it reads the static flow.
+        beyond = resize_mask(self.beyond, flow.shape)
+        of_border = flow[beyond]  # The caller may change the flow before it reads the static flow.
 
         def convert_static_flow() -> Field:
-            static_flow = self.flow_to_frame(scene.static_flow)
-            static_flow[self.beyond] = of_border
+            static_flow = self.flow_to_frame(scene.static_flow, detail_pixels)
+            static_flow[beyond] = of_border
             return static_flow
 
         converted = replace(
@@ -137,6 +139,8 @@ class Rectifier:
             moving=convert(scene.moving),
             camera=self.motion_to_frame(scene.camera),
             lens=deepcopy(self.camera),
+            # Without these placeholders, `replace` would compute the deferred fields.
+            confidence=flow[..., 0],
             inverse_depth=None,
             static_flow=flow,
         )

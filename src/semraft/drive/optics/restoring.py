@@ -9,7 +9,7 @@ import numpy as np
 from semraft.drive.optics.flow_conversion import Field
 from semraft.drive.optics.rectification import Rectifier
 from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
+from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scale_vectors, scaling, shrink
 from semraft.sample import Estimate, Image, Mask
 
 BORDER_PIXELS = 60_000
@@ -49,17 +49,18 @@ def restore_estimate(
         _fill_border(fields["backward_flow"], image2, image1, rectifier.beyond)
     for flow in (flows[-1], fields.get("backward_flow")):
         if flow is not None and fixed is not None:
-            flow[fixed] = 0
+            flow[resize_mask(fixed, flow.shape)] = 0
     if estimate.scene is not None:
-        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1])
+        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1], detail_pixels)
         fields["moving1"] = None if estimate.moving1 is None else fields["scene"].moving
     return replace(estimate, flows=flows, **fields)
 
 
 def _fill_border(flow: Field, image1: Image, image2: Image, beyond: Mask) -> None:
     """Write the flow of the pixels beyond the pinhole, with DIS started from their neighbors' flow."""
-    size = reduced_size(flow.shape, BORDER_PIXELS)
+    size = reduced_size(beyond.shape, BORDER_PIXELS)
     if resize_mask(beyond, size).mean() > MIN_BORDER_FRAC and np.isfinite(flow).all():
         first, second = (shrink(image, size) for image in (image1, image2))
-        border = opencv_flow(first, second, start=resize_flow(flow, size))
-        cv2.copyTo(resize_flow(border, flow.shape), beyond.view(np.uint8), flow)
+        start = cv2.transform(interpolate(flow, size), scaling(beyond.shape, size)[:2, :2])
+        border = scale_vectors(opencv_flow(first, second, start=start), beyond.shape)
+        cv2.copyTo(interpolate(border, flow.shape), resize_mask(beyond, flow.shape).view(np.uint8), flow)

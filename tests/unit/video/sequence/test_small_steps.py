@@ -64,3 +64,14 @@ def test_an_enlarged_flow_is_converted_to_a_distorted_frame_on_a_coarse_grid():
     exact, coarse = rectifier.flow_to_frame(flow), rectifier.flow_to_frame(flow, 60_000)
     assert 0 < np.median(np.abs(coarse - exact)[:400]) < 0.02
     assert not coarse[-100:].any()
+
+
+def test_a_flow_on_a_coarse_grid_stays_on_one_when_it_is_converted_to_a_distorted_frame():
+    shape = FrameShape.of(np.full((720, 1280, 3), 99, np.uint8))
+    rectifier = Rectifier(with_bending(assume_camera(shape, is_fisheye=False), 12))
+    rows, columns = np.indices(rectifier.size, np.float32)
+    flow = np.dstack([(columns - 500) / 20, (rows - 300) / 30])
+    coarse = rectifier.flow_to_frame(cv2.resize(flow, (320, 180)))
+    assert coarse.shape == (180, 320, 2)
+    exact = cv2.resize(rectifier.flow_to_frame(flow), (320, 180))
+    assert np.percentile(np.abs(coarse - exact), 95) < 0.05

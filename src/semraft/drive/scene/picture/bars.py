@@ -52,10 +52,12 @@ def mark_black_corners(image1: Image, image2: Image, fixed: Mask | None) -> Mask
         return fixed
     (x, y), radius = cv2.minEnclosingCircle(max(outlines, key=cv2.contourArea))
     rows, columns = np.ogrid[: is_lit.shape[0], : is_lit.shape[1]]
-    radii = np.hypot(columns - x, rows - y) / max(radius, 1)
+    nearest_corner_px = np.hypot(columns[:, [0, -1]] - x, rows[[0, -1]] - y).min()
+    if 3 * radius <= min(is_lit.shape) or nearest_corner_px < 1.05 * radius:
+        return fixed
+    radii = np.hypot(columns - x, rows - y) / radius
     rim = is_lit[(radii > 0.94) & (radii < 0.98)]
-    is_large = 3 * radius > min(is_lit.shape)
-    if not is_large or radii[at_corners].min() < 1.05 or rim.sum() <= MIN_LIT_RIM_FRAC * len(rim):
+    if rim.sum() <= MIN_LIT_RIM_FRAC * len(rim):
         return fixed
     # Whatever is lit beside the circle may move.
     is_black = cv2.dilate((is_lit & (radii > 1.02)).view(np.uint8), np.ones((9, 9), np.uint8)) == 0
