@@ -20,6 +20,8 @@ from semraft.sample import Estimate, Flow, Image, Mask, required
 
 MAX_SMALL_STEP_S = 1 / 16
 """Slower footage, such as KITTI's 10 frames per second, needs the full search for its large motions."""
+MIN_CONVERTED_PIXELS = 640 * 360
+"""The coarsest grid on which a flow that is stored or returned is converted to a distorted frame."""
 
 
 class Views(NamedTuple):
@@ -94,7 +96,11 @@ class Views(NamedTuple):
             estimate = with_scene(replace(others, flows=[*others.flows, scene.flow]), scene)
         if rectifier is None:
             return estimate
-        return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow, height * width)
+        # An enlarged flow has little detail, and a video stores its colors at half the height and width.
+        max_pixels = max(2 * height * width, MIN_CONVERTED_PIXELS)
+        if not self.seen.pair.needs_large_flow:
+            max_pixels = min(max_pixels, size[0] * size[1] // 4)
+        return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow, max_pixels)
 
 
 def build_views(seen: Observation) -> Views:

@@ -27,8 +27,6 @@ REACH_FRAC = 0.3
 """Flow may leave the pinhole by this fraction of its longer side."""
 MAX_TABLE_PX = 1500
 """The longer side of the table that projects the ends of that flow."""
-MIN_CONVERTED_PIXELS = 640 * 360
-"""The coarsest grid on which a flow is converted to the frame."""
 MAX_CUBIC_PIXELS = 2_000_000
 """A larger frame is matched at half its size or less, where the slow cubic interpolation gains nothing."""
 RIM_FRAC = 0.012
@@ -96,12 +94,9 @@ class Rectifier:
         column, row = self._from_pinhole[y, x].round().clip(0, np.subtract(self.size[::-1], 1))
         return int(column), int(row)
 
-    def flow_to_frame(self, flow: Field, detail_pixels: float = np.inf) -> Field:
-        """Convert a flow of the pinhole's images. Zero flow stays exactly zero.
-
-        A large flow that was enlarged from `detail_pixels` is converted on a coarser grid.
-        """
-        return self._to_frame.convert(flow, max(2 * detail_pixels, MIN_CONVERTED_PIXELS))
+    def flow_to_frame(self, flow: Field, max_pixels: float = np.inf) -> Field:
+        """Convert a flow of the pinhole, on a grid of at most `max_pixels`. Zero flow stays exactly zero."""
+        return self._to_frame.convert(flow, max_pixels)
 
     def flow_to_pinhole(self, flow: Field, max_pixels: float = np.inf) -> Field:
         """Convert a flow of the frames, on a grid of at most `max_pixels`."""
@@ -118,7 +113,7 @@ class Rectifier:
         """Give a motion the matrix K of the frames, which holds near their center."""
         return None if motion is None else replace(motion, intrinsics=self.camera.intrinsics.copy())
 
-    def scene_to_frame(self, scene: Scene, flow: Field, detail_pixels: float) -> Scene:
+    def scene_to_frame(self, scene: Scene, flow: Field, max_pixels: float) -> Scene:
         """Convert a scene of the pinhole's size, given its converted flow. Beyond it, nothing is known."""
         is_known = ~self.beyond
 
@@ -129,7 +124,7 @@ class Rectifier:
         of_border = flow[beyond]  # The caller may change the flow before it reads the static flow.
 
         def convert_static_flow() -> Field:
-            static_flow = self.flow_to_frame(scene.static_flow, detail_pixels)
+            static_flow = self.flow_to_frame(scene.static_flow, max_pixels)
             static_flow[beyond] = of_border
             return static_flow
 

@@ -25,14 +25,14 @@ def restore_estimate(
     image2: Image,
     fixed: Mask | None,
     input_flow: Field | None,
-    detail_pixels: int,
+    max_pixels: int,
 ) -> Estimate:
     """Convert the estimate of the pinhole's images to two frames, whose `fixed` pixels get zero flow.
 
-    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one. `detail_pixels` is the size
-    from which the flows were enlarged.
+    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one. The flows are converted
+    on a grid of at most `max_pixels`.
     """
-    flows = [rectifier.flow_to_frame(flow, detail_pixels) for flow in estimate.flows]
+    flows = [rectifier.flow_to_frame(flow, max_pixels) for flow in estimate.flows]
     if input_flow is None:
         _fill_border(flows[-1], image1, image2, rectifier.beyond)
     else:
@@ -51,7 +51,7 @@ def restore_estimate(
         if flow is not None and fixed is not None:
             flow[resize_mask(fixed, flow.shape)] = 0
     if estimate.scene is not None:
-        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1], detail_pixels)
+        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1], max_pixels)
         fields["moving1"] = None if estimate.moving1 is None else fields["scene"].moving
     return replace(estimate, flows=flows, **fields)
 

@@ -61,7 +61,7 @@ def test_an_enlarged_flow_is_converted_to_a_distorted_frame_on_a_coarse_grid():
     rows, columns = np.indices(rectifier.size, np.float32)
     flow = np.dstack([(columns - 500) / 20, (rows - 300) / 30])
     flow[-200:] = 0
-    exact, coarse = rectifier.flow_to_frame(flow), rectifier.flow_to_frame(flow, 60_000)
+    exact, coarse = rectifier.flow_to_frame(flow), rectifier.flow_to_frame(flow, 640 * 360)
     assert 0 < np.median(np.abs(coarse - exact)[:400]) < 0.02
     assert not coarse[-100:].any()
 
