@@ -1,15 +1,18 @@
 """`when_worse` acts on a lasting rise of the error in a long run, and not on noise or a bias."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pytest
 from benchmarks.results import guard, long_runs
 
 from semraft.config import changed
+from semraft.results.diagnosis.diagnose import Diagnosis
 from semraft.results.diagnosis.record import Series
 from semraft.results.diagnosis.rollback import acted_on, plan
 from semraft.results.diagnosis.verdict import judge
+from semraft.results.report.diagnosis_section import overview
 
 CONFIG = changed(long_runs.EMPTY.config, when_worse="drop-term")
 HEALTHY = (2.0, 1.2, 1.1, 1.06, 1.04, 1.03, 1.02, 1.01, 1.0)
@@ -93,3 +96,17 @@ def test_the_guard_acts_on_the_step_after_the_second_high_validation():
     step, _ = guard.find_stop(validated((*HEALTHY, 1.2, 1.3, 1.4)))
     assert step == 50_001
     assert not any(map(guard.find_stop, guard.late_records()[:2]))
+
+
+def test_an_overview_counts_a_recovered_run_as_sound():
+    records = {
+        "recovered": validated((*HEALTHY, 1.9, 1.9, 1.0, 1.0)),
+        "diverged": validated((*HEALTHY, 2.5, 3.0)),
+    }
+    without_details = {"experiments": None, "against": None, "other": None, "notes": ()}
+    diagnoses = [
+        Diagnosis(run=Path(name), record=record, verdict=judge(record), **without_details)
+        for name, record in records.items()
+    ]
+    assert [diagnosis.outcome for diagnosis in diagnoses] == list(records)
+    assert overview(None, diagnoses).startswith("1 of 2 runs are sound\n")

@@ -4,6 +4,7 @@ import csv
 from dataclasses import replace
 from functools import cache
 
+import av
 import cv2
 import numpy as np
 import pytest
@@ -24,6 +25,7 @@ from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.drive.known_speeds import film, follow
+from tests.unit.inference.corridor import corridor
 from tests.unit.labels.pretrained.tiny_models import save_tiny_models
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
@@ -328,3 +330,21 @@ def test_a_fast_overlay_searches_for_turns_only_if_it_can_show_meters(
     video = write_clip(tmp_path / "a.mp4", turn()[1][:12], rate=30)
     semraft.predict_files(semraft.load(), video, **{"out": None, "fast": True} | options, overlay="flow.mp4")
     assert len(calls) == searches
+
+
+@pytest.mark.extended
+def test_the_overlay_of_a_distorted_video_is_nearly_the_same_without_a_stored_flow(tmp_path):
+    size = (720, 1280)
+    frames = [cv2.resize(image, size[::-1]) for image in corridor("clean", 13).frames[:4]]
+    video = write_clip(tmp_path / "a.mp4", frames, options={"crf": "10"}, rate=30)
+    pictures = []
+    for out in (None, tmp_path / "out"):
+        overlay = tmp_path / f"{len(pictures)}.mp4"
+        semraft.predict_files(
+            semraft.load(), video, out, overlay=overlay, camera=fisheye(size, 700), max_side=480
+        )
+        with av.open(str(overlay)) as container:
+            pictures.append(np.array([one.to_ndarray(format="rgb24") for one in container.decode()], int))
+    drawn, stored = pictures
+    assert np.ptp(stored, axis=-1).mean() > 20  # The flow has colored the gray frames.
+    assert np.abs(drawn - stored).mean() < 2
