@@ -73,6 +73,7 @@ def test_a_heavy_term_fails_the_run_and_has_one_name_everywhere(tmp_path, capsys
     assert diagnosis["loss_shares"][0]["largest_pct"] > 80
     text = write_report([run], tmp_path / "report.html")
     assert "--experiments" in text
+    assert "by experiment: <code>semraft diagnose " in (tmp_path / "report.html").read_text("utf-8")
     assert "trains nothing" not in text
 
 

@@ -155,7 +155,7 @@ def _outcome_caveats(numbers: Summary) -> Iterable[Caveat]:
     unexplained = [outcome for outcome in numbers["run_outcomes"] if not outcome["cause"]]
     if runs := [outcome["run"] for outcome in unexplained if outcome["findings"]]:
         text = "the diagnosis has symptoms, but has measured no cause (see `semraft diagnose`)."
-        if any(outcome["command"] for outcome in unexplained):
+        if any(outcome["awaits_experiments"] for outcome in unexplained):
             text = "no cause has been measured. `semraft diagnose FOLDER --experiments` looks for it."
         yield Caveat("warning", f"{join_some(runs, MAX_NAMED)}: {text}")
 

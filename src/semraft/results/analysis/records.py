@@ -243,8 +243,8 @@ class RunOutcome(TypedDict):
     """The `name` and the `evidence` of the cause that an invariant or an experiment has measured."""
     findings: list[str]
     """The symptoms, each term's share of the loss, and the conclusion of experiments that show no cause."""
-    command: str
-    """The command for the run's remaining experiments, or an empty string."""
+    awaits_experiments: bool
+    """Whether `semraft diagnose --experiments` has experiments left to run."""
 
 
 class StoredCaveat(TypedDict):

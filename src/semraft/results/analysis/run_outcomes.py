@@ -42,7 +42,7 @@ def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
         reason="",
         cause=None,
         findings=[],
-        command="",
+        awaits_experiments=False,
     )
 
 
@@ -82,7 +82,7 @@ def _add_diagnosis(record: RunOutcome, run: Run) -> None:
             diagnosis = diagnose(run.path, step=run._end_step)
             record["cause"] = diagnosis.cause
             record["findings"] = diagnosis.findings
-            record["command"] = diagnosis.command
+            record["awaits_experiments"] = bool(diagnosis.command)
             return
     # Up to release 0.20.0, a verdict without a violated invariant lists its symptoms as causes.
     if cause := next((cause for cause in run.verdict.get("causes") or () if cause["name"] in CAUSES), None):

@@ -78,9 +78,7 @@ class Diagnosis:
     @property
     def command(self) -> str:
         """The command that runs the remaining experiments, or "" if there are none."""
-        if not (self.experiments and self.experiments.pending):
-            return ""
-        return shell_command("semraft", "diagnose", self.run, "--experiments", *plugin_options_of(self.run))
+        return experiments_command(self.run) if self.experiments and self.experiments.pending else ""
 
     @property
     def checks(self) -> dict[str, str | None]:
@@ -115,6 +113,11 @@ class Diagnosis:
             "notes": self.notes,
         }
         return {name: json_ready(value) for name, value in fields.items()}
+
+
+def experiments_command(run: Path) -> str:
+    """Return the command that finds the cause of a run's failure."""
+    return shell_command("semraft", "diagnose", run, "--experiments", *plugin_options_of(run))
 
 
 def diagnose(run: Path, against: Path | None = None, step: int | None = None) -> Diagnosis:

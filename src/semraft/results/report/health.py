@@ -10,6 +10,7 @@ from semraft.results.analysis.conclusion import capitalize
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run
+from semraft.results.diagnosis.diagnose import experiments_command
 from semraft.results.report.figures import INITIAL_COLOR, Mark
 from semraft.results.report.page import DIAGNOSIS
 
@@ -41,6 +42,11 @@ class HealthRow(NamedTuple):
         if not (self.outcome["finished"] or is_broken(self.outcome)):
             texts.append("It is unfinished, and has not failed.")
         return [*texts, *self.outcome["findings"]]
+
+    @property
+    def command(self) -> str:
+        """The command for the run's remaining experiments, or "" if there are none."""
+        return experiments_command(self.run.path) if self.outcome["awaits_experiments"] else ""
 
     def link(self, folder: Path, is_served: bool) -> str:
         """Return the address of the run's diagnosis from a page in a folder, or "" if it cannot be opened."""
