@@ -1,5 +1,6 @@
 # On Linux, new users need only `make demo` and `make test`. Both create .venv if it is missing.
-PYTHON ?= python3
+# Ray, h5py and ONNX Runtime need the version in .python-version. Without it, the default Python is used.
+PYTHON ?= $(shell name=python$$(cat .python-version); $$name -V > /dev/null 2>&1 && echo $$name || echo python3)
 VENV := .venv
 BIN := $(VENV)/bin
 CONSTRAINTS := $(VENV)/constraints.txt
@@ -28,10 +29,10 @@ setup: $(VENV)/.ready $(VENV)/.compiled
 # Install only semraft and its runtime dependencies, which is all that the demo needs.
 install: $(VENV)/.compiled
 
-# An environment that uv has created has no pip.
-$(VENV)/.installed: pyproject.toml
-	@$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 15), "semraft needs Python 3.11 to 3.14, this is " + sys.version'
-	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+# An environment of an older Python is replaced. One that uv has created has no pip.
+$(VENV)/.installed: pyproject.toml .python-version
+	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 14) or sys.exit("semraft needs Python 3.14 or later, but this is " + sys.version)'
+	@$(BIN)/python -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2> /dev/null || $(PYTHON) -m venv --clear $(VENV)
 	@$(BIN)/python -m pip --version > /dev/null 2>&1 || $(BIN)/python -m ensurepip --default-pip
 	$(BIN)/python benchmarks/tools/constraints.py $(CONSTRAINTS)
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable .

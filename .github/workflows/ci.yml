@@ -25,10 +25,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - python: "3.11"
+          - python: ""  # setup-python then reads .python-version.
             command: .ci/run
-          - python: "3.14"
-            command: make test TEST_OPTIONS=tests
+          - python: "3.15"
+            command: make test PYTHON=python3.15 TEST_OPTIONS=tests
     steps:
       - uses: actions/checkout@v5
         with:
@@ -52,8 +52,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: astral-sh/setup-uv@v7
-        with:
-          python-version: "3.11"
       # These are the two commands of the README, with the quick tests of all folders.
       - run: uv run --extra dev python -m tests tests
       - run: uv run semraft demo
@@ -75,7 +73,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version-file: .python-version
       # Two environments with CUDA's libraries need more space than a hosted runner promises.
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - run: python -m pip install --no-cache-dir --editable '.[dev]'
@@ -91,7 +89,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
           cache: pip
           cache-dependency-path: pyproject.toml
       - run: make test-all
