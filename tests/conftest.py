@@ -200,7 +200,7 @@ def rng() -> np.random.Generator:
 
 
 @pytest.fixture
-def generator() -> "torch.Generator":
+def generator() -> torch.Generator:
     import torch
 
     return torch.Generator().manual_seed(20230401)

@@ -131,7 +131,7 @@ class There(Tensor):
     here: Tensor
 
     @staticmethod
-    def __new__(cls, here: Tensor) -> "There":
+    def __new__(cls, here: Tensor) -> There:
         # A view of a parameter is not an inference tensor, even in inference mode.
         differs = here.is_inference() != torch.is_inference_mode_enabled()
         with torch.inference_mode(here.is_inference()) if differs else nullcontext():

@@ -18,17 +18,17 @@ class Pair(NamedTuple):
     flow: Flow
     valid: Mask
 
-    def flipped(self) -> "Pair":
+    def flipped(self) -> Pair:
         """Turn the pair upside down."""
         return Pair(
             self.image1[::-1], self.image2[::-1], self.flow[::-1] * np.float32([1, -1]), self.valid[::-1]
         )
 
-    def transposed(self) -> "Pair":
+    def transposed(self) -> Pair:
         image1, image2, flow, valid = (array.swapaxes(0, 1) for array in self)
         return Pair(image1, image2, flow[..., ::-1], valid)
 
-    def shifted(self) -> "Pair":
+    def shifted(self) -> Pair:
         """Move image 2 down, as the road of a drive moves."""
         flow = self.flow[SHIFT_PX:] + np.float32([0, SHIFT_PX])
         return Pair(self.image1[SHIFT_PX:], self.image2[:-SHIFT_PX], flow, self.valid[SHIFT_PX:])

@@ -29,7 +29,7 @@ class MatchedClip(NamedTuple):
     ends: np.ndarray
 
     @classmethod
-    def from_flow(cls, name: str, frames: list[Image], flow: Flow, valid: Mask) -> "MatchedClip":
+    def from_flow(cls, name: str, frames: list[Image], flow: Flow, valid: Mask) -> MatchedClip:
         rows, columns = np.nonzero(valid)
         starts = np.c_[columns, rows].astype(float)
         return cls(name, frames, starts, starts + flow[valid])

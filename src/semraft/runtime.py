@@ -331,7 +331,7 @@ def _commit() -> str | None:
     try:
         for arguments in (["ls-files", "--error-unmatch", __file__], described):
             process = subprocess.run([*git, *arguments], capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):  # git is missing, or this is not a checkout.
+    except OSError, subprocess.CalledProcessError:  # git is missing, or this is not a checkout.
         return _installed_commit()
     return process.stdout.decode().strip()
 
@@ -342,5 +342,5 @@ def _installed_commit() -> str | None:
         if not Path(str(installed.locate_file("semraft/runtime.py"))).samefile(__file__):
             return None  # Another copy of semraft comes first on the path.
         return str(json.loads(installed.read_text("direct_url.json") or "{}")["vcs_info"]["commit_id"])
-    except (PackageNotFoundError, OSError, KeyError, ValueError):
+    except PackageNotFoundError, OSError, KeyError, ValueError:
         return None

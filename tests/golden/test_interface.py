@@ -98,7 +98,7 @@ def find_breaks(promised):
     for name, parameters in promised["python"].items():
         try:
             lacking[name] = broken_parameters(parameters.split(), parameters_of(name))
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             lacking[name] = "it does not exist"
     for command, options in promised["options"].items():
         lacking[command] = set(options.split()) - options_of(command)

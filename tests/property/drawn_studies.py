@@ -58,7 +58,7 @@ class Drawn:
     def middle_step(self) -> int:
         return min(config.optim.steps for config in self.study.variants.values()) // 2
 
-    def before_break(self) -> "Drawn":
+    def before_break(self) -> Drawn:
         return replace(
             self, accidents={run: what for run, what in self.accidents.items() if what == "missing"}
         )

@@ -58,7 +58,7 @@ class Cost:
     l1_bytes: float
     operations: float
 
-    def seconds_at(self, rates: "Cost") -> float:
+    def seconds_at(self, rates: Cost) -> float:
         return max(
             self.dram_bytes / rates.dram_bytes,
             self.l1_bytes / rates.l1_bytes,
@@ -138,7 +138,7 @@ def clock_hz() -> float:
     query = ["nvidia-smi", "--query-gpu=clocks.max.sm", "--format=csv,noheader,nounits"]
     try:
         return float(subprocess.check_output(query, text=True).split()[0]) * 1e6
-    except (OSError, subprocess.CalledProcessError, ValueError, IndexError):
+    except OSError, subprocess.CalledProcessError, ValueError, IndexError:
         return 1.98e9
 
 

@@ -35,7 +35,7 @@ class Setting:
     """The part's deadline on `time.monotonic`'s clock."""
 
     @staticmethod
-    def of(options: argparse.Namespace) -> "Setting":
+    def of(options: argparse.Namespace) -> Setting:
         return Setting(
             device=runtime.choose_device(options.device),
             small=options.small,

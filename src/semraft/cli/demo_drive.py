@@ -98,7 +98,7 @@ def read_drive_scores(folder: Path) -> DriveScores | None:
     """Return the scores that `predict_drive` wrote to a folder, or None if it does not hold them."""
     try:
         return read_json(folder / SCORES, DriveScores)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -135,7 +135,7 @@ def _print_run(
 
 def _diagnose_one(
     run: Path, against: Path | None, overwrite: bool, out: Path | None = None
-) -> tuple["Diagnosis", Path | None]:
+) -> tuple[Diagnosis, Path | None]:
     """Diagnose a run, write its page, and return both. A read-only run gets a page only with `out`."""
     from semraft.results.diagnosis import diagnose
     from semraft.results.report.diagnosis_section import write_page
@@ -178,7 +178,7 @@ def _add_runs(
     output.blocks.append(overview(folder, diagnoses))
 
 
-def _add_checkpoints(output: _Output, targets: "Targets", images: tuple[Path, Path] | None) -> None:
+def _add_checkpoints(output: _Output, targets: Targets, images: tuple[Path, Path] | None) -> None:
     """Diagnose the checkpoints. An unusable one is skipped, unless nothing else was asked for."""
     with fast_imports():
         from semraft.cli.diagnose_checkpoints import as_json, as_text, diagnose_checkpoints
@@ -192,5 +192,5 @@ def _add_checkpoints(output: _Output, targets: "Targets", images: tuple[Path, Pa
         output.blocks.append(as_text(diagnoses, images))
 
 
-def _as_json(diagnosis: "Diagnosis", page: Path | None) -> dict[str, Any]:
+def _as_json(diagnosis: Diagnosis, page: Path | None) -> dict[str, Any]:
     return diagnosis.to_json() | {"page": page and str(page)}

@@ -62,7 +62,7 @@ def object_options(
     return ObjectOptions(**vars(reading), label_table=label_table, model=model, mask_model=mask_model)
 
 
-def video_cut(frames: tuple[int, int] | None, every: int) -> "Cut":
+def video_cut(frames: tuple[int, int] | None, every: int) -> Cut:
     """Convert the options `--frames` and `--every`."""
     from semraft.data.frames import Cut
 

@@ -227,7 +227,7 @@ def _guess_jobs(inputs: Sequence[Path], jobs: int | None) -> int:
     return count if count > 1 else 0
 
 
-def _report_all(results: Iterable["JobResult"], out: Path | None) -> int:
+def _report_all(results: Iterable[JobResult], out: Path | None) -> int:
     """Print each input's result as it ends, and then the sum of several. Return the exit code."""
     from tqdm import tqdm
 
@@ -248,7 +248,7 @@ def _report_all(results: Iterable["JobResult"], out: Path | None) -> int:
     return 1 if failed else 0
 
 
-def _report(result: "JobResult", out: Path | None) -> None:
+def _report(result: JobResult, out: Path | None) -> None:
     """Print what was written for one input."""
     inputs = result.found
     overlay = result.overlay

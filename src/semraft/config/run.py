@@ -263,7 +263,7 @@ class OptimConfig:
             return first + (peak - first) * step / top
         return peak + (last - peak) * (step - top) / (total - 1 - top)
 
-    def extended(self, steps: int, peak: float | None = None) -> "OptimConfig":
+    def extended(self, steps: int, peak: float | None = None) -> OptimConfig:
         """Return the configuration with `steps` more steps, which form a new learning rate cycle.
 
         A new cycle (a warm restart, Loshchilov and Hutter 2017) leaves the rates of all earlier steps

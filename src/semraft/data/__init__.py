@@ -160,5 +160,5 @@ def find_split(name: str, root: str | os.PathLike[str] | None, split: str) -> Fl
     with warnings.catch_warnings(action="ignore", category=SemraftWarning):
         try:
             return open_dataset(name, root, split, WorldConfig())
-        except (ValueError, OSError):
+        except ValueError, OSError:
             return None

@@ -49,7 +49,7 @@ class Block:
     places: dict[str, Place]
     """The position of each field. A field is omitted if it was not requested or if any sample lacks it."""
 
-    def pin_memory(self) -> "Block":
+    def pin_memory(self) -> Block:
         """Return the block in page-locked memory. DataLoader calls this in its pinning thread."""
         return replace(self, content=self.content.pin_memory())
 

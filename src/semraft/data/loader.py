@@ -158,7 +158,7 @@ def training_batches(
     processes: int = 1,
     device: torch.device = CPU,
     resized: Resize = resize,
-) -> Generator[TrainingBatch, None, None]:
+) -> Generator[TrainingBatch]:
     """Return the batches from `first_step` to the last step, prefetched by `config.workers` processes.
 
     Args:
@@ -292,12 +292,12 @@ class _Steps(Dataset[_Result]):
 
 
 def _load_with_fallback(
-    of_workers: Generator[TrainingBatch, None, None],
+    of_workers: Generator[TrainingBatch],
     steps: _Steps,
     numbers: range,
     device: torch.device,
     classes: ClassList,
-) -> Generator[TrainingBatch, None, None]:
+) -> Generator[TrainingBatch]:
     """Yield the batches of spawned workers. If one cannot unpack the datasets, load the rest here."""
     try:
         with closing(of_workers):
@@ -315,7 +315,7 @@ def _warn_of_no_workers(error: Exception) -> None:
 
 def _load_batches(
     steps: _Steps, numbers: range, workers: int, device: torch.device, classes: ClassList
-) -> Generator[TrainingBatch, None, None]:
+) -> Generator[TrainingBatch]:
     """Return the batches of some steps. The workers start when the first batch is requested."""
     loader = make_loader(steps, numbers, workers, is_pinned_for(device))
     return _batches_on_device(loader, device, classes)
@@ -323,7 +323,7 @@ def _load_batches(
 
 def _batches_on_device(
     loader: Iterable[_Result], device: torch.device, classes: ClassList
-) -> Generator[TrainingBatch, None, None]:
+) -> Generator[TrainingBatch]:
     """Copy a loader's batches to a device and raise its errors. Closing the generator stops the workers."""
     with closing(load_items(loader)) as results:
         for loaded in results:

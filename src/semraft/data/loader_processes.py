@@ -36,7 +36,7 @@ def make_loader(items: Dataset[Item], numbers: Sequence[int], workers: int, pins
     )
 
 
-def load_items(loader: Iterable[Item]) -> Generator[Item, None, None]:
+def load_items(loader: Iterable[Item]) -> Generator[Item]:
     """Yield the items of a loader. Closing the generator stops its workers.
 
     Raises:
@@ -49,7 +49,7 @@ def load_items(loader: Iterable[Item]) -> Generator[Item, None, None]:
     try:
         while (item := _next_item(items)) is not None:
             yield item
-    except (ChildProcessError, KeyboardInterrupt):
+    except ChildProcessError, KeyboardInterrupt:
         _kill(workers)  # DataLoader would wait ten seconds for each one that hangs, before the run can save.
         raise
     finally:

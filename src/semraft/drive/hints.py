@@ -22,11 +22,11 @@ class RoadMotion:
     plane: Float[np.ndarray, " 3"]
     """The vector n for which the road has the inverse depth `n @ inv(K) @ (x, y, 1)`, as in `Scene`."""
 
-    def warped(self, pixel_map: Matrix) -> "RoadMotion":
+    def warped(self, pixel_map: Matrix) -> RoadMotion:
         """Return the same motion for images that are cropped or resized by an affine map of their pixels."""
         return RoadMotion(self.camera.warped(pixel_map), self.plane)
 
-    def reversed(self) -> "RoadMotion":
+    def reversed(self) -> RoadMotion:
         """Return the motion from image 2 to image 1."""
         rotation, translation = self.camera.rotation, self.camera.translation
         normal = rotation @ self.plane
@@ -70,16 +70,16 @@ class Hints:
     unseen: Region | None = None
     """The pixels of rectified images that lie outside the frames. They are not matched, but get a flow."""
 
-    def cropped(self, rows: slice, columns: slice) -> "Hints":
+    def cropped(self, rows: slice, columns: slice) -> Hints:
         """Return the hints for a part of the images."""
         shift = np.array([[1.0, 0, -columns.start], [0, 1, -rows.start], [0, 0, 1]])
         return self._warped(shift, lambda mask: mask[rows, columns])
 
-    def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> "Hints":
+    def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> Hints:
         """Return the hints for images that are resized from one height and width to another."""
         return self._warped(scaling(old, new), lambda mask: resize_mask(mask, new))
 
-    def _warped(self, pixel_map: Matrix, warp: Callable[[np.ndarray], np.ndarray]) -> "Hints":
+    def _warped(self, pixel_map: Matrix, warp: Callable[[np.ndarray], np.ndarray]) -> Hints:
         return replace(
             self,
             intrinsics=None if self.intrinsics is None else pixel_map @ self.intrinsics,

@@ -77,7 +77,7 @@ class Link:
     traffic: Future[Traffic] = field(default_factory=Future)
     memory: Future[Memory] = field(default_factory=Future)
 
-    def close(self, state: State = State()) -> "Link":
+    def close(self, state: State = State()) -> Link:
         """Set the parts that are still missing."""
         if not self.traffic.done():
             self.traffic.set_result(state.traffic)

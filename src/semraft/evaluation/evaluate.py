@@ -124,7 +124,7 @@ def logged_metrics(evaluation: Evaluation) -> dict[str, float]:
 class Scores(NamedTuple):
     """The scores of a subset of a dataset's pairs, in order."""
 
-    pairs: list["_Score"]
+    pairs: list[_Score]
     skipped: list[Problem]
 
 

@@ -104,7 +104,7 @@ class Camera:
         left, right = self.to_rays(np.array([[-0.5, center_y], [width - 0.5, center_y]]))[:, 0]
         return float(np.degrees(np.arctan(right) - np.arctan(left)))
 
-    def warped(self, pixel_map: Matrix, size: tuple[int, ...]) -> "Camera":
+    def warped(self, pixel_map: Matrix, size: tuple[int, ...]) -> Camera:
         """Apply an affine map to the camera's pixels. `size` is the new height and width."""
         return replace(self, size=(size[0], size[1]), intrinsics=pixel_map @ self.intrinsics)
 

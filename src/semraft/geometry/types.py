@@ -94,7 +94,7 @@ class CameraMotion:
         x, y, z = self.intrinsics @ self.rotation.T @ self.translation
         return (float(x / z), float(y / z)) if abs(z) > 1e-6 else None
 
-    def warped(self, pixel_map: Matrix) -> "CameraMotion":
+    def warped(self, pixel_map: Matrix) -> CameraMotion:
         """Return the same motion for images that are cropped or resized by an affine map of their pixels."""
         # A drive keeps its camera, and the user may change a result's camera.
         return CameraMotion(pixel_map @ self.intrinsics, np.copy(self.rotation), np.copy(self.translation))
@@ -143,7 +143,7 @@ class Scene(Deferring):
         fixed: Region | None = None,
         on_demand: bool = False,
         keeps_grid: bool = False,
-    ) -> "Scene":
+    ) -> Scene:
         """Resize the scene to another height and width, and set the flow of the pixels `fixed` to zero.
 
         Few callers read the confidence, the depth and the static flow. With `on_demand`, these are resized

@@ -47,7 +47,7 @@ class PairInput(NamedTuple):
     labels1: Labels | None = None
     labels2: Labels | None = None
 
-    def resized(self, size: tuple[int, int]) -> "PairInput":
+    def resized(self, size: tuple[int, int]) -> PairInput:
         """Return the pair at another height and width."""
         labels = (
             None if label_map is None else resize_mask(label_map, size)

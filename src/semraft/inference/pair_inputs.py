@@ -31,7 +31,7 @@ class Request(NamedTuple):
     measures_lens: bool = True
     """Whether a pair without a known lens may show its own."""
 
-    def without_labels(self) -> "Request":
+    def without_labels(self) -> Request:
         """Return the request for a pass whose decoder need not run."""
         return self._replace(outputs=[name for name in self.outputs if name != "labels"])
 

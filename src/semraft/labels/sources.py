@@ -90,7 +90,7 @@ class ModelSource:
             return self._labeler
 
     @property
-    def labeler(self) -> "Labeler":
+    def labeler(self) -> Labeler:
         """The models, which are loaded on first use."""
         return self.load()
 

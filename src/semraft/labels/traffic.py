@@ -95,7 +95,7 @@ class KeyFrames:
     votes: dict[int, int] = field(default_factory=dict)
     """By how many key frames the class of each track id leads the other classes."""
 
-    def advanced(self, outlook: Outlook) -> "KeyFrames":
+    def advanced(self, outlook: Outlook) -> KeyFrames:
         """Return the state at the second frame of a pair."""
         step_s = float(outlook.duration_s)
         return replace(

@@ -50,7 +50,7 @@ class FlowLevel(NamedTuple):
         """The running flow loss divided by the initial one, at most 1."""
         return min(self.running / self.initial, 1.0) if self.initial > 0 else 1.0
 
-    def follow(self, flow_loss: float) -> "FlowLevel":
+    def follow(self, flow_loss: float) -> FlowLevel:
         """Return the state after another batch.
 
         During the first MEASURED_STEPS batches, both values are the mean so far. Afterwards the initial value
@@ -82,15 +82,15 @@ class TermWeights:
     A term that is nearly 0 eventually gets a large weight, whose effect `--loss.share-cap` limits.
     """
 
-    shares: dict[str, Float[Tensor, "4"]] = field(default_factory=dict)
+    shares: dict[str, Float[Tensor, 4]] = field(default_factory=dict)
     """The `ShareMeasurement` of each term, in its stored form."""
-    flow_level: Float[Tensor, "3"] = field(default_factory=lambda: to_stored(FlowLevel()))
+    flow_level: Float[Tensor, 3] = field(default_factory=lambda: to_stored(FlowLevel()))
     """The `FlowLevel`, in its stored form."""
     log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
     """The log variance s of each term with `modulation=uncertainty`."""
 
     @classmethod
-    def initial(cls, config: LossConfig) -> "TermWeights":
+    def initial(cls, config: LossConfig) -> TermWeights:
         """Create the initial state. Every s is 0, so a learned weight starts at the configured weight."""
         learnt = [chosen.name for chosen in config.terms if chosen.modulation == "uncertainty"]
         return cls(log_variances={name: nn.Parameter(torch.zeros(())) for name in learnt})

@@ -244,7 +244,7 @@ def _default_updates(module: nn.Module) -> int | None:
     """Return the default of the third parameter of a module's `forward`, if it has one."""
     try:
         default = list(inspect.signature(module.forward).parameters.values())[2].default
-    except (IndexError, ValueError):  # A scripted module has no signature.
+    except IndexError, ValueError:  # A scripted module has no signature.
         return None
     return default if isinstance(default, int) else None
 

@@ -134,7 +134,7 @@ def _without_broken_torchvision() -> Iterator[None]:
     """
     try:
         import_module("torchvision")
-    except (RuntimeError, AttributeError, OSError):
+    except RuntimeError, AttributeError, OSError:
         modules: dict[str, Any] = sys.modules
         modules["torchvision"] = None
     except ImportError:

@@ -44,7 +44,7 @@ def free_bytes(device: torch.device) -> int | None:
         if torch.are_deterministic_algorithms_enabled():  # A resumed run must make the same choices.
             return int(DETERMINISTIC_FRAC * total)
         unused: int = source.memory_reserved(device) - source.memory_allocated(device)
-    except (RuntimeError, NotImplementedError, AttributeError):
+    except RuntimeError, NotImplementedError, AttributeError:
         return None
     return free + unused
 

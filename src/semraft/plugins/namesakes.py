@@ -15,7 +15,7 @@ from semraft.plugins.plugin_code import PluginCode, file_of
 
 _locks: dict[str, threading.RLock] = {}
 """A lock for each contested name, so that the import of another name never waits."""
-_holders: dict[str, "Namesakes"] = {}
+_holders: dict[str, Namesakes] = {}
 """The plugin for which each name is set aside at the moment."""
 
 
@@ -44,7 +44,7 @@ class Namesakes:
             undo.callback(self._restore, name, _holders.get(name), _swap(name, self.families.pop(name, {})))
             _holders[name] = self
 
-    def _restore(self, name: str, holder: "Namesakes | None", others: dict[str, ModuleType]) -> None:
+    def _restore(self, name: str, holder: Namesakes | None, others: dict[str, ModuleType]) -> None:
         if family := _swap(name, others):
             self.families[name] = family
         del _holders[name]

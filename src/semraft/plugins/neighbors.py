@@ -23,7 +23,7 @@ from semraft.plugins.plugin_code import PluginCode, file_of
 from semraft.plugins.source_code import imports_in_function
 from semraft.system.notices import warn
 
-_importing: ContextVar[tuple["Neighborhood", ExitStack] | None] = ContextVar("importing", default=None)
+_importing: ContextVar[tuple[Neighborhood, ExitStack] | None] = ContextVar("importing", default=None)
 """The plugin for which this thread is importing, and what must be undone afterwards."""
 
 
@@ -185,6 +185,6 @@ def _hooks() -> Iterator[ExitStack]:
         yield undo
 
 
-def _remove_hook(hook: "partial[ModuleType]") -> None:
+def _remove_hook(hook: partial[ModuleType]) -> None:
     if builtins.__import__ is hook:  # A library that the plugin imports may have wrapped it in its own.
         builtins.__import__ = hook.args[0]

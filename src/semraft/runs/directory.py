@@ -113,7 +113,7 @@ def _holds_config(path: Path, config: str) -> bool:
         wanted = flat(json.loads(config))
         settings = {name: wanted[name] for name in RESUMABLE_FIELDS}
         return to_json(with_settings(load_config(path), settings)) == config
-    except (DamagedFile, ValueError, KeyError):
+    except DamagedFile, ValueError, KeyError:
         return False
 
 
@@ -187,7 +187,7 @@ class Tracker:
                 writer.add_to_group(group, name, value, step)
         self._events.flush()
 
-    def __enter__(self) -> "Tracker":
+    def __enter__(self) -> Tracker:
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:

@@ -33,7 +33,7 @@ def read_times(run: Path) -> TimesFile | None:
     """Read a run's times, or return None if the file is missing or corrupt. No result depends on it."""
     try:
         return read_json(run / TIMES, TimesFile)
-    except (OSError, DamagedFile):
+    except OSError, DamagedFile:
         return None
 
 

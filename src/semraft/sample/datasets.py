@@ -150,7 +150,7 @@ def frame_files(pair: Pair) -> list[Path]:
     return [pair.files[role] for role in ("image1", "image2") if role in pair.files]
 
 
-def files_of(dataset: "FlowDataset") -> list[Path]:
+def files_of(dataset: FlowDataset) -> list[Path]:
     """Return the files of a dataset's pairs, and those that make a pair unusable."""
     usable = [path for pair in dataset.pairs for path in pair.files.values()]
     return [*usable, *(problem.path for problem in dataset.problems)]
@@ -243,7 +243,7 @@ class FlowDataset:
             return sample
         return dataclasses.replace(sample, _class_names="\n".join(entry.name for entry in self.classes))
 
-    def __add__(self, other: "FlowDataset | Dataset[FlowSample]") -> ConcatDataset[FlowSample]:
+    def __add__(self, other: FlowDataset | Dataset[FlowSample]) -> ConcatDataset[FlowSample]:
         """Concatenate two datasets for a DataLoader, as PyTorch's datasets do."""
         parts: list[Any] = [self, other]
         return ConcatDataset(parts)

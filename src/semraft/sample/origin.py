@@ -23,11 +23,11 @@ class Origin(_Items):
 
     def __new__(
         cls, sizes: dict[str, int], image1_sha256: str, checksums: dict[str, str] | None = None
-    ) -> "Origin":
+    ) -> Origin:
         """Create the tuple, and keep the checksums beside it."""
         origin = super().__new__(cls, sizes, image1_sha256)
         origin.checksums = checksums
         return origin
 
-    def _replace(self, **changes: Any) -> "Origin":
+    def _replace(self, **changes: Any) -> Origin:
         return type(self)(**self._asdict() | {"checksums": self.checksums} | changes)

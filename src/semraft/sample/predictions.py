@@ -62,8 +62,8 @@ class Prediction:
     segmentation1: Float[torch.Tensor, "B K H W"] | None = None
     segmentation2: Float[torch.Tensor, "B K H W"] | None = None
     backward_flow: Float[torch.Tensor, "B 2 H W"] | None = None
-    still: "Prediction | None" = None
-    viewed: "Viewed | None" = None
+    still: Prediction | None = None
+    viewed: Viewed | None = None
     classes: ClassList = ()
     mixtures: list[Float[torch.Tensor, "B 4 H W"]] | None = None
     uncertainty: Float[torch.Tensor, "B H W"] | None = None
@@ -75,7 +75,7 @@ class Prediction:
             "flow, or .flows for the flow of each iteration"
         )
 
-    def detached(self) -> "Prediction":
+    def detached(self) -> Prediction:
         """Return a copy that is detached from the autograd graph, without `still` and `viewed`."""
         flows = [flow.detach() for flow in self.flows]
         mixtures = self.mixtures and [mixture.detach() for mixture in self.mixtures]

@@ -115,11 +115,11 @@ class FlowSample:
     def __post_init__(self) -> None:
         object.__setattr__(self, "_class_names", join_class_names(self._class_names))
 
-    def part(self, window: Window) -> "FlowSample":
+    def part(self, window: Window) -> FlowSample:
         """Crop every array to a window without copying. The occlusion masks are not updated."""
         return map_fields(self, np.ndarray, window.of)
 
-    def without_class_ids(self) -> "FlowSample":
+    def without_class_ids(self) -> FlowSample:
         """Return the sample with only the common classes."""
         return dataclasses.replace(self, class_ids1=None, class_ids2=None)
 
@@ -172,15 +172,15 @@ class FlowBatch:
             self._trusted[max_flow_px] = trusted_pixels(self.flow, self.valid, max_flow_px)
         return self._trusted[max_flow_px]
 
-    def part(self, pairs: slice) -> "FlowBatch":
+    def part(self, pairs: slice) -> FlowBatch:
         """Return some of the batch's pairs, without copying."""
         return map_fields(self, torch.Tensor, lambda tensor: tensor[pairs], ids=self.ids[pairs])
 
-    def to(self, device: torch.device | str, non_blocking: bool = False) -> "FlowBatch":
+    def to(self, device: torch.device | str, non_blocking: bool = False) -> FlowBatch:
         """Return the batch with all of its tensors on `device`."""
         return map_fields(self, torch.Tensor, lambda tensor: tensor.to(device, non_blocking=non_blocking))
 
-    def pin_memory(self) -> "FlowBatch":
+    def pin_memory(self) -> FlowBatch:
         """Return the batch in page-locked memory. A DataLoader with `pin_memory=True` calls this method."""
         return map_fields(self, torch.Tensor, torch.Tensor.pin_memory)
 

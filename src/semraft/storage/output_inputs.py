@@ -63,14 +63,14 @@ class FrameDigests(NamedTuple):
     """A few of the marks, separated by spaces. Commas separate those of several inputs."""
 
     @classmethod
-    def of_images(cls, place: str, digests: Sequence[str]) -> "FrameDigests":
+    def of_images(cls, place: str, digests: Sequence[str]) -> FrameDigests:
         """Describe the images of a folder by their digests. `place` identifies the folder."""
         sample = _sample(list(dict.fromkeys(digests)))
         marks = {digest: mark(place, digest) for digest in digests}
         return cls(set(digests), sample, set(marks.values()), " ".join(marks[digest] for digest in sample))
 
     @classmethod
-    def join(cls, inputs: Sequence["FrameDigests"]) -> "FrameDigests":
+    def join(cls, inputs: Sequence[FrameDigests]) -> FrameDigests:
         """Describe several inputs. Any one of them makes a result theirs."""
         files, samples, marks, starts = zip(*inputs, strict=True)
         sample = [digest for digests in samples for digest in digests]
@@ -104,7 +104,7 @@ class Sources(NamedTuple):
     """For each input, the digest of its place, followed by those of its content."""
 
     @classmethod
-    def of(cls, names: Iterable[PathName], out: Path) -> "Sources":
+    def of(cls, names: Iterable[PathName], out: Path) -> Sources:
         """Describe the inputs of the file `out`. Empty names are ignored."""
         return cls([_identify(os.fspath(name), out) for name in names if name])
 

@@ -51,7 +51,7 @@ def _has_keys(path: Path, *keys: str) -> bool:
     """Return whether a file holds a JSON object with these keys."""
     try:
         content = json.loads(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return isinstance(content, dict) and content.keys() >= set(keys)
 

@@ -37,6 +37,6 @@ def check_json_format(path: Path, kind: Kind) -> None:
     """
     try:
         content = read_json(path, dict)
-    except (OSError, DamagedFile):
+    except OSError, DamagedFile:
         return
     check_format_version(path, kind, content.get("format", 1))

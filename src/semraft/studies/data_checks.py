@@ -197,7 +197,7 @@ def _check_validation(study: Study, new: Collection[str], opened: dict[str, _Dat
             validation, left_out = (
                 (data.validation, data.left_out) if data else run_data.validation_data(config)
             )
-        except (ValueError, OSError):  # The runs may see other disks.
+        except ValueError, OSError:  # The runs may see other disks.
             continue
         if validation or config.validate_on_train:
             warnings.update(f"the runs will not be validated on {line}" for line in left_out)

@@ -71,7 +71,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         started = started_jobs(jobs)
         try:
             return _compare(started, base)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # A run that starts again loses its records, possibly while they are read.
             if started_jobs(started) == started:
                 raise

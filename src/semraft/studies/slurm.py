@@ -35,7 +35,7 @@ def terminate_job_steps() -> bool:
                     steps.append(step)
         if steps:
             _run("scancel", "--signal=TERM", *steps)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return bool(steps)
 

@@ -53,7 +53,7 @@ class Study:
     """The fields or groups of fields in which variants may differ, such as `loss` or `data.train`."""
     against: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The reference of each variant that is not compared with `base`."""
-    start: "Study | None" = None
+    start: Study | None = None
     """A study with one variant that is run first. Each run then starts from that study's last checkpoint with
     the same seed, which removes the random differences of early training from the comparison. This applies to
     the variants with `model.weights="start"`. If the start has a single seed, all of them start from it."""

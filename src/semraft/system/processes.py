@@ -127,7 +127,7 @@ def lead_group(
     return code if code >= 0 else 128 - code
 
 
-def _end_group(child: "subprocess.Popen[bytes]", grace_s: float, stop_otherwise: Callable[[], bool]) -> None:
+def _end_group(child: subprocess.Popen[bytes], grace_s: float, stop_otherwise: Callable[[], bool]) -> None:
     """Let a command and its processes save and stop, and kill those that remain after `grace_s`."""
     members = Members(os.getpid())
     if child.poll() is not None:
@@ -171,7 +171,7 @@ def _watch_parent(parent: int) -> Callable[[], bool]:
     return lambda: os.getppid() != parent
 
 
-def _start_member(command: Sequence[str]) -> "subprocess.Popen[bytes]":
+def _start_member(command: Sequence[str]) -> subprocess.Popen[bytes]:
     """Start a command that ends if this process is killed."""
     if sys.platform == "win32":
         windows.kill_descendants_at_exit()
@@ -189,7 +189,7 @@ def _terminate_with(parent: int) -> None:
             os._exit(1)
 
 
-def _ask_to_stop(child: "subprocess.Popen[bytes]") -> None:
+def _ask_to_stop(child: subprocess.Popen[bytes]) -> None:
     if sys.platform == "win32" and STOP_EVENT in os.environ:
         windows.NamedEvent(os.environ[STOP_EVENT]).set()
     else:

@@ -38,7 +38,7 @@ class FixedPairs:
         if self._samples is None:
             try:
                 self._samples = self._read()
-            except (DamagedFile, PluginError, OSError):  # The loader reports the file when it reads it.
+            except DamagedFile, PluginError, OSError:  # The loader reports the file when it reads it.
                 return {}
         if not self._samples:
             return {}

@@ -109,7 +109,7 @@ def explain_out_of_memory(config: RunConfig, device: torch.device) -> Iterator[N
     """Replace the error of a failed allocation in a step with one line that names what saves memory."""
     try:
         yield
-    except (RuntimeError, MemoryError):
+    except RuntimeError, MemoryError:
         pairs = pairs_at_once(config.optim)
         height, width = config.data.crop
         task = f"a step on {pairs} x {height} x {width} pixels at once"

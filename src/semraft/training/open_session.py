@@ -151,7 +151,7 @@ class _Prepared:
     state: TrainingState
     validation: Validation
     fixed_pairs: FixedPairs
-    source: Generator[TrainingBatch, None, None]
+    source: Generator[TrainingBatch]
     first: TrainingBatch | None
     is_asked: Callable[[], bool]
     workers: int

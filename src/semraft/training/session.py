@@ -42,7 +42,7 @@ from semraft.training.step_result import StepResult
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
-OpenBatches = Callable[..., Generator[TrainingBatch, None, None]]
+OpenBatches = Callable[..., Generator[TrainingBatch]]
 """`data.loader.training_batches`, or a function with the same arguments."""
 
 
@@ -55,7 +55,7 @@ class Session:
     """The configuration with every `auto` resolved and the run's rollbacks applied."""
     processes: distributed.Processes
     state: TrainingState
-    source: Generator[TrainingBatch, None, None]
+    source: Generator[TrainingBatch]
     upcoming: TrainingBatch | Exception | None
     """The next batch, None after the last one, or the error if it cannot be read."""
     validation: Validation

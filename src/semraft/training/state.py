@@ -96,7 +96,7 @@ class TrainingState:
     """Statistics of the steps since the last line of pulse.jsonl."""
     best: float = float("inf")
     """The lowest validation error so far: the EPE in pixels, or a head's error with frozen flow."""
-    whole: "TrainingState | None" = None
+    whole: TrainingState | None = None
     """A snapshot after the last completed step, with copies of the values that an unfinished step changes."""
     buffers: tuple[Tensor, ...] = ()
     """In a snapshot, the batch norm statistics, which a forward pass changes. Empty if they are frozen."""

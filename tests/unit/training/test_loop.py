@@ -119,7 +119,7 @@ def test_the_network_is_trained_from_frame_1_to_frame_2(
     loaded: list[TrainingBatch] = []
     seen: list[tuple[torch.Tensor, torch.Tensor]] = []
 
-    def kept(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+    def kept(*arguments: Any) -> Generator[TrainingBatch]:
         for batch in training_batches(*arguments):
             loaded.append(batch)
             yield batch

@@ -131,7 +131,7 @@ def test_milestones_are_kept_while_a_training_runs(tmp_path: Path, monkeypatch: 
     kept = tmp_path / "kept"
     made = subprocess.Popen
 
-    def start(command: list[str], **options: bool) -> "subprocess.Popen[bytes]":
+    def start(command: list[str], **options: bool) -> subprocess.Popen[bytes]:
         assert command[-2:] == ["--max-minutes", "5.00"]
         return made([sys.executable, str(script), str(kept)], **options)
 

@@ -185,7 +185,7 @@ def test_a_start_on_viper_makes_one_stat_call_per_used_file(
     calls, scandir = Counter[str](), os.scandir
 
     class CountedScan(list[CountedEntry]):
-        def __enter__(self) -> "CountedScan":
+        def __enter__(self) -> CountedScan:
             return self
 
         def __exit__(self, *_: object) -> None:

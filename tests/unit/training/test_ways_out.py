@@ -109,7 +109,7 @@ def ask() -> None:
 def lost_worker(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """Make the fourth batch unreadable."""
 
-    def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+    def batches(*arguments: Any) -> Generator[TrainingBatch]:
         for number, batch in enumerate(training_batches(*arguments), start=1):
             if number == 4:
                 raise ChildProcessError("a loader process was killed")
@@ -121,7 +121,7 @@ def lost_worker(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 def stuck_reading(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """Request a stop while the fourth batch never arrives."""
 
-    def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+    def batches(*arguments: Any) -> Generator[TrainingBatch]:
         for number, batch in enumerate(training_batches(*arguments), start=1):
             if number == 4:
                 monkeypatch.setattr("semraft.system.stop_requests.STUCK_S", 0.1)
@@ -245,7 +245,7 @@ def test_loader_processes_end_where_a_training_fails_before_its_first_step(
     """The exception keeps the loader alive, and Python would wait for its workers at exit."""
     ended: list[bool] = []
 
-    def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+    def batches(*arguments: Any) -> Generator[TrainingBatch]:
         try:
             yield from training_batches(*arguments)
         finally:

@@ -37,7 +37,7 @@ class Killed(Exception):
     pass
 
 
-def two_batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
+def two_batches(*arguments: Any) -> Generator[TrainingBatch]:
     for number, batch in enumerate(training_batches(*arguments)):
         if number == 3:  # This batch is read before the third step.
             raise Killed

@@ -108,7 +108,7 @@ def appearance(path: Path) -> Float32[np.ndarray, " N"]:
     """
     try:
         gray = cv2.cvtColor(read_full_depth(path), cv2.COLOR_RGB2GRAY).astype(np.float32)
-    except (DamagedFile, OSError):
+    except DamagedFile, OSError:
         return np.zeros(np.prod(THUMBNAIL_SIZE), np.float32)
     thumbnail = cv2.resize(gray, THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA)
     # All streets have a bright sky above a dark road, so only the details distinguish them.

@@ -298,7 +298,7 @@ def _parsing(path: Path, expected: str) -> Iterator[None]:
         yield
     except DamagedFile:
         raise
-    except (ValueError, LookupError, ElementTree.ParseError):
+    except ValueError, LookupError, ElementTree.ParseError:
         raise DamagedFile(path, f"is corrupt: expected {expected}") from None
 
 

@@ -19,7 +19,7 @@ def orientation_in(exif: bytes) -> int:
     try:
         tags.load(exif)
         value = tags.get(ExifTags.Base.Orientation)
-    except (SyntaxError, ValueError, OSError, struct.error):
+    except SyntaxError, ValueError, OSError, struct.error:
         return UPRIGHT  # Viewers show such a photograph as it is stored.
     return value if isinstance(value, int) and 1 <= value <= 8 else UPRIGHT
 

@@ -44,7 +44,7 @@ def has_lost_packets(
 
 
 def is_seam(
-    path: Path, stream: av.VideoStream, start: int, end: int, ending: "Sequence[av.Packet[Any]]"
+    path: Path, stream: av.VideoStream, start: int, end: int, ending: Sequence[av.Packet[Any]]
 ) -> bool:
     """Return whether a transport stream is intact from one frame's first byte up to the next segment's.
 
@@ -62,7 +62,7 @@ def is_seam(
     return bool(flags[-1] & 32) or not is_cut_off(stream, ending)  # Only a frame's last packet is padded.
 
 
-def is_cut_off(stream: av.VideoStream, packets: "Sequence[av.Packet[Any]]") -> bool:
+def is_cut_off(stream: av.VideoStream, packets: Sequence[av.Packet[Any]]) -> bool:
     """Return whether the last of some packets, which begin with a keyframe, lacks the end of its frame.
 
     A decoder then reads beyond the data, so the image depends on the bytes that are appended to it.

@@ -149,7 +149,7 @@ def _deinterlace(frames: Iterable[av.VideoFrame | None]) -> Iterator[av.VideoFra
             while True:
                 try:
                     whole = graph.vpull()
-                except (BlockingIOError, EOFError):
+                except BlockingIOError, EOFError:
                     break
                 whole.pts = positions.popleft()
                 yield whole

@@ -139,7 +139,7 @@ def _is_measurement(path: Path) -> bool:
         return False
     try:
         pixels = read_full_depth(path)
-    except (DamagedFile, OSError):
+    except DamagedFile, OSError:
         return False
     is_gray, has_flags = (pixels[..., :1] == pixels).all(), np.isin(pixels[..., 2], (0, 1, 65535)).all()
     return pixels.dtype == np.uint16 and bool(is_gray or has_flags)
@@ -155,7 +155,7 @@ def _look_like_labels(paths: Sequence[Path], may_be_blank: bool) -> bool:
     for path in dict.fromkeys((paths[0], paths[len(paths) // 2], paths[-1])):
         try:
             pixels = read_full_depth(path)
-        except (DamagedFile, OSError):
+        except DamagedFile, OSError:
             continue  # The file is reported when it is read as a frame.
         values = pixels.astype(np.int64) @ np.array([1 << 32, 1 << 16, 1])
         if np.mean(values[:, 1:] == values[:, :-1]) < MIN_FLAT_FRAC:

@@ -78,9 +78,9 @@ class VideoIndex:
     """Whether the file ends earlier than its header states."""
     holes: set[int] = field(default_factory=set)
     """Positions of the packets that follow an unreadable part of the file."""
-    key_positions: "array[int]" = field(default_factory=lambda: array("q"))
+    key_positions: array[int] = field(default_factory=lambda: array("q"))
     """Position of each keyframe."""
-    key_numbers: "array[int]" = field(default_factory=lambda: array("q"))
+    key_numbers: array[int] = field(default_factory=lambda: array("q"))
     """Number of frames that are shown before each keyframe."""
     timing: Timing = field(default_factory=Timing)
     times_s: Float64[np.ndarray, " packets"] | None = None
@@ -91,7 +91,7 @@ class VideoIndex:
     corrupt: set[int] = field(default_factory=set)
     """Positions of the packets that are known to be corrupt before they are decoded."""
     duration_s: float = 0.0
-    chapters: "Sequence[VideoIndex]" = ()
+    chapters: Sequence[VideoIndex] = ()
     """The files of a recording that has several. Each has its own positions and times."""
 
     def time_of(self, number: int, position: int) -> float | None:
@@ -108,7 +108,7 @@ def holds_video(path: Path) -> bool:
         with open_video(path, None) as (container, stream):
             count = sum(packet.size > 0 for packet in islice(container.demux(stream), 2))
             return count == 2 and container.format.name != "tty"  # FFmpeg would play text as a terminal does.
-    except (ValueError, av.FFmpegError):
+    except ValueError, av.FFmpegError:
         return _is_mp4(path)
 
 
@@ -261,12 +261,12 @@ def _tracks(container: InputContainer) -> list[av.VideoStream]:
     return [stream for stream in container.streams.video if not stream.disposition & Disposition.attached_pic]
 
 
-def is_leading(packet: "av.Packet[Any]", key_stamp: int | None) -> bool:
+def is_leading(packet: av.Packet[Any], key_stamp: int | None) -> bool:
     """Return whether a packet after a keyframe is shown before it, as in an open group of pictures."""
     return packet.pts is not None and key_stamp is not None and packet.pts < key_stamp
 
 
-def read_packets(container: InputContainer) -> "Iterator[av.Packet[Any] | None]":
+def read_packets(container: InputContainer) -> Iterator[av.Packet[Any] | None]:
     """Yield the non-empty packets of all streams, followed by None if the rest of the file is unreadable."""
     try:
         yield from (packet for packet in container.demux() if packet.size)

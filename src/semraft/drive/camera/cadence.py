@@ -63,7 +63,7 @@ class Cadence:
         counts = self.counts
         return np.asarray(SPAN_ODDS + self.unevenness * counts / max(counts.max(), 1))
 
-    def advance(self, span: float, speed_m_s: float) -> "Cadence":
+    def advance(self, span: float, speed_m_s: float) -> Cadence:
         """Count a pair with a known speed. A slow camera may really halve its speed, so it does not count."""
         if speed_m_s < SLOW_M_S:
             return self
@@ -74,7 +74,7 @@ class Cadence:
         span_ids = (*earlier_ids, int(np.abs(SPANS - span).argmin()))
         return Cadence(span_ids, speed_m_s, is_resampled=_is_regular(span_ids))
 
-    def rewind(self, pairs: int) -> "Cadence":
+    def rewind(self, pairs: int) -> Cadence:
         """Return the cadence with which the last `pairs` are seen again, in the opposite order."""
         return replace(self, span_ids=self.span_ids[::-1], pairs_ahead=pairs)
 

@@ -69,7 +69,7 @@ class CameraFollower:
     @classmethod
     def of(
         cls, pinhole: Pinhole, state: DriveState | None = None, max_side: int | None = None
-    ) -> "CameraFollower":
+    ) -> CameraFollower:
         """Return a follower of the camera's motion in a pinhole's images."""
         hints = pinhole.hints
         return cls(hints.fixed, hints.intrinsics, state, pinhole.camera.height_m, max_side, pinhole.rectifier)

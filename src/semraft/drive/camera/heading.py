@@ -53,7 +53,7 @@ class Heading:
     age_s: float = 0.0
     """The time since the last attempt to measure."""
 
-    def facing(self, odometry: Odometry | None) -> "Heading":
+    def facing(self, odometry: Odometry | None) -> Heading:
         """Return the heading with the sign of a pair's motion, which changes when the vehicle backs up."""
         is_reversed = odometry is not None and odometry.heading @ self.direction < 0
         return replace(self, direction=-self.direction) if is_reversed else self

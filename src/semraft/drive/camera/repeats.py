@@ -40,11 +40,11 @@ class Repeats:
         """The ratio of a pair's true duration to its timestamp interval, if the frame rate was padded."""
         return 1 + self.padded_s / max(self.used_s, 1e-9)
 
-    def repeat(self, step_s: float) -> "Repeats":
+    def repeat(self, step_s: float) -> Repeats:
         """Count a repeat. The change fades, so that a scene that stops moving is not taken as frozen."""
         return replace(self, change=0.7 * self.change, frozen_s=self.frozen_s + step_s)
 
-    def advance(self, change: float, step_s: float, duration_s: float) -> "Repeats":
+    def advance(self, change: float, step_s: float, duration_s: float) -> Repeats:
         """Count a pair that is not a repeat, and whose motion took `duration_s`."""
         keep = float(np.exp(-step_s / MEMORY_S))
         # Padding comes in single frames. A longer freeze has lost its time.

@@ -96,7 +96,7 @@ class Tilt:
         """The relative error of a distance on the near road that is due to the uncertainty of the tilt."""
         return 5 * float(np.sqrt(self.covariance[0, 0]))
 
-    def corrected(self, matches: RoadMatches, level: float, duration_s: float) -> "Tilt":
+    def corrected(self, matches: RoadMatches, level: float, duration_s: float) -> Tilt:
         """Update the tilt from the inlier patches, whose distances vary with position if it is wrong."""
         offsets = np.log((LEVELS + 1e-6) / level)
         is_near = np.abs(offsets) < 0.25

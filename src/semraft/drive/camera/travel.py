@@ -40,7 +40,7 @@ class Travel:
             return None
         return math.hypot(self.distance_std_m, self.scale_std * self.distance_m) / self.duration_s
 
-    def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> "Travel":
+    def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> Travel:
         """Return the travel for images that are resized from one height and width to another."""
         return replace(self, camera=self.camera and self.camera.warped(scaling(old, new)))
 

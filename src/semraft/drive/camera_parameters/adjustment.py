@@ -284,7 +284,7 @@ def _improve(
 
 def _to_sparse(
     values: Float[np.ndarray, "N 2 C"], columns: Integer[np.ndarray, "N C"], width: int
-) -> "scipy.sparse.csr_array":
+) -> scipy.sparse.csr_array:
     starts = columns.shape[1] * np.arange(2 * len(values) + 1)
     indices = np.repeat(columns, 2, axis=0).ravel()
     return scipy.sparse.csr_array((values.ravel(), indices, starts), shape=(2 * len(values), width))

@@ -47,7 +47,7 @@ class _Corners(NamedTuple):
     solvers: Float[np.ndarray, "N 6 P"]
     """The linear map from a difference of patches to a change of the warp."""
 
-    def select(self, is_kept: Bool[np.ndarray, " N"]) -> "_Corners":
+    def select(self, is_kept: Bool[np.ndarray, " N"]) -> _Corners:
         return _Corners(*(values[is_kept] for values in self))
 
 

@@ -38,6 +38,6 @@ def _read(path: Path, matrix: str, size: str = "", distortion: str = "") -> tupl
             height_m=HEIGHT_M,
             height_certainty=STATED,
         )
-    except (OSError, ValueError, KeyError, IndexError):
+    except OSError, ValueError, KeyError, IndexError:
         return None
     return camera, path

@@ -27,7 +27,7 @@ class Schedule:
         """Whether the latest pair begins a span."""
         return self.span_s == self.duration_s
 
-    def followed_by(self, duration_s: float | None, is_only_drawn: bool = False) -> "Schedule":
+    def followed_by(self, duration_s: float | None, is_only_drawn: bool = False) -> Schedule:
         """Return the schedule of the next pair, whose duration may be unknown."""
         if not duration_s:
             return Schedule()

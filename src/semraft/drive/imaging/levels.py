@@ -84,7 +84,7 @@ class Levels:
         """The factor by which the gain has raised the gradients that compression can cause."""
         return 1 + self.compression * (self.gain - 1)
 
-    def covering(self, other: "Levels") -> "Levels":
+    def covering(self, other: Levels) -> Levels:
         """Widen the range, so that no gain clips the other frame."""
         return replace(
             self,
@@ -94,7 +94,7 @@ class Levels:
             ground_white=max(self.ground_white, other.ground_white),
         )
 
-    def moved_toward(self, other: "Levels", rate: float) -> "Levels":
+    def moved_toward(self, other: Levels, rate: float) -> Levels:
         """Interpolate the range and the compression, from these at a rate of 0 to the others at 1."""
         names = "black", "white", "ground_white", "compression", "darkest"
         moved = {
@@ -102,7 +102,7 @@ class Levels:
         }
         return replace(self, **moved)
 
-    def followed_by(self, other: "Levels") -> "Levels":
+    def followed_by(self, other: Levels) -> Levels:
         """Add a pair to the running mean of a sequence. Only a wider range is followed at once."""
         mean = replace(self.moved_toward(other, FOLLOWING_RATE).covering(other), pairs=self.pairs + 1)
         rate = max(COMPARED_RATE, 1 / mean.pairs)
@@ -113,7 +113,7 @@ class Levels:
             mean = replace(mean, copying=before + rate * (other.copying - before))
         return mean
 
-    def without_amplified_artifacts(self) -> "Levels":
+    def without_amplified_artifacts(self) -> Levels:
         """Give up the gain to the degree of the compression, for tests that rely on the faintest texture."""
         return self.moved_toward(Levels(), self.compression)
 

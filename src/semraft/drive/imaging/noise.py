@@ -61,7 +61,7 @@ class Noise:
         """The degree, from 0 to 1, to which the noise is removed."""
         return float(np.interp(self.noisy_frac, NOISY_FRACS, (0, 1)))
 
-    def moved_toward(self, other: "Noise", rate: float) -> "Noise":
+    def moved_toward(self, other: Noise, rate: float) -> Noise:
         """Interpolate all values, from these at a rate of 0 to the others at 1."""
         limits = (1 - rate) * np.array(self.limits) + rate * np.array(other.limits)
         return Noise(

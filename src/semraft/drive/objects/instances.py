@@ -40,7 +40,7 @@ class Instances:
     """Whether a duplicate detection or an earlier frame has called each object a car."""
 
     @classmethod
-    def empty(cls, size: Size) -> "Instances":
+    def empty(cls, size: Size) -> Instances:
         """Return the objects of a frame that has none."""
         return cls(np.zeros(size[:2], np.int32))
 
@@ -59,7 +59,7 @@ class Instances:
         """The track id of each object, or its number in `ids` if there are no track ids."""
         return list(range(1, self.count + 1)) if self.track_ids is None else list(map(int, self.track_ids))
 
-    def select(self, keep: np.ndarray | None = None) -> "Instances":
+    def select(self, keep: np.ndarray | None = None) -> Instances:
         """Return the objects that have a pixel and for which `keep` is true, numbered from 1 again."""
         present = self.boxes[:, 2] > 0
         kept = np.flatnonzero(present if keep is None else present & keep[: len(present)])

@@ -143,7 +143,7 @@ class Track:
     followed_pairs: int = 0
     """The number of pairs since its texture was last lost."""
 
-    def updated(self, measurement: Measurement) -> "Track":
+    def updated(self, measurement: Measurement) -> Track:
         """Apply a Kalman update. A measurement with a large innovation is downweighted."""
         innovation, jacobian, noise = measurement
         expected = jacobian @ self.covariance @ jacobian.T
@@ -154,13 +154,13 @@ class Track:
         covariance = self.covariance - gain @ jacobian @ self.covariance
         return replace(self, mean=self.mean + gain @ innovation, covariance=(covariance + covariance.T) / 2)
 
-    def with_noise(self, parts: list[int] | slice, std: float | Vector) -> "Track":
+    def with_noise(self, parts: list[int] | slice, std: float | Vector) -> Track:
         """Add fully correlated noise of this standard deviation to some parts of the state."""
         jump = np.zeros(State.SIZE)
         jump[parts] = std
         return replace(self, covariance=self.covariance + np.outer(jump, jump))
 
-    def with_systematic_errors(self, height_px: float, sight: Vector, static_m_s: Vector) -> "Track":
+    def with_systematic_errors(self, height_px: float, sight: Vector, static_m_s: Vector) -> Track:
         """Add the errors that all measurements along a line of sight share, which must not average out."""
         sight = sight / np.linalg.norm(sight)
         passing_m_s = np.linalg.norm(static_m_s - sight * (sight @ static_m_s))
@@ -169,7 +169,7 @@ class Track:
         track = self.with_noise([State.DEPTH], MeasurementStd.SYSTEMATIC_OUTLINE_PX / height_px)
         return track.with_noise(State.RATE, error)
 
-    def advanced(self, duration_s: float) -> "Track":
+    def advanced(self, duration_s: float) -> Track:
         """Predict the state after a time, at a constant velocity."""
         depth_m = np.exp(self.mean[State.DEPTH])
         reached_m = depth_m * (1 + self.mean[State.APPROACH] * duration_s)

@@ -177,7 +177,7 @@ class Tracker:
         return state
 
     @classmethod
-    def from_state(cls, state: Mapping[str, np.ndarray]) -> "Tracker":
+    def from_state(cls, state: Mapping[str, np.ndarray]) -> Tracker:
         """Return a tracker that continues exactly as the one that gave this state."""
         tracker = cls()
         tracker.gray, (tracker.next_id, tracker.carried, count) = state["gray"], state["counts"].tolist()

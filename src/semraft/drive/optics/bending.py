@@ -50,7 +50,7 @@ class Evidence(NamedTuple):
     gains: Float[np.ndarray, " _"] = np.zeros(len(CORNER_ANGLES))
     frames: float = 0.0
 
-    def plus(self, other: "Evidence", kept: float = 1.0) -> "Evidence":
+    def plus(self, other: Evidence, kept: float = 1.0) -> Evidence:
         """Add the evidence of further frames to a fraction of this evidence."""
         return Evidence(kept * self.gains + other.gains, kept * self.frames + other.frames)
 

@@ -108,7 +108,7 @@ def find_entry_name(key: str) -> str | None:
 def _to_numbers(value: Any) -> np.ndarray | None:
     try:
         return np.array(value.get("data", "") if isinstance(value, dict) else value, np.float64).ravel()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

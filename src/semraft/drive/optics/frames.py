@@ -35,7 +35,7 @@ class FrameShape(NamedTuple):
     """The width of a pixel divided by its height."""
 
     @classmethod
-    def of(cls, image: Image, pixel_aspect: float = 1.0) -> "FrameShape":
+    def of(cls, image: Image, pixel_aspect: float = 1.0) -> FrameShape:
         """Measure a frame. Only equal bars on opposite sides count, since a dark hood is not a bar."""
         height, width = (
             part.stop - part.start if abs(part.start + part.stop - side) <= 0.02 * side else side

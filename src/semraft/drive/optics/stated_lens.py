@@ -37,9 +37,7 @@ class StatedLens:
     fisheye: bool = False
 
     @classmethod
-    def of(
-        cls, camera: object, intrinsics: object, field_of_view: float | None, fisheye: bool
-    ) -> "StatedLens":
+    def of(cls, camera: object, intrinsics: object, field_of_view: float | None, fisheye: bool) -> StatedLens:
         """Read and check the arguments of a public function."""
         lens = cls(to_camera(camera, fisheye), to_matrix(intrinsics), field_of_view, fisheye)
         lens.check()

@@ -48,7 +48,7 @@ class Draft(NamedTuple):
     moving: Region
     """The points that move independently. It is empty until `mark_moving` has run."""
 
-    def with_flow(self, flow: Flow) -> "Draft":
+    def with_flow(self, flow: Flow) -> Draft:
         """Replace the flow and its targets."""
         return self._replace(flow=flow, targets=flow_to_targets(flow, self.proposals.pair))
 

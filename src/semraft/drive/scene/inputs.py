@@ -26,17 +26,17 @@ class SceneInputs(NamedTuple):
         """Height and width of the images."""
         return self.image1.shape[0], self.image1.shape[1]
 
-    def reduced(self, size: tuple[int, ...]) -> "SceneInputs":
+    def reduced(self, size: tuple[int, ...]) -> SceneInputs:
         """Reduce everything to a height and width."""
         return self._resized(shrink(self.image1, size), shrink(self.image2, size))
 
-    def standardized(self, size: tuple[int, ...]) -> "SceneInputs":
+    def standardized(self, size: tuple[int, ...]) -> SceneInputs:
         """Resize everything to a height and width, and standardize the levels of the images."""
         levels = required(self.hints.levels)
         first, second = (standardize(resize(image, size), levels) for image in (self.image1, self.image2))
         return self._resized(first, second)
 
-    def _resized(self, image1: Image, image2: Image) -> "SceneInputs":
+    def _resized(self, image1: Image, image2: Image) -> SceneInputs:
         size = image1.shape[:2]
         return SceneInputs(
             image1,

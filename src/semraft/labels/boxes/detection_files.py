@@ -261,7 +261,7 @@ def _read_yaml_classes(path: Path) -> dict[str, str]:
             return classes
     except yaml.MarkedYAMLError as error:
         cause += f" (line {error.problem_mark.line + 1}: {error.problem})" if error.problem_mark else ""
-    except (yaml.YAMLError, RecursionError, TypeError, KeyError, AttributeError):
+    except yaml.YAMLError, RecursionError, TypeError, KeyError, AttributeError:
         pass
     warn(f"{path} {cause}, so the classes stay numbers")
     return {}

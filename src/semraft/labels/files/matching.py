@@ -54,14 +54,14 @@ class InputFrames:
     @classmethod
     def of_video(
         cls, path: Path, count: int, size: Size | None, used: Sequence[int] | None = None
-    ) -> "InputFrames":
+    ) -> InputFrames:
         """Describe a video of `count` frames. By default all but the last are used."""
         return cls(range(count), range(count - 1) if used is None else used, size, path)
 
     @classmethod
     def of_images(
         cls, paths: Iterable[Path], size: Size | None, used: Iterable[Path] | None = None
-    ) -> "InputFrames":
+    ) -> InputFrames:
         """Describe image files. By default all are used."""
         every = list(paths)
         return cls(every, every if used is None else list(used), size)

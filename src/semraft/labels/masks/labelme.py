@@ -73,7 +73,7 @@ def shows_other_image(embedded: str, image: Path) -> bool:
     """Return whether an embedded image differs from a file. If one cannot be read, the result is False."""
     try:
         difference = _thumbnail(_decode(embedded)) - _thumbnail(image.read_bytes())
-    except (OSError, ValueError, cv2.error):
+    except OSError, ValueError, cv2.error:
         return False
     return bool(np.abs(difference).mean() > MAX_COPY_DIFFERENCE)
 

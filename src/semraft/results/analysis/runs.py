@@ -144,7 +144,7 @@ class SavedPair:
         """Whether this is a labeled still image, which has no flow."""
         return not self.valid.any() and np.array_equal(self.image1, self.image2)
 
-    def shows_same(self, other: "SavedPair") -> bool:
+    def shows_same(self, other: SavedPair) -> bool:
         """Return whether both have the same frame, up to rounding. Different data can share an id."""
         if (self.id, self.image1.shape) != (other.id, other.image1.shape):
             return False

@@ -34,12 +34,12 @@ class IntervalEstimate(NamedTuple):
     `error` is the standard error of the difference, and `freedom` is its degrees of freedom.
     """
 
-    difference: Float64[np.ndarray, "..."]
-    low: Float64[np.ndarray, "..."]
-    high: Float64[np.ndarray, "..."]
-    p: Float64[np.ndarray, "..."]
-    error: Float64[np.ndarray, "..."]
-    freedom: Float64[np.ndarray, "..."]
+    difference: Float64[np.ndarray, ...]
+    low: Float64[np.ndarray, ...]
+    high: Float64[np.ndarray, ...]
+    p: Float64[np.ndarray, ...]
+    error: Float64[np.ndarray, ...]
+    freedom: Float64[np.ndarray, ...]
 
 
 class Sums(NamedTuple):
@@ -48,14 +48,14 @@ class Sums(NamedTuple):
     totals: Float64[np.ndarray, "... P"]
     weights: Float64[np.ndarray, "... P"]
 
-    def over_scenes(self) -> "Sums":
+    def over_scenes(self) -> Sums:
         """Sum over the scenes, reducing shape (..., C, P) to (..., P)."""
         return Sums(self.totals.sum(axis=-2), self.weights.sum(axis=-2))
 
 
 def half_width(
-    error: Float64[np.ndarray, "..."] | float,
-    freedom: Float64[np.ndarray, "..."] | float | int,
+    error: Float64[np.ndarray, ...] | float,
+    freedom: Float64[np.ndarray, ...] | float | int,
     confidence: float = CONFIDENCE,
 ) -> Any:
     """Return half the width of Student's t interval, given a standard error and its degrees of freedom."""
@@ -63,9 +63,9 @@ def half_width(
 
 
 def student(
-    difference: Float64[np.ndarray, "..."],
-    error: Float64[np.ndarray, "..."],
-    freedom: Float64[np.ndarray, "..."],
+    difference: Float64[np.ndarray, ...],
+    error: Float64[np.ndarray, ...],
+    freedom: Float64[np.ndarray, ...],
 ) -> IntervalEstimate:
     """Compute Student's t intervals and tests from differences and their standard errors.
 

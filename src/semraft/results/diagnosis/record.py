@@ -35,17 +35,17 @@ class Series:
         """Return the values of a name, or only NaN if no line has it."""
         return self.values.get(name, np.full(len(self.steps), np.nan))
 
-    def __add__(self, later: "Series") -> "Series":
+    def __add__(self, later: Series) -> Series:
         """Concatenate two series."""
         names = {**self.values, **later.values}
         values = {name: np.append(self.get(name), later.get(name)) for name in names}
         return Series(steps=np.append(self.steps, later.steps), values=values)
 
-    def between(self, first: int, last: int) -> "Series":
+    def between(self, first: int, last: int) -> Series:
         """Select the lines from step `first` to step `last`, inclusive."""
         return self.where((self.steps >= first) & (self.steps <= last))
 
-    def where(self, there: Bool[np.ndarray, " N"]) -> "Series":
+    def where(self, there: Bool[np.ndarray, " N"]) -> Series:
         """Select lines with a boolean mask."""
         return Series(steps=self.steps[there], values={name: v[there] for name, v in self.values.items()})
 

@@ -57,7 +57,7 @@ def read_summary(page: Path) -> DriveSummary | None:
     try:
         match = re.search(r'<meta name="semraft-drive" content="([^"]*)">', read_head(page))
         return None if match is None else msgspec.json.decode(html.unescape(match[1]), type=DriveSummary)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -55,7 +55,7 @@ class Grid(NamedTuple):
     remarks: Sequence[str] = ()
     """For each row, the runs behind it that broke or are missing."""
 
-    def split(self, width: int) -> list["Grid"]:
+    def split(self, width: int) -> list[Grid]:
         """Divide the columns among grids that are at most `width` characters wide, if the keys leave room."""
         widths = self._measure_columns()
         groups: list[list[int]] = []
@@ -132,7 +132,7 @@ class Grid(NamedTuple):
             for at, cell in enumerate(row)
         ]
 
-    def _select(self, columns: Sequence[int]) -> "Grid":
+    def _select(self, columns: Sequence[int]) -> Grid:
         heading, *rows = ([row[at] for at in columns] for row in (self.heading, *self.rows))
         return self._replace(heading=heading, rows=rows)
 

@@ -127,7 +127,7 @@ def _training_panels(groups: Mapping[str, Sequence[Run]]) -> Iterator[Panel]:
     yield Panel("training batches", "total_loss", step_curves(groups, "train", "total_loss"))
 
 
-def _draw_panel(axes: "Axes", panel: Panel) -> None:
+def _draw_panel(axes: Axes, panel: Panel) -> None:
     from matplotlib.ticker import EngFormatter, LogFormatter, MaxNLocator
 
     chart = make_chart(panel.title, "step", panel.metric, panel.curves, max_points=MAX_TRAINING_POINTS)

@@ -36,7 +36,7 @@ class _Training(NamedTuple):
     about: str
     datasets: tuple[str, ...] = ()
 
-    def then(self, stage: "_Training") -> "_Training":
+    def then(self, stage: _Training) -> _Training:
         return _Training(f"{self.about}, then on {stage.about}", (*self.datasets, *stage.datasets))
 
 

@@ -34,7 +34,7 @@ _START = (
     "import signal; signal.signal(signal.SIGINT, signal.SIG_IGN); "
     "from semraft.system.engine.worker import serve; serve()"
 )
-_early: list["subprocess.Popen[bytes]"] = []
+_early: list[subprocess.Popen[bytes]] = []
 """The processes of `start_early` that no worker has taken yet."""
 
 
@@ -76,7 +76,7 @@ class Worker:
         try:
             _send(request, process.stdin)
             result: Result = pickle.load(process.stdout)
-        except (OSError, ValueError, EOFError, pickle.UnpicklingError):
+        except OSError, ValueError, EOFError, pickle.UnpicklingError:
             self._process = None
             raise WorkerLost(_describe_end(_end(process))) from None
         return result
@@ -125,14 +125,14 @@ def call_here(
     return function(*arguments)
 
 
-def _take_process() -> "subprocess.Popen[bytes]":
+def _take_process() -> subprocess.Popen[bytes]:
     try:
         return _early.pop()
     except IndexError:
         return _start()
 
 
-def _start(*modules: str) -> "subprocess.Popen[bytes]":
+def _start(*modules: str) -> subprocess.Popen[bytes]:
     path = os.pathsep.join(os.path.abspath(folder) for folder in sys.path)
     return subprocess.Popen(
         [sys.executable, "-P", "-c", _START, *modules],
@@ -147,13 +147,13 @@ def _send(content: bytes, pipe: IO[bytes]) -> None:
     pipe.flush()
 
 
-def _close_input(process: "subprocess.Popen[bytes]") -> None:
+def _close_input(process: subprocess.Popen[bytes]) -> None:
     assert process.stdin is not None
     with suppress(OSError):  # The process may have ended.
         process.stdin.close()
 
 
-def _end(process: "subprocess.Popen[bytes]") -> int:
+def _end(process: subprocess.Popen[bytes]) -> int:
     """Close the pipes of a process, wait for it, and return its exit code."""
     _close_input(process)
     try:

@@ -129,7 +129,7 @@ def try_validation_pair(state: TrainingState, validation: Validation, config: Ru
     for split, (dataset, indices) in validation.items():
         try:
             sample = dataset[indices[0]]
-        except (IndexError, DamagedFile, OSError):  # The validation reports these.
+        except IndexError, DamagedFile, OSError:  # The validation reports these.
             continue
         try:
             with seeded_step(config.seed, state.step, reference_tensor(state.model).device):

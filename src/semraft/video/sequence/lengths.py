@@ -35,7 +35,7 @@ def read_length(path: Path, track: int | None = None, exact: bool = False) -> Vi
         if not exact and path.stat().st_size >= SMALL_FILE_BYTES and (stated := _read_header(path, track)):
             return stated
         index = index_video(path, track)
-    except (ValueError, OSError, av.FFmpegError):
+    except ValueError, OSError, av.FFmpegError:
         return None
     return VideoLength(index.frames, index.duration_s, index.size)
 

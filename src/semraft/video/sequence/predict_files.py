@@ -176,7 +176,7 @@ def predict_files(
 
 def run_jobs(
     network: FlowNetwork, inputs: Sequence[Path], options: JobOptions, against: FlowNetwork | None = None
-) -> Generator[JobResult, None, None]:
+) -> Generator[JobResult]:
     """Check the options, and yield the result of each input as it ends.
 
     A video among several may fail without an exception.

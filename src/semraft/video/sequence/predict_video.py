@@ -43,7 +43,7 @@ def predict_video(
     chapters: bool = False,
     workers: int | None = None,
     **arguments: Unpack[FlowArguments],
-) -> Generator[StreamResult, None, None]:
+) -> Generator[StreamResult]:
     """Yield the result of each pair of a video, in constant memory and without writing a file.
 
     The flows are those of `semraft predict`. Unlike a `Stream`, this function looks ahead to learn the camera
@@ -107,7 +107,7 @@ def predict_video(
     return _predict_pairs(pipeline, chain([first_pair], pairs))
 
 
-def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[StreamResult, None, None]:
+def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[StreamResult]:
     clip = pipeline.clip
     steps = pipeline.open_steps(StepsState())
     results = ResultBuilder(clip.color_scale_px)

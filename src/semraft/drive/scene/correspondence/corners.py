@@ -41,7 +41,7 @@ class CornerTracks(NamedTuple):
         """The mask of the tracks that move in the image."""
         return np.asarray(np.linalg.norm(self.ends - self.starts, axis=1) > STILL_PX)
 
-    def select(self, is_kept: Bool[np.ndarray, " _"]) -> "CornerTracks":
+    def select(self, is_kept: Bool[np.ndarray, " _"]) -> CornerTracks:
         """Return some of the tracks."""
         return self._replace(starts=self.starts[is_kept], ends=self.ends[is_kept])
 

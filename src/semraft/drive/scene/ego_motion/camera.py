@@ -49,7 +49,7 @@ class ParallaxModel(NamedTuple):
     def _flatten(self, count: int) -> Float32[np.ndarray, "3 _"]:
         return np.ascontiguousarray(self.at_infinity, np.float32).reshape(3, count)
 
-    def at(self, rows: slice, columns: slice) -> "ParallaxModel":
+    def at(self, rows: slice, columns: slice) -> ParallaxModel:
         """Return the camera for a part of its grid."""
         return self._replace(at_infinity=np.ascontiguousarray(self.at_infinity[:, rows, columns]))
 

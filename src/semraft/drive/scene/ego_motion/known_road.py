@@ -37,7 +37,7 @@ class Ground(NamedTuple):
         """Compute the road's targets in a part of the half grid."""
         return self.camera.at(*box).targets(self.road[box])
 
-    def with_road(self, camera: ParallaxModel, road: Map) -> "Ground":
+    def with_road(self, camera: ParallaxModel, road: Map) -> Ground:
         """Return another road that ends at this horizon, because only its near part is ever compared."""
         return Ground(camera, np.where(self.road > 0, road, self.road))
 

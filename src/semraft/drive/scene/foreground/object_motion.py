@@ -99,7 +99,7 @@ class Motion(NamedTuple):
         targets = np.tensordot(self.coefficients.astype(np.float32), self.terms(pixels), 1)
         return targets if self.base is None else targets + self.base.targets(*pixels)
 
-    def as_quadratic(self) -> "Motion":
+    def as_quadratic(self) -> Motion:
         """Return the same motion with all six terms."""
         return self._replace(coefficients=np.pad(self.coefficients, ((0, 0), (0, 3)))[:, :6])
 

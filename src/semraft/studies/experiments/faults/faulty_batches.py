@@ -29,7 +29,7 @@ def faulty_batches(
     processes: int = 1,
     device: torch.device = CPU,
     resized: Resize = resize,
-) -> Generator[TrainingBatch, None, None]:
+) -> Generator[TrainingBatch]:
     """Yield `training_batches` with a fault from step `fault.step` on. `resized` is the fault-free resize."""
     begins = min(max(fault.step - 1, first_step), optim.steps)
     healthy = dataclasses.replace(optim, steps=max(begins, 1), restarts=())

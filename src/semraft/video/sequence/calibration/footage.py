@@ -29,7 +29,7 @@ class Footage(NamedTuple):
     """The usual duration of a pair."""
 
     @classmethod
-    def of(cls, clip: Clip, sequence: range, beyond_cut: bool) -> "Footage":
+    def of(cls, clip: Clip, sequence: range, beyond_cut: bool) -> Footage:
         """Open a sequence of a clip. With `beyond_cut`, the frames around it are available too."""
         step_s = 1 / clip.frames_per_s if clip.frames_per_s else ASSUMED_STEP_S
         selected = cls(clip.frame_pairs, clip.cut, sequence, sequence, step_s)
@@ -43,7 +43,7 @@ class Footage(NamedTuple):
         whole = Cut(first, None, clip.cut.every)
         return cls(replace(clip.frame_pairs, frames=frames), whole, range(frames - 1), chosen, step_s)
 
-    def _within(self, folder: FramePairs) -> "Footage":
+    def _within(self, folder: FramePairs) -> Footage:
         """Find the selected pairs among all pairs of their folder."""
         first = self.frame_pairs.files[self.chosen.start]
         if folder is self.frame_pairs or first not in folder.files:
@@ -55,7 +55,7 @@ class Footage(NamedTuple):
             frame_pairs=folder, available=available, chosen=range(start, start + len(self.chosen))
         )
 
-    def widened(self, count: int) -> "Footage":
+    def widened(self, count: int) -> Footage:
         """Choose at least this many pairs, by adding the following pairs and then the preceding ones."""
         stop = min(max(self.chosen.stop, self.chosen.start + count), self.available.stop)
         start = max(min(self.chosen.start, stop - count), self.available.start)

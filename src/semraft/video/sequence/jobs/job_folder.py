@@ -138,7 +138,7 @@ class JobFolder(OutputFolder):
             return ""
         try:
             first, last = json.loads((self.path / JOBS / job / SETTINGS).read_bytes())["outputs"]["frames"]
-        except (OSError, ValueError, KeyError):  # The job of a single pair keeps no settings.
+        except OSError, ValueError, KeyError:  # The job of a single pair keeps no settings.
             return "frames"
         covers_end = cut.last is None or (last is not None and last <= cut.last)
         if cut.first <= first and covers_end:

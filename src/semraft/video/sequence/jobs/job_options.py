@@ -75,7 +75,7 @@ class JobOptions(StreamOptions):
                 f"{option('formats')} {min(compared)} needs a second network: add {option('against')}"
             )
 
-    def for_other_camera(self) -> "JobOptions":
+    def for_other_camera(self) -> JobOptions:
         """Return the options for footage that may come from another camera than the known speed's."""
         if self.unscaled_camera is None:
             return self

@@ -120,7 +120,7 @@ class Pipeline:
         observed: Iterable[list[Observed]],
         network_steps: Sequence[Steps],
         workers: int,
-    ) -> Generator[Result, None, None]:
+    ) -> Generator[Result]:
         """Track and solve the pairs in other threads, and yield the results in order. Close it after use.
 
         `solve` gets the number of a pair among the `observed` ones, and its task for each network.

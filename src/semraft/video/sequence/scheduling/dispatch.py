@@ -12,9 +12,7 @@ from semraft.video.sequence.scheduling.recordings import Method, Recording, pred
 from semraft.video.sequence.scheduling.workers import choose_jobs, count_planned_pixels
 
 
-def predict_all(
-    method: Method, recordings: Sequence[Recording], bar: PairBar
-) -> Generator[JobResult, None, None]:
+def predict_all(method: Method, recordings: Sequence[Recording], bar: PairBar) -> Generator[JobResult]:
     """Predict the recordings in other processes if that is requested and helps, and else one by one.
 
     This process also predicts the recordings for which the others had no working device.

@@ -107,7 +107,7 @@ class Journal(logging.Handler):
         finally:
             logger.removeHandler(self)
 
-    def repeat(self, meter: "Meter", name: str) -> None:
+    def repeat(self, meter: Meter, name: str) -> None:
         """Pass on the new lines of the file. A message gets the name of its input unless it contains it."""
         added = b""
         with suppress(OSError), self.path.open("rb") as file:

@@ -110,7 +110,7 @@ def map_in_order(
     network: FlowNetwork,
     waiting: int = WAITING_TASKS,
     torch_frac: float = 0.0,
-) -> Generator[Result, None, None]:
+) -> Generator[Result]:
     """Yield the result of each task in order, and take only a few tasks ahead. Close the generator after use.
 
     The libraries use one thread each, because their rounding can depend on the number of threads. Only a

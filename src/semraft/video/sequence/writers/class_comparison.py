@@ -29,7 +29,7 @@ class ClassCounts(NamedTuple):
     unmatched: int = 0
     """The pixels at which a decoder predicts a class that the other one does not have."""
 
-    def plus(self, other: "ClassCounts") -> "ClassCounts":
+    def plus(self, other: ClassCounts) -> ClassCounts:
         """Add the counts of another frame."""
         return ClassCounts(*(total + increment for total, increment in zip(self, other, strict=True)))
 

@@ -123,7 +123,7 @@ class Overlay:
         if kind is None and self._stream is not None:
             self._container.mux(self._stream.encode(None))
 
-    def __enter__(self) -> "Overlay":
+    def __enter__(self) -> Overlay:
         return self
 
     def __exit__(

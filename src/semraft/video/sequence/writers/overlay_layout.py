@@ -45,7 +45,7 @@ class Layout(NamedTuple):
     columns: int
 
     @classmethod
-    def of(cls, others: list[Panel], size: tuple[int, ...]) -> "Layout":
+    def of(cls, others: list[Panel], size: tuple[int, ...]) -> Layout:
         """Arrange the flow and the first of some other panels, for frames of this height and width."""
         panels: list[Panel] = ["flow", *others]
         if len(panels) > 2:

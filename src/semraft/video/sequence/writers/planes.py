@@ -25,13 +25,13 @@ class Planes(NamedTuple):
     blue: np.ndarray
 
     @classmethod
-    def join(cls, luma: np.ndarray, colors: Sequence[np.ndarray]) -> "Planes":
+    def join(cls, luma: np.ndarray, colors: Sequence[np.ndarray]) -> Planes:
         """Combine a brightness with the two color planes, which may have any size."""
         half = tuple(-(-side // 2) for side in luma.shape)
         return cls(luma, *(resize(color, half) for color in colors))
 
     @classmethod
-    def from_rgb(cls, image: Image) -> "Planes":
+    def from_rgb(cls, image: Image) -> Planes:
         """Convert an RGB image."""
         luma, *colors = cv2.split(cv2.cvtColor(image, cv2.COLOR_RGB2YCrCb))
         return cls.join(luma, colors)
@@ -55,7 +55,7 @@ class Planes(NamedTuple):
             target[:, columns:] = target[:, columns - 1 : columns]
         return frame
 
-    def crop(self, rectangle: Rectangle) -> "Planes":
+    def crop(self, rectangle: Rectangle) -> Planes:
         """Return a view of a part, on which one may draw."""
         left, top, right, bottom = rectangle
         half = np.s_[top // 2 : -(-bottom // 2), left // 2 : -(-right // 2)]

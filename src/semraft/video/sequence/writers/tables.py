@@ -70,7 +70,7 @@ class MeanSpeed(NamedTuple):
     std_m: float = 0.0
     """The errors of the pairs are correlated, so their standard deviations add up."""
 
-    def plus(self, facts: PairFacts) -> "MeanSpeed":
+    def plus(self, facts: PairFacts) -> MeanSpeed:
         """Add a pair. Without a scale only the stops are known, and their mean would mislead."""
         travel = facts.travel
         duration_s = facts.pair.duration_s
