@@ -14,7 +14,6 @@ import argparse
 from collections.abc import Callable, Iterator
 from dataclasses import fields, replace
 from pathlib import Path
-from typing import TypeVar
 
 import torch
 from benchmarks.tools.torchvision_here import torchvision
@@ -36,8 +35,6 @@ VARIANTS = (
     "label-warp:1,mask=predicted,where=things",
 )
 """Terms with non-default options."""
-
-Whole = TypeVar("Whole", FlowBatch, Prediction)
 
 
 def operations(work: Callable[[], object]) -> int:
@@ -89,7 +86,7 @@ def batch_and_prediction(side_px: int = 16) -> tuple[FlowBatch, Prediction]:
     return moved(batch), moved(prediction)
 
 
-def moved(whole: Whole) -> Whole:
+def moved[Whole: (FlowBatch, Prediction)](whole: Whole) -> Whole:
     """Move a batch or a prediction to the device. A prediction's float tensors will require gradients."""
 
     def to_device(tensor: Tensor) -> Tensor:

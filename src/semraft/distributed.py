@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from enum import IntEnum
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 import torch.distributed
@@ -27,8 +27,6 @@ from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.connections import probing_new_connections
 from semraft.system.notices import option
 from semraft.system.quoting import shell_command
-
-Item = TypeVar("Item")
 
 STEP_WAIT = timedelta(minutes=10)
 """Timeout of the collective operations in a training step. A process that takes longer counts as lost."""
@@ -171,7 +169,7 @@ def largest_over_processes(
     return largest
 
 
-def all_gather_objects(own: Item, group: torch.distributed.ProcessGroup | None = None) -> list[Item]:
+def all_gather_objects[Item](own: Item, group: torch.distributed.ProcessGroup | None = None) -> list[Item]:
     """Gather one object from each process of `group` (default: all processes), ordered by rank."""
     if process_count() == 1:
         return [own]

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from dataclasses import fields, replace
 from functools import partial
-from typing import TypeVar
 
 import pytest
 import torch
@@ -25,7 +24,6 @@ from tests.property.loss_inputs import (
 )
 
 NEED_TRUTH = {"semantic-v1", "gradient-matching", "boundary-weight", "matching", "class-weight"}
-Whole = TypeVar("Whole", Prediction, FlowBatch)
 seeds = st.integers(0, 2**32 - 1)
 
 
@@ -139,7 +137,7 @@ def test_classes_may_change_names(term: TermConfig, seed: int) -> None:
     assert_same(found[:UPDATES], expected[:UPDATES], 1e-4)
 
 
-def changed(whole: Whole, change: Callable[[str, Tensor], Tensor]) -> Whole:
+def changed[Whole: (Prediction, FlowBatch)](whole: Whole, change: Callable[[str, Tensor], Tensor]) -> Whole:
     """Apply a function to each tensor field, and keep tensors that require gradients as leaves."""
 
     def part(name: str, value: object) -> object:

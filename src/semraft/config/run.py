@@ -10,7 +10,7 @@ import typing
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig
@@ -346,10 +346,7 @@ class RunConfig:
         require(0 <= self.seed < 2**63, "seed", self.seed, "0 or more, below 2^63")
 
 
-Part = TypeVar("Part")
-
-
-def changed(config: Part, **fields: Any) -> Part:
+def changed[Part](config: Part, **fields: Any) -> Part:
     """Return a copy of a configuration with some fields replaced. A dictionary updates a nested part.
 
     Examples:

@@ -2,7 +2,7 @@
 
 import gc
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import cv2
 import torch
@@ -13,14 +13,14 @@ from semraft.system.notices import option
 from semraft.system.signals import ignore_stop_signals, keeping_child_handler
 from semraft.system.workers import SendingFailed, use_short_socket_folder, worker_context
 
-Item = TypeVar("Item")
-
 POLL_S = 1.0
 MAX_WAIT_S = 480
 """A worker that delivers nothing for this long hangs. Other ranks give up later, after `STEP_WAIT`."""
 
 
-def make_loader(items: Dataset[Item], numbers: Sequence[int], workers: int, pins: bool) -> DataLoader[Item]:
+def make_loader[Item](
+    items: Dataset[Item], numbers: Sequence[int], workers: int, pins: bool
+) -> DataLoader[Item]:
     """Return a loader of the items with these numbers, for `load_items`."""
     return DataLoader(
         items,
@@ -36,7 +36,7 @@ def make_loader(items: Dataset[Item], numbers: Sequence[int], workers: int, pins
     )
 
 
-def load_items(loader: Iterable[Item]) -> Generator[Item]:
+def load_items[Item](loader: Iterable[Item]) -> Generator[Item]:
     """Yield the items of a loader. Closing the generator stops its workers.
 
     Raises:
@@ -67,7 +67,7 @@ def _kill(workers: Iterable[Any]) -> None:
         worker.join(POLL_S)  # A process that waits for a lost file server may outlive even this.
 
 
-def _start_loader(loader: Iterable[Item]) -> Iterator[Item]:
+def _start_loader[Item](loader: Iterable[Item]) -> Iterator[Item]:
     """Start the workers with the garbage collector off, until each has frozen the objects it inherits."""
     was_enabled = gc.isenabled()
     gc.disable()
@@ -78,7 +78,7 @@ def _start_loader(loader: Iterable[Item]) -> Iterator[Item]:
             gc.enable()
 
 
-def _next_item(items: Iterator[Item]) -> Item | None:
+def _next_item[Item](items: Iterator[Item]) -> Item | None:
     """Return the next item, or None after the last one."""
     remedy = f"use {option('data.workers', 0)}"
     for _ in range(round(MAX_WAIT_S / POLL_S)):  # A clock would also count the time of a suspended job.

@@ -3,12 +3,10 @@
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Literal, TypeVar
+from typing import Literal
 
 from semraft.runtime import own_cores
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Item, Problem, WrongSize
-
-Result = TypeVar("Result")
 
 MAX_THREADS = 8
 """The limit on reader threads and on scorer threads. A 1080p pair with all maps takes about 100 MB."""
@@ -45,7 +43,7 @@ def readable(
             yield result
 
 
-def map_in_background(
+def map_in_background[Result](
     function: Callable[[Item], Result], items: Iterable[Item], ahead: int
 ) -> Iterator[Result]:
     """Yield `function(item)` for each item in order, while threads work on up to `ahead` further items.

@@ -3,15 +3,13 @@
 import weakref
 from collections.abc import Callable, Hashable
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, cast
 
 import cv2
 import numpy as np
 
-Arguments = ParamSpec("Arguments")
-Derivation = Callable[Concatenate[np.ndarray, Arguments], np.ndarray]
-Result = TypeVar("Result")
-PairDerivation = Callable[[np.ndarray, np.ndarray], Result]
+type Derivation[**Arguments] = Callable[Concatenate[np.ndarray, Arguments], np.ndarray]
+type PairDerivation[Result] = Callable[[np.ndarray, np.ndarray], Result]
 
 _derived: dict[int, dict[Hashable, np.ndarray]] = {}
 """The cache of each image that was passed to `enable_cache`, by the image's `id`."""
@@ -30,7 +28,7 @@ def cache_of(image: np.ndarray) -> dict[Hashable, Any] | None:
     return _derived.get(id(image))
 
 
-def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
+def once_per_frame[**Arguments](function: Derivation[Arguments]) -> Derivation[Arguments]:
     """Cache a function's result for each image that has a cache. The result must not be modified."""
 
     @wraps(function)
@@ -47,7 +45,7 @@ def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
     return derive
 
 
-def once_per_pair(function: PairDerivation[Result]) -> PairDerivation[Result]:
+def once_per_pair[Result](function: PairDerivation[Result]) -> PairDerivation[Result]:
     """Cache a function's result for an image with a cache and its latest partner. Do not modify it."""
 
     @wraps(function)

@@ -8,15 +8,12 @@ import functools
 import inspect
 import typing
 from collections.abc import Callable, Sequence
-from typing import Literal, ParamSpec, TypeVar
+from typing import Literal
 
 import torch
 from torch import Tensor
 
 from semraft.sample import Prediction
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _SHAPES = {
     **dict.fromkeys(("flow", "flows", "flow_gt", "transformed_flow"), "B 2 H W"),
@@ -31,7 +28,7 @@ _SHAPES = {
 """The axes of each tensor parameter. Axes with the same letter must have the same size."""
 
 
-def checked_loss(loss: Callable[P, R]) -> Callable[P, R]:
+def checked_loss[**P, R](loss: Callable[P, R]) -> Callable[P, R]:
     """Make a loss accept the usual forms of its tensors, and raise a ValueError for anything else.
 
     `flows` may be one flow, a sequence or stack of flows, or a `Prediction`. Masks may be bool or numeric,

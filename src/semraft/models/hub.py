@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from safetensors import SafetensorError
@@ -25,7 +25,6 @@ from semraft.storage.shipped.public import TIMEOUT_S
 from semraft.system.extras import install_command
 from semraft.system.notices import inform
 
-Loaded = TypeVar("Loaded")
 SETTINGS = "config.json"
 
 
@@ -38,7 +37,7 @@ def imported_transformers(purpose: str) -> Iterator[Any]:
         yield transformers
 
 
-def load_from_hub(name: str, purpose: str, load: Callable[[Any, str], Loaded]) -> Loaded:
+def load_from_hub[Loaded](name: str, purpose: str, load: Callable[[Any, str], Loaded]) -> Loaded:
     """Call `load` with the library and the place of a model: its folder, the cache, or its name on the Hub.
 
     Raises:

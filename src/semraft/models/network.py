@@ -4,7 +4,7 @@ import copy
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from itertools import chain
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import torch
 from jaxtyping import Float, Int64, Real
@@ -19,8 +19,6 @@ from semraft.sample import ClassList, Prediction
 from semraft.storage.user_code import PluginRecord
 from semraft.system.notices import option
 from semraft.system.shared_state import process_lock
-
-Module = TypeVar("Module", bound=nn.Module)
 
 _MODE_LOCK = process_lock()
 _evaluated: dict[object, list[nn.Module]] = {}
@@ -195,7 +193,7 @@ def _reject_hidden_layer(network: nn.Module, name: str) -> None:
         )
 
 
-def copy_network(model: Module) -> Module:
+def copy_network[Module: nn.Module](model: Module) -> Module:
     """Return a deep copy, also of a pruned network, whose derived weights torch refuses to copy."""
     derived = {
         id(value): value.detach().clone()
@@ -218,7 +216,7 @@ def full_precision_of(model: nn.Module) -> torch.dtype:
     return torch.promote_types(reference_tensor(model).dtype, torch.float32)
 
 
-def move_to_network(part: Module, model: nn.Module) -> Module:
+def move_to_network[Module: nn.Module](part: Module, model: nn.Module) -> Module:
     """Give a new part a network's device and full precision. `to` fails on fake tensors."""
     part_tensor = reference_tensor(part)
     wanted = reference_tensor(model).device, full_precision_of(model)

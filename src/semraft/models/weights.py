@@ -7,7 +7,7 @@ Loading is strict. A semraft checkpoint is a dict with the keys `semraft` (the f
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Literal, Required, TypedDict, TypeVar
+from typing import Annotated, Any, Literal, Required, TypedDict
 
 import msgspec
 import torch
@@ -57,9 +57,6 @@ class Checkpoint(TypedDict, total=False):
     plugins: list[PluginRecord]
     untrained_heads: list[Head]
     flow_loss: FlowLoss
-
-
-C = TypeVar("C")
 
 
 def settle_batch_norm(config: ModelConfig) -> ModelConfig:
@@ -282,7 +279,7 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
     return checkpoint["arch"], state
 
 
-def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
+def checked_checkpoint[C](path: Path | str, source: Any, shape: type[C]) -> C:
     """Validate the content of a checkpoint against the schema `shape`, and return it."""
     if not isinstance(source, Mapping) or "semraft" not in source:
         raise DamagedFile(path, "is not a semraft checkpoint")

@@ -1,7 +1,6 @@
 """The one place where heads are attached to a flow network, trained and removed."""
 
 from collections.abc import Collection, Sequence
-from typing import TypeVar
 
 from torch import Tensor, nn
 
@@ -13,7 +12,6 @@ from semraft.models.network import FlowNetwork, move_to_network
 from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.sample import Prediction
 
-Network = TypeVar("Network", bound="NetworkWithHeads")
 _HEAD_CLASSES = (OcclusionHead, WarpOcclusionHead, SegmentationDecoder, UNetDecoder)
 
 
@@ -48,7 +46,7 @@ class NetworkWithHeads(FlowNetwork):
         part = self._modules.get(_attribute_of(head))
         return part if isinstance(part, kind) or self._is_replaced(head) else None
 
-    def add_heads(
+    def add_heads[Network: NetworkWithHeads](
         self: Network, heads: Sequence[Head], seed: int, backbone: Backbone | None = None
     ) -> Network:
         """Add the given heads if they are missing, with initial weights determined by `seed`.
@@ -69,7 +67,7 @@ class NetworkWithHeads(FlowNetwork):
                 self._added_heads = (*others, head)
         return self
 
-    def drop_heads(self: Network) -> Network:
+    def drop_heads[Network: NetworkWithHeads](self: Network) -> Network:
         """Remove the heads. Raise a ValueError if the flow depends on one of them."""
         if self.conditioning == "decoder":
             raise ValueError("the decoder cannot be dropped, because the flow is conditioned on its classes")

@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -26,23 +26,22 @@ IGNORE_LABEL = 255
 MAX_FLOW_PX = 400.0
 """Ground-truth flow of at least this magnitude is excluded from training, as in RAFT."""
 
-Item = TypeVar("Item")
-Record = TypeVar("Record", bound=Any)
 
-
-def spread(items: Sequence[Item], most: int) -> list[Item]:
+def spread[Item](items: Sequence[Item], most: int) -> list[Item]:
     """Select up to `most` evenly spaced items."""
     count = min(most, len(items))
     return [items[index * len(items) // count] for index in range(count)]
 
 
-def required(field: Item | None) -> Item:
+def required[Item](field: Item | None) -> Item:
     """Return an optional field that is known to be present, without None in its type."""
     assert field is not None, "an optional field is missing; a loss term must list it in `needs` or `heads`"
     return field
 
 
-def map_fields(record: Record, kind: type, function: Callable[[Any], Any], **changes: Any) -> Record:
+def map_fields[Record: Any](
+    record: Record, kind: type, function: Callable[[Any], Any], **changes: Any
+) -> Record:
     """Copy a dataclass, with `function` applied to each field of the type `kind`."""
     values = {field.name: getattr(record, field.name) for field in dataclasses.fields(record)}
     mapped = {name: function(value) for name, value in values.items() if isinstance(value, kind)}

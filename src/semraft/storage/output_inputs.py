@@ -6,7 +6,7 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from textwrap import wrap
-from typing import NamedTuple, Required, TypedDict, TypeVar
+from typing import NamedTuple, Required, TypedDict
 
 from semraft.storage.hashes import digest_files, digest_name
 from semraft.storage.paths import PathName, absolute_path
@@ -14,7 +14,6 @@ from semraft.storage.protected import RUN_IDENTITY, is_run
 from semraft.storage.shipped import hugging_face, shipped_names
 from semraft.storage.shipped.public import find_downloadable
 
-Item = TypeVar("Item")
 _DIGITS = 16
 _SAMPLED_FILES = 5
 """The number of files that stand for a folder."""
@@ -153,5 +152,5 @@ def _lasting_files(path: Path) -> list[list[Path]]:
     return runs or [[file] for file in _sample(sorted(files))]
 
 
-def _sample(items: Sequence[Item]) -> list[Item]:
+def _sample[Item](items: Sequence[Item]) -> list[Item]:
     return list(items[:: max(len(items) // _SAMPLED_FILES, 1)])

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from semraft.storage.checksums import content_checksum
 from semraft.storage.output_folder import AN_INPUT, EARLIER, OutputFolder, move_aside
@@ -19,7 +19,6 @@ from semraft.system.files import move_file, remove_folder
 from semraft.system.locks import LockHeld, is_held, take_signed
 from semraft.system.notices import inform, switch
 
-Result = TypeVar("Result")
 VISIBLE = r"[^.].*|\.semraft\.json"
 """The entries of a folder that holds nothing but one output."""
 
@@ -34,7 +33,7 @@ class OutputExists(ValueError):
         return ValueError, self.args  # Unpickling would add the advice a second time.
 
 
-def replace_if_asked(
+def replace_if_asked[Result](
     request: Callable[[], Result], folder: Path, entries: str, overwrite: bool, read: Iterable[PathName]
 ) -> Result:
     """Carry out a request. With `overwrite`, move aside an output that is in its way, and try again.

@@ -6,9 +6,7 @@ must therefore be the last one, and every new field needs a default.
 
 import pickle
 from dataclasses import MISSING, fields
-from typing import IO, Any, TypeVar
-
-Class = TypeVar("Class", bound=type)
+from typing import IO, Any
 
 INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
     ("DataConfig", 20): ("train_split", "validate_on_train", "augment_by_dataset"),
@@ -74,7 +72,7 @@ def load(file: IO[bytes]) -> Any:
     return Unpickler(file).load()
 
 
-def accepts_old_pickles(kind: Class) -> Class:
+def accepts_old_pickles[Class: type](kind: Class) -> Class:
     """Let a dataclass pickle its fields by name, and fill in the fields that a pickle lacks.
 
     A base class could not do this, because `dataclass` gives a frozen class with slots its own methods.

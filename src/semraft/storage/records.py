@@ -10,11 +10,10 @@ import re
 import typing
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple, TypeVar
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-T = TypeVar("T")
 Count = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
 """A non-negative integer that a float can represent exactly."""
 _LONE_SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
@@ -58,7 +57,7 @@ def read_text(path: Path, newline: str | None = None) -> str:
         raise DamagedFile(path, f"is not UTF-8 text: {error.reason} at byte {error.start}") from error
 
 
-def read_json(path: Path, shape: type[T]) -> T:
+def read_json[T](path: Path, shape: type[T]) -> T:
     """Read a JSON file and validate it against the type `shape`."""
     return validate_schema(path, parse_json(path, path.read_bytes()), shape)
 
@@ -95,7 +94,7 @@ def parse_json(path: Path, content: bytes) -> Any:
     return value
 
 
-def validate_schema(path: Path, value: Any, shape: type[T], where: str = "") -> T:
+def validate_schema[T](path: Path, value: Any, shape: type[T], where: str = "") -> T:
     """Convert a value to the type `shape`. A TypedDict is only validated, and it keeps any extra keys."""
     try:
         made = msgspec.convert(value, shape)

@@ -12,13 +12,12 @@ import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from semraft.storage.records import DamagedFile, parse_json
 from semraft.storage.spreadsheet import decode_text, unescape_formula
 from semraft.system.notices import warn
 
-Choice = TypeVar("Choice")
 DELIMITERS = ",;\t|"
 SPACES = " "
 """The delimiter of a table whose cells are separated by any number of blanks."""
@@ -47,7 +46,7 @@ class Row(NamedTuple):
         """Return the text of a cell, or an empty string if it is empty or a placeholder such as `NA`."""
         return without_placeholder(self.values.get(column, ""))
 
-    def choice(self, column: str, choices: Mapping[str, Choice], expected: str = "") -> Choice | None:
+    def choice[Choice](self, column: str, choices: Mapping[str, Choice], expected: str = "") -> Choice | None:
         """Look up a cell in `choices`, whose keys are `keyword`s. An empty cell gives None."""
         if not (text := self.get(column)):
             return None

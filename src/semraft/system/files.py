@@ -16,13 +16,11 @@ from functools import partial
 from itertools import chain, count
 from pathlib import Path
 from time import sleep
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from semraft import system
 from semraft.system.locks import lock_file
 from semraft.system.notices import warn
-
-Result = TypeVar("Result")
 
 PAUSE_S = 0.05
 QUIET_ATTEMPTS = 20
@@ -47,7 +45,7 @@ def stays_open(path: Path) -> bool:
     return True
 
 
-def when_closed(operation: Callable[[], Result], *paths: Path) -> Result:
+def when_closed[Result](operation: Callable[[], Result], *paths: Path) -> Result:
     """Call a function again while it is refused because another program has one of its files open.
 
     Args:

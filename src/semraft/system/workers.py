@@ -16,13 +16,12 @@ from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from multiprocessing import queues, util
 from multiprocessing.context import BaseContext, SpawnContext, SpawnProcess
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from semraft.system import notices
 from semraft.system.shared_state import process_lock
 from semraft.system.signals import ignore_stop_signals
 
-Result = TypeVar("Result")
 MAX_SOCKET_FOLDER_BYTES = 64
 """A socket's path may have 103 bytes on macOS and 107 on Linux, and `multiprocessing` adds up to 39."""
 SHORT_FOLDERS = ("/tmp", "/var/tmp", "/dev/shm")
@@ -72,7 +71,7 @@ class SendingFailed(OSError):
     """A worker cannot send its result. The parent receives this error in the place of that result."""
 
 
-class PackedFunction(Generic[Result]):
+class PackedFunction[Result]:
     """A function with all that it needs from the user's script or notebook. Its first call unpacks it.
 
     Raises:

@@ -4,8 +4,6 @@ A layer becomes an instance of its fast subclass, as in torch's parametrizations
 names and its hooks, and it can still be copied, pickled and replicated. A user's subclass stays as it is.
 """
 
-from typing import TypeVar
-
 from torch import nn
 
 from semraft.models.convnext_update import ConvNeXtBlock, ConvNeXtUpdate
@@ -16,8 +14,6 @@ from semraft.models.fast.equations import is_edited
 from semraft.models.fast.update import FastMaskHead, FastMotionEncoder, FastUpdateBlock
 from semraft.models.update import ConvGRU, MaskHead, MotionEncoder, UpdateBlock
 from semraft.ops.kernels.conv2d import Convolution
-
-Module = TypeVar("Module", bound=nn.Module)
 
 FAST_CLASSES: dict[type[nn.Module], type[nn.Module]] = {
     Encoder: FastEncoder,
@@ -32,7 +28,7 @@ LAYERS = (*FAST_CLASSES, ConvGRU, ConvNeXtBlock)
 """The layers whose convolutions get kernels. The update blocks compute the last two without calling them."""
 
 
-def attach_fast_paths(module: Module) -> Module:
+def attach_fast_paths[Module: nn.Module](module: Module) -> Module:
     """Give each of semraft's layers in a module its fast path, in place. A network does so for its parts."""
     for layer in module.modules():
         if isinstance(layer, LAYERS):

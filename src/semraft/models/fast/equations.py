@@ -6,7 +6,7 @@ import inspect
 import textwrap
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from torch import nn
@@ -14,8 +14,6 @@ from torch import nn
 from semraft.ops.kernels.plain_layers import has_global_hooks, has_hooks, list_hooks
 from semraft.ops.kernels.switch import ignores_observers, needs_plain
 from semraft.system.notices import inform
-
-Equations = TypeVar("Equations", bound=Callable[..., Any])
 
 DIGESTS = {
     "ConvGRU.forward": "c48ee0100f92",
@@ -39,7 +37,7 @@ _unedited: list[Callable[..., Any]] = []
 """The functions that have a fast path and are as they were published."""
 
 
-def has_fast_path(equations: Equations) -> Equations:
+def has_fast_path[Equations: Callable[..., Any]](equations: Equations) -> Equations:
     """Allow a fast path to replace a function, unless its statements were edited. It is not changed."""
     if is_built_in(equations):
         try:

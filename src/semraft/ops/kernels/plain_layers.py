@@ -4,17 +4,15 @@ A fast path reads the weights of several layers and merges their work. A layer t
 pruned, parametrized, subclassed or replaced is called instead, like any PyTorch module.
 """
 
-from typing import TypeGuard, TypeVar
+from typing import TypeGuard
 
 from torch import nn
 from torch.nn.modules import module as torch_module
 
 from semraft.ops.kernels.switch import ignores_observers
 
-Layer = TypeVar("Layer", bound=nn.Module)
 
-
-def is_plain(layer: nn.Module, kind: type[Layer]) -> TypeGuard[Layer]:
+def is_plain[Layer: nn.Module](layer: nn.Module, kind: type[Layer]) -> TypeGuard[Layer]:
     """Return whether calling a layer runs `kind.forward` and nothing else.
 
     Pruning adds a hook, and a parametrization changes the type.

@@ -10,15 +10,11 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
 from itertools import pairwise
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 import torch
 
 from semraft.system.threads import thread_pool
-
-Arguments = ParamSpec("Arguments")
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 MAX_BANDS = 4
 """More threads would mostly wait for the GIL, unless they run only a kernel."""
@@ -27,10 +23,10 @@ _unread: ContextVar[set[Future[Any]]] = ContextVar("unread")
 _is_serial = ContextVar("is_serial", default=False)
 
 
-class SideTask(Generic[Result]):
+class SideTask[Result]:
     """A call that may run beside the caller. Its arguments must not change until its result is read."""
 
-    def __init__(
+    def __init__[**Arguments](
         self, function: Callable[Arguments, Result], *arguments: Arguments.args, **options: Arguments.kwargs
     ) -> None:
         self._call = partial(function, *arguments, **options)
@@ -71,7 +67,7 @@ def without_spare_threads() -> Iterator[None]:
         _is_serial.reset(token)
 
 
-def map_side_by_side(function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
+def map_side_by_side[Item, Result](function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
     """Apply a function to all items. Spare threads begin at the front, and the caller at the back."""
     if not count_spare_threads() or (isinstance(items, Sized) and len(items) < 2):
         return [function(item) for item in items]

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from operator import itemgetter
-from typing import Literal, TypeVar
+from typing import Literal
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import (
@@ -32,7 +32,6 @@ from semraft.runs.schema import TRAIN_SUFFIX
 
 Entry = Result | JointComparison
 """A row: a variant's result, or its comparison with the base, its control or its initial weights."""
-AnyEntry = TypeVar("AnyEntry", bound=Entry)
 
 MAX_ROWS = 10
 """The number of rows beyond which the answer leaves out those without a significant change."""
@@ -69,7 +68,7 @@ def table_rows(numbers: Summary) -> list[Entry]:
     return [entry for variant, split in pairs for entry in entries_of(numbers, variant, split)]
 
 
-def select_rows(entries: Sequence[AnyEntry]) -> list[AnyEntry]:
+def select_rows[AnyEntry: Entry](entries: Sequence[AnyEntry]) -> list[AnyEntry]:
     """Shorten a long table. Every significant change stays."""
     undecided = [entry for entry in entries if not _has_finding(entry)]
     left_out = undecided[max(MAX_ROWS - (len(entries) - len(undecided)), 0) :]

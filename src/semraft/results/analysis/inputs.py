@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import combinations, product, zip_longest
 from operator import itemgetter
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from semraft.config.run import read_settings
 from semraft.results.analysis.runs import Run
@@ -23,8 +23,6 @@ from semraft.runs.study_layout import JOBS, read_inputs, study_of
 from semraft.storage.own_code import differing_files
 from semraft.storage.paths import absolute_path
 from semraft.storage.user_code import PluginRecord, changed_files
-
-Version = TypeVar("Version")
 
 
 class DataDifference(NamedTuple):
@@ -164,7 +162,9 @@ def have_other_code(first: Run, second: Run) -> bool:
     return has_other_edits or any(changed_files(*pair) for pair in pairs)
 
 
-def _pair_versions(history: Sequence[Version], other: Sequence[Version]) -> Iterator[tuple[Version, Version]]:
+def _pair_versions[Version](
+    history: Sequence[Version], other: Sequence[Version]
+) -> Iterator[tuple[Version, Version]]:
     """Pair the versions of two histories in their order. The shorter history stays at its last version."""
     return zip_longest(history, other, fillvalue=min(history, other, key=len)[-1])
 

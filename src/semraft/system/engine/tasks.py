@@ -5,11 +5,9 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from semraft.system.engine.worker import Worker, call_here
-
-Result = TypeVar("Result")
 
 
 class SlotFailed(RuntimeError):
@@ -46,7 +44,7 @@ class Slot:
         """The GPU that the local engine has assigned, as a value of CUDA_VISIBLE_DEVICES, or else ""."""
         return self.environment.get("CUDA_VISIBLE_DEVICES", "")
 
-    def call(self, function: Callable[..., Result], *arguments: object) -> Result:
+    def call[Result](self, function: Callable[..., Result], *arguments: object) -> Result:
         """Call a function in a process that has the slot's environment and serves its later tasks too."""
         call = call_here if self.worker is None else self.worker.call
         return call(function, arguments, self.environment, self.directory)

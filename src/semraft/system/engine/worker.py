@@ -17,14 +17,12 @@ from importlib import import_module
 from pathlib import Path
 from queue import SimpleQueue
 from types import FrameType
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 from semraft.system.engine.imports import fast_imports
 from semraft.system.interrupts import raise_interrupt
 from semraft.system.lost_output import tolerating_lost_output
 from semraft.system.signals import absorb_repeated_requests, ignore_stop_signals
-
-Result = TypeVar("Result")
 
 GRACE_S = 40.0
 """Time that a task gets to save its state. It exceeds the 30 s after which torchrun kills the workers of a
@@ -50,7 +48,7 @@ class Worker:
         self._is_closed = False
         self._lock = threading.Lock()
 
-    def call(
+    def call[Result](
         self,
         function: Callable[..., Result],
         arguments: Sequence[object],
@@ -112,7 +110,7 @@ def keep_early(count: int) -> None:
         _end(process)
 
 
-def call_here(
+def call_here[Result](
     function: Callable[..., Result],
     arguments: Sequence[object],
     environment: Mapping[str, str],

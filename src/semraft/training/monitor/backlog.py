@@ -3,14 +3,11 @@
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TypeVar
 
 import torch
 
 from semraft.distributed import process_count
 from semraft.runtime import own_cores
-
-Result = TypeVar("Result")
 
 MAX_STEPS_ON_GPU = 4
 """The number of steps by which the statistics may lag. Each keeps its batch in the device's memory."""
@@ -62,7 +59,7 @@ class Backlog:
         self._pending.popleft()
 
 
-def postponed(compute: Callable[[], Result], may_wait: bool = True) -> Callable[[], Result]:
+def postponed[Result](compute: Callable[[], Result], may_wait: bool = True) -> Callable[[], Result]:
     """Return a function that gives a task the result of `compute`, which may exchange values between ranks.
 
     Several processes compute it at once, because all of them must exchange their values in the same order.

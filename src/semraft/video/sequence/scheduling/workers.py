@@ -9,7 +9,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from contextvars import copy_context
 from threading import Thread
-from typing import TypeVar
 
 import torch
 
@@ -21,9 +20,6 @@ from semraft.system.limits import usable_memory
 from semraft.system.notices import option, warn
 from semraft.system.shared_state import process_lock
 from semraft.system.thread_limits import one_blas_thread, one_opencv_thread
-
-Given = TypeVar("Given")
-Result = TypeVar("Result")
 
 BYTES_PER_PIXEL = 1000
 """The memory that a worker needs for each pixel of a frame, with a margin."""
@@ -103,7 +99,7 @@ def choose_workers(
     return workers
 
 
-def map_in_order(
+def map_in_order[Given, Result](
     function: Callable[[Given], Result],
     tasks: Iterable[Given],
     workers: int,
