@@ -78,7 +78,7 @@ def test_two_processes_train_one_network_on_different_batches(tmp_path, monkeypa
     ids, weights = torch.load("1.pt")
     assert set(ids).isdisjoint(torch.load("0.pt")[0])
     torch.testing.assert_close(semraft.load("parallel.pth").state_dict(), weights, rtol=0, atol=0)
-    assert not all(map(torch.equal, weights.values(), semraft.load().state_dict().values()))
+    assert not all(map(torch.equal, weights.values(), semraft.load().state_dict().values(), strict=True))
 
 
 def test_the_page_on_plugins_shows_the_tested_examples():

@@ -151,5 +151,5 @@ def test_each_validation_is_reported_and_kept(toy, tmp_path, monkeypatch, capsys
     files = sorted(map(str, tmp_path.iterdir()))
     assert steps_of(dict.fromkeys(files)) == [[5000, 10000], [None]]
     second, first, last = (torch.load(file).values() for file in files)
-    assert all(map(torch.equal, last, second))
-    assert not all(map(torch.equal, last, first))
+    assert all(map(torch.equal, last, second, strict=True))
+    assert not all(map(torch.equal, last, first, strict=True))

@@ -89,7 +89,7 @@ def run_job(images: Sequence[Image], rate: float, **options: Any) -> list[JobRes
         )
         rows = csv.DictReader(next(Path(out).glob("*pairs.csv")).read_text("utf-8").splitlines())
         speeds = [float(row["speed_m_s"]) if row["speed_m_s"] else None for row in rows]
-        return list(map(JobResult, map(np.load, sorted(Path(out).glob("*.npy"))), speeds))
+        return list(map(JobResult, map(np.load, sorted(Path(out).glob("*.npy"))), speeds, strict=False))
 
 
 def prepare_worker() -> None:

@@ -69,7 +69,7 @@ def compare(scores: Scores, runs: Runs) -> list[Line]:
         # A few runs underrate the scatter of some cases, so none counts as steadier than its group.
         deviations = np.sqrt(np.maximum(variances, variances.mean()))
         noise = CASE_DEVIATIONS * deviations + CASE_FRAC * np.abs(stored) + resolution
-        lines += map(Line, keys, measured, stored, noise)
+        lines += map(Line, keys, measured, stored, noise, strict=True)
         if len(keys) > 1:
             deviation = np.sqrt(variances.mean() / len(keys))
             noise = MEAN_DEVIATIONS * deviation + MEAN_FRAC * abs(stored.mean()) + resolution

@@ -59,5 +59,5 @@ def _format_row(cells: Sequence[str]) -> str:
     if len(name) > COLUMNS["name"]:  # A name stays in one piece, so that it can be copied.
         return f"{name}\n{_format_row(['', *others])}"
     widths = COLUMNS.values()
-    lines = zip_longest(*map(textwrap.wrap, cells, widths), fillvalue="")
-    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+    lines = zip_longest(*map(textwrap.wrap, cells, widths, strict=True), fillvalue="")
+    return "\n".join("  ".join(map(str.ljust, line, widths, strict=True)).rstrip() for line in lines)

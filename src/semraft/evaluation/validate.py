@@ -93,7 +93,11 @@ def predictor_with(
             estimates = [_predict_processed(model, sample, settings, outputs, objects) for sample in samples]
         else:
             estimates = _predict_plain(model, samples, settings, outputs)
-        return estimates if "labels" in outputs else list(map(segment.add_labels, samples, estimates))
+        return (
+            estimates
+            if "labels" in outputs
+            else list(map(segment.add_labels, samples, estimates, strict=True))
+        )
 
     # Post-processing makes choices, which could turn the rounding of a batch into another flow.
     return BatchPredictor(predict, BATCH_PIXELS if not is_processed and accepts_batches(model) else 0)

@@ -72,7 +72,7 @@ class Grid(NamedTuple):
         for part in flat.split(WIDTH + GAP - (GAP + len(MARK)) * any(self.remarks)):
             lines = [part.heading, *part.rows]
             widths = [max(map(len, column)) for column in zip(*lines, strict=True)][: self.name_columns]
-            cells = [[*map(str.ljust, line, widths), *line[len(widths) :]] for line in lines]
+            cells = [[*map(str.ljust, line, widths, strict=False), *line[len(widths) :]] for line in lines]
             blocks.append(align(self._with_marks(cells)))
         return "\n".join(filter(None, [wrap(self.title), "\n\n".join(blocks), *self._list_footnotes()]))
 

@@ -13,7 +13,8 @@ def align(cells: Sequence[Sequence[str]], to_left: bool = False) -> str:
     justify = str.ljust if to_left else str.rjust
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     return "\n".join(
-        "  ".join([line[0].ljust(widths[0]), *map(justify, line[1:], widths[1:])]).rstrip() for line in cells
+        "  ".join([line[0].ljust(widths[0]), *map(justify, line[1:], widths[1:], strict=False)]).rstrip()
+        for line in cells
     )
 
 

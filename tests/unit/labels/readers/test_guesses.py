@@ -218,7 +218,10 @@ def test_a_mask_of_labelme_is_exact_and_joins_its_group(tmp_path):
 
 @pytest.mark.parametrize(("later", "tracks"), [(3, [0, 1]), (None, None)])
 def test_groups_of_labelme_are_tracks_only_if_all_objects_have_one(later, tracks, tmp_path):
-    files = {"0.json": labelme(*map(rectangle, BOXES, (0, 1))), "1.json": labelme(rectangle(BOXES[0], later))}
+    files = {
+        "0.json": labelme(*map(rectangle, BOXES, (0, 1), strict=True)),
+        "1.json": labelme(rectangle(BOXES[0], later)),
+    }
     found = read(tmp_path, files)
     assert (None if found.track_ids is None else found.track_ids.tolist()) == tracks
 

@@ -48,7 +48,9 @@ def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], lea
     inside = (
         (objects[pixels] == objects[neighbors]) & (objects[pixels] > 0) for pixels, neighbors in _NEIGHBORS
     )
-    return Affinities(*map(np.maximum, affinities, (np.float32(least) * tied for tied in inside)))
+    return Affinities(
+        *map(np.maximum, affinities, (np.float32(least) * tied for tied in inside), strict=True)
+    )
 
 
 def add_local_offset(

@@ -108,7 +108,7 @@ def _depthwise(image, corner, width, channels, count, taps, mixed):
     def products(i):
         weights = [read(taps, (i * SIZE + j) * channels + c) for j in range(SIZE)]
         pixels = [read(image, (corner + i * width + x + j) * channels + c) for j in range(ROWS + SIZE - 1)]
-        return [reduce(add, map(mul, weights, pixels[first:])) for first in range(ROWS)]
+        return [reduce(add, map(mul, weights, pixels[first:], strict=False)) for first in range(ROWS)]
 
     with loop(count, ROWS) as x, loop(channels, LANES) as c:
         for offset, total in enumerate(sum_over(constant(SIZE, count), products)):
