@@ -32,7 +32,7 @@ from semraft.storage.paths import PathName, expand_home, optional_path
 from semraft.studies.scoring import compare_evaluations, expand_folders, warn_of_runs
 from semraft.system.notices import warn
 
-Method = nn.Module | PathName
+type Method = nn.Module | PathName
 
 
 def evaluate(

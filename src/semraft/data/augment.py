@@ -40,7 +40,7 @@ class Colour(NamedTuple):
     hue_turns: float
 
 
-Resize = Callable[[FlowSample, tuple[int, int]], FlowSample]
+type Resize = Callable[[FlowSample, tuple[int, int]], FlowSample]
 """A function that resizes every array of a sample to the crop. Experiments replace `resize` with their
 own."""
 

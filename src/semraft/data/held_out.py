@@ -29,7 +29,7 @@ from semraft.system.notices import option
 
 LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")
 """Titles of the column that holds the names in a held-out list with a header, in the order of preference."""
-_Entry = tuple[str, str]
+type _Entry = tuple[str, str]
 """The location of an entry in a held-out list, for error messages, and the name in that entry."""
 
 

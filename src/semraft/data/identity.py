@@ -16,7 +16,7 @@ from semraft.sample.datasets import frame_files
 from semraft.storage.hashes import digest_name
 from semraft.storage.pack_layout import unpacked_name
 
-PairIdentity = tuple[str, ...]
+type PairIdentity = tuple[str, ...]
 
 
 class Identities:

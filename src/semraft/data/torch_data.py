@@ -23,7 +23,7 @@ from semraft.sample.samples import join_class_names, map_fields
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import inform, warn
 
-Transform = Callable[[FlowSample], FlowSample]
+type Transform = Callable[[FlowSample], FlowSample]
 
 
 def collate(samples: Sequence[FlowSample]) -> FlowBatch:

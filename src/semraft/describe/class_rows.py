@@ -27,7 +27,7 @@ _VOID = ("void", "ignore", "ignored", *_UNLABELED)
 _VOID_VALUES = (IGNORE_LABEL, (224, 224, 192))
 """The id of void pixels, and its color in the palette of Pascal VOC."""
 _OF_CAMVID = {keyword(entry.name): entry.common for entry in CAMVID_32_CLASSES}
-Value = int | Color
+type Value = int | Color
 """What a mask stores for a class."""
 
 

@@ -9,7 +9,7 @@ from semraft.data.labels.label_images import ClassGuess
 from semraft.sample import Item, Labels
 from semraft.system.progress_bar import ProgressBar
 
-Conversion = Callable[[], Labels]
+type Conversion = Callable[[], Labels]
 """A function that computes the class ids of one image."""
 MIN_FILES_FOR_BAR = 20
 TWO_LABELS = "images with two label files"

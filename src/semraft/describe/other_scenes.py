@@ -13,9 +13,9 @@ from pathlib import Path
 from semraft.data.file_names import name_marks, numbers, spelled_folders, words
 from semraft.describe.kinds import Kind
 
-Owners = dict[Path, list[Path]]
+type Owners = dict[Path, list[Path]]
 """The frames that each ground-truth file may belong to."""
-_SeriesKey = tuple[Path, tuple[str, ...]]
+type _SeriesKey = tuple[Path, tuple[str, ...]]
 """The folder of a series, and the texts around the numbers in its names."""
 
 

@@ -87,7 +87,7 @@ class Candidate(NamedTuple):
         return self.image1 == self.image2
 
 
-Pairs = Sequence[tuple[Candidate, Path | None]]
+type Pairs = Sequence[tuple[Candidate, Path | None]]
 """Pairs of frames, each with its flow file."""
 
 

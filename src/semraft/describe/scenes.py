@@ -29,7 +29,7 @@ _VARIANT = re.compile(
     r"|spring|summer|fall|autumn|winter|winternight)\b"
 )
 """Words of a path that name a camera or the weather."""
-_Sequences = dict[str, list[tuple[Candidate, Path | None]]]
+type _Sequences = dict[str, list[tuple[Candidate, Path | None]]]
 
 
 def group_scenes(folder: Path, pairs: Pairs, fit: Fit | None) -> dict[str, str]:

@@ -19,7 +19,7 @@ LOOKED_AT = 3
 """Number of files of a series, spread evenly, that are opened to classify it."""
 _ENDING = re.compile(r"(?P<mask>_mask|_L|_gtFine_[a-zA-Z]+)$|_leftImg8bit$")
 """What the formats of Roboflow, CamVid and Cityscapes append to the name of an image."""
-Series = list[tuple[Kind, list[Path]]]
+type Series = list[tuple[Kind, list[Path]]]
 
 
 def classify(

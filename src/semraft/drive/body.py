@@ -7,7 +7,7 @@ from jaxtyping import Float
 
 from semraft.geometry.matrix import Matrix
 
-Vector = Float[np.ndarray, " 3"]
+type Vector = Float[np.ndarray, " 3"]
 
 
 class Body(NamedTuple):

@@ -15,7 +15,7 @@ from semraft.drive.scene.cars.car_state import KnownCar
 from semraft.drive.scene.traffic.seeds import KnownObject
 from semraft.geometry.types import Scene
 
-Traffic = tuple[KnownObject, ...]
+type Traffic = tuple[KnownObject, ...]
 
 
 @dataclass(frozen=True)

@@ -65,9 +65,9 @@ from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene, SceneOptions
 from semraft.sample import Estimate, Flow
 
-FlowSource = Callable[[Views], Iterable[InputFlow]]
+type FlowSource = Callable[[Views], Iterable[InputFlow]]
 """Yields the input flows of a pair, from the cheapest to the best. They usually come from a network."""
-LabelSource = Callable[[Outlook], FrameLabels]
+type LabelSource = Callable[[Outlook], FrameLabels]
 """Returns the labeled objects of a pair. The camera's motion tells a detector when and where to look."""
 
 

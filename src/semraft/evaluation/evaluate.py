@@ -28,7 +28,7 @@ from semraft.storage.atomic import json_ready
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.progress_bar import ProgressBar
 
-Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
+type Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
 optional. It returns an `Estimate` if the outputs of heads are to be scored too."""
 

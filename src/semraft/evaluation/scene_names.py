@@ -8,7 +8,7 @@ from pathlib import Path
 
 from semraft.data.file_names import numbers
 
-Name = tuple[str, ...]
+type Name = tuple[str, ...]
 """The lowercase words of the name of a folder or a frame."""
 
 

@@ -169,7 +169,7 @@ class _Segmenter:
         return self._last[1]
 
 
-Validation = Mapping[str, tuple[FlowDataset, tuple[int, ...]]]
+type Validation = Mapping[str, tuple[FlowDataset, tuple[int, ...]]]
 """The dataset and the indices of the scored pairs, by split name."""
 
 

@@ -14,7 +14,7 @@ from semraft.storage.pickles import accepts_old_pickles
 Source = Literal["stated", "measured", "assumed"]
 LensModel = Literal["plumb_bob", "rational_polynomial", "equidistant"]
 """The distortion models by their names in ROS. OpenCV calls the last one fisheye."""
-Points = Float[np.ndarray, "_ 2"]
+type Points = Float[np.ndarray, "_ 2"]
 
 MAX_ANGLE_DEG = 85.0
 """The largest angle of a ray from the optical axis."""

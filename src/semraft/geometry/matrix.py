@@ -3,4 +3,4 @@
 import numpy as np
 from jaxtyping import Float
 
-Matrix = Float[np.ndarray, "3 3"]
+type Matrix = Float[np.ndarray, "3 3"]

@@ -13,7 +13,7 @@ from semraft.geometry.matrix import Matrix
 from semraft.geometry.sizes import interpolate, resize_flow, resize_mask, scale_vectors, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
-Region = Bool[np.ndarray, "_ _"]
+type Region = Bool[np.ndarray, "_ _"]
 """A boolean mask over the points of a grid."""
 Status = Literal["driving", "standing", "unknown", "not rigid", "no texture"]
 """How two views are related.

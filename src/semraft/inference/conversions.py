@@ -51,7 +51,7 @@ class PillowImage(Protocol):
     def convert(self, mode: str) -> Any: ...
 
 
-AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
+type AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
 """An RGB array (H, W, 3) or tensor (3, H, W) or (B, 3, H, W) in 0..255, a path, or a Pillow image.
 
 Gray images with or without a channel axis, and RGBA images, are converted as their files are.

@@ -16,7 +16,7 @@ from semraft.sample import Flow, Image, Labels, Mask
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""
-ClassMaps = tuple[Labels | None, Labels | None]
+type ClassMaps = tuple[Labels | None, Labels | None]
 """The classes of both images, for a network that is conditioned on them."""
 
 

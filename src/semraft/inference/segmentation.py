@@ -18,7 +18,7 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.sample import IGNORE_LABEL, Image, Labels
 from semraft.system.notices import option
 
-ClassScores = Float32[np.ndarray, "_ _ _"]
+type ClassScores = Float32[np.ndarray, "_ _ _"]
 """One map (h, w) per class, and a last one for black bars. The maps span the frame at any resolution."""
 
 MAX_HEIGHT_RATIO = 1.25

@@ -18,7 +18,7 @@ TopPadding = Literal["half", "none"]
 """How much of the vertical padding goes above the image: half (RAFT on Sintel) or none (on KITTI)."""
 
 NamedStart = Literal["as-validated", "zero", "coarse"]
-Start = NamedStart | Float32[np.ndarray, "_ _ 2"]
+type Start = NamedStart | Float32[np.ndarray, "_ _ 2"]
 """The initial flow of the iterations.
 
 `as-validated` is the value stored with the weights, and `zero` is RAFT's. `coarse` is the flow of the images

@@ -22,7 +22,7 @@ MIN_VISIBLE_FRAC = 0.4
 """An object with a smaller visible fraction is drawn on top, because it was detected and so is visible."""
 RELATIVE = (1, 1)
 """The canvas of coordinates that are fractions of the frame."""
-Box = tuple[float, float, float, float]
+type Box = tuple[float, float, float, float]
 NO_BOX: Box = (0, 0, 0, 0)
 
 
@@ -58,7 +58,7 @@ class Detection(NamedTuple):
         return self.box[2] < self.box[0] or self.box[3] < self.box[1]
 
 
-FrameDetections = dict[int | str | None, list[Detection]]
+type FrameDetections = dict[int | str | None, list[Detection]]
 """The detections by frame number or image name. The key of a file that holds one frame is None."""
 
 

@@ -34,7 +34,7 @@ class ListedClass(NamedTuple):
     color: Color | None = None
 
 
-NameList = tuple[ListedClass, ...]
+type NameList = tuple[ListedClass, ...]
 
 
 def find_lists(masks: Iterable[Path], files: Sequence[Path]) -> dict[Path, Path]:

@@ -8,7 +8,7 @@ from semraft.ops.class_lists import COMMON_LIST, quote_names
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, ClassList
 
-Weights = tuple[float, ...]
+type Weights = tuple[float, ...]
 """The weight of each id from 0 to 255, or NaN for an id whose class is not named."""
 
 

@@ -15,7 +15,7 @@ from torch import Tensor
 
 from semraft.system.notices import option
 
-Counts = list[Int64[Tensor, "..."]]
+type Counts = list[Int64[Tensor, "..."]]
 """The number of pixels of each masked mean, in the order of the calls."""
 
 

@@ -14,14 +14,14 @@ from torch import Tensor
 from semraft.distributed import is_computed_by_all, mean_over_processes, process_count
 from semraft.losses import known_flow, pixel_counts
 
-Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
+type Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
 """The flow of each iteration in pixels, as a sequence or a stack. A single flow counts as one iteration."""
-Loss = Float[Tensor, ""] | Float[Tensor, " T"]
+type Loss = Float[Tensor, ""] | Float[Tensor, " T"]
 """The gamma-weighted sum over iterations, or one value per iteration if gamma is None."""
-PixelValues = tuple[Float[Tensor, " t *pixels"], Bool[Tensor, "*pixels"] | Bool[Tensor, " t *pixels"]]
+type PixelValues = tuple[Float[Tensor, " t *pixels"], Bool[Tensor, "*pixels"] | Bool[Tensor, " t *pixels"]]
 """The loss of every pixel for some iterations, and the mask of the pixels that count. The mask is either
 shared by these iterations or given for each of them."""
-PixelLoss = Callable[[Float[Tensor, "t B 2 H W"]], PixelValues]
+type PixelLoss = Callable[[Float[Tensor, "t B 2 H W"]], PixelValues]
 """A function from the flows of some iterations, in float32 or float64, to their unreduced loss."""
 
 

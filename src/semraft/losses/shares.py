@@ -20,7 +20,7 @@ from semraft.losses.schedules import (
 )
 from semraft.losses.terms import TERMS
 
-Gradients = Sequence[Tensor | None]
+type Gradients = Sequence[Tensor | None]
 """The gradient of a loss for each parameter, or None for a parameter that the loss does not depend on."""
 FLOW = "flow_loss"
 

@@ -24,9 +24,9 @@ from semraft.metrics.names import (
 )
 from semraft.ops.bounds import in_frame
 
-Flow = Float[np.ndarray, "H W 2"]
-Mask = Bool[np.ndarray, "H W"]
-Labels = UInt8[np.ndarray, "H W"]
+type Flow = Float[np.ndarray, "H W 2"]
+type Mask = Bool[np.ndarray, "H W"]
+type Labels = UInt8[np.ndarray, "H W"]
 
 
 @runtime_checkable
@@ -62,9 +62,9 @@ class Sums(NamedTuple):
     above_1px: int = 0
 
 
-Record = dict[str, Sums]
+type Record = dict[str, Sums]
 """The sums of one pair by stratum. It has every stratum that the data defines, even an empty one."""
-Division = tuple[str | None, ...]
+type Division = tuple[str | None, ...]
 """The strata of one way of dividing an image. None stands for a part that is not reported."""
 
 

@@ -8,7 +8,7 @@ import numpy as np
 from semraft.metrics.flow import Flow, Labels, Mask, leaves_frame
 from semraft.metrics.names import ALL, COVERED, IOU_PREFIX, metric_name
 
-Ratio = tuple[float, float]
+type Ratio = tuple[float, float]
 """The denominator and numerator of a ratio for one pair. Pooling sums each of them over the pairs."""
 
 

@@ -37,7 +37,7 @@ The cost of the volume is quadratic in the number of locations, and the cost of 
 always works on demand, because later iterations reuse most products of the first one.
 """
 
-Lookup = Callable[[Float[Tensor, "B 2 h w"]], Float[Tensor, "B D h w"]]
+type Lookup = Callable[[Float[Tensor, "B 2 h w"]], Float[Tensor, "B D h w"]]
 """Maps points (x, y) in the feature map of frame 2 to windows. Channels are ordered by level, x, then y."""
 
 

@@ -21,7 +21,7 @@ TOLERANCE = 1e-4
 TRIAL_SHAPE = (2, 9, 11)
 """Batch size, height and width of the test features. The odd sizes leave the last block incomplete."""
 
-Reference = Callable[[list[Tensor], Tensor, int], Tensor]
+type Reference = Callable[[list[Tensor], Tensor, int], Tensor]
 """The plain lookup, `semraft.models.correlation.lookup`."""
 
 _passed: set[tuple[torch.device, int, int, int]] = set()

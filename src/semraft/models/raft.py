@@ -18,7 +18,7 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
 from semraft.models.update import MaskHead, MotionEncoder, UpdateBlock, upsample_bilinear
 
-Layer = Callable[[Tensor], Tensor]
+type Layer = Callable[[Tensor], Tensor]
 
 
 class RAFT(IterativeNetwork):

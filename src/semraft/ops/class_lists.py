@@ -15,7 +15,7 @@ from semraft.sample import IGNORE_LABEL, ClassList, NamedClass
 from semraft.sample.classes import MAX_CLASSES
 from semraft.system.notices import join_some
 
-Lookup = UInt8[np.ndarray, " 256"]
+type Lookup = UInt8[np.ndarray, " 256"]
 """A table from the ids of one list to those of another, with 255 for ids that have no counterpart."""
 
 COMMON_LIST: ClassList = tuple(NamedClass(entry.name, entry.color, entry.id) for entry in CLASSES)

@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.sample import IGNORE_LABEL, Labels
 
-Color = tuple[int, int, int]
+type Color = tuple[int, int, int]
 
 
 class CommonClass(NamedTuple):

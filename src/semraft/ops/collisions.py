@@ -11,7 +11,7 @@ from jaxtyping import Bool, Float32, Int32
 from semraft.ops.kernels.cpu import collisions_numba
 from semraft.sample.samples import Flow, Image, Mask
 
-Pixels = Int32[np.ndarray, " N"]
+type Pixels = Int32[np.ndarray, " N"]
 
 FITTED_PIXELS = 1000
 """The approximate number of pixels from which the color change between the frames is estimated."""

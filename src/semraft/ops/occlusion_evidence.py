@@ -11,9 +11,9 @@ from torch.nn import functional as F
 
 from semraft.ops.warp import target
 
-Images = Float[Tensor, "B 3 H W"]
-Flow = Float[Tensor, "B 2 H W"]
-Map = Float[Tensor, "B 1 H W"]
+type Images = Float[Tensor, "B 3 H W"]
+type Flow = Float[Tensor, "B 2 H W"]
+type Map = Float[Tensor, "B 1 H W"]
 
 FINE_CHANNELS = 7
 COARSE_CHANNELS = 21

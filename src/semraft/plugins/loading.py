@@ -24,9 +24,9 @@ from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, r
 from semraft.system.notices import option, warn
 from semraft.system.shared_state import process_lock
 
-PluginSource = PathName | ModuleType
+type PluginSource = PathName | ModuleType
 """The path of a Python file, the name of a module, or an imported module."""
-Plugins = PluginSource | Sequence[PluginSource]
+type Plugins = PluginSource | Sequence[PluginSource]
 
 KINDS = {"TERMS": "loss term", "DATASETS": "dataset", "ARCHITECTURES": "architecture"}
 """The dicts that a plugin may define, with the display name of their entries for messages."""

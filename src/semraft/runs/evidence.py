@@ -15,7 +15,7 @@ from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.storage.records import read_json, read_lines
 from semraft.system.notices import join_some
 
-Rows = Mapping[int, Mapping[str, float]]
+type Rows = Mapping[int, Mapping[str, float]]
 """The logged values of one split by step, in ascending order. A value that was not finite is NaN."""
 
 DIVERGENCE = "divergence"

@@ -74,7 +74,7 @@ RunFields = TypedDict(
 """The fields of a flattened configuration that are accessed by name."""
 
 
-TruthChecksums = dict[str, dict[str, str]]
+type TruthChecksums = dict[str, dict[str, str]]
 """The checksums of a dataset's ground truth, by the id of the pair and the role of the file."""
 
 

@@ -17,7 +17,7 @@ class NamedClass(NamedTuple):
     """The id of the common class that gives it a meaning for the losses and the geometry, if it has one."""
 
 
-ClassList = tuple[NamedClass, ...]
+type ClassList = tuple[NamedClass, ...]
 """Classes with distinct names, in the order of their ids."""
 
 _Byte = Annotated[int, msgspec.Meta(ge=0, le=255)]

@@ -56,7 +56,7 @@ class OwnTable(NamedTuple):
     """The color channel that holds the ids in RGB label files: `red`, `green` or `blue`."""
 
 
-AnyTable = LabelTable | OwnTable
+type AnyTable = LabelTable | OwnTable
 """The label table of a dataset: the name of a built-in table, or a table that the user defines."""
 
 
@@ -64,7 +64,7 @@ class WrongSize(DamagedFile):
     """A file that is valid by itself, but whose height and width differ from the rest of its pair."""
 
 
-Choose = Callable[[tuple[int, int]], Window]
+type Choose = Callable[[tuple[int, int]], Window]
 """A function from the height and width of a frame to the window that is to be read."""
 
 

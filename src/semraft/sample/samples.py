@@ -12,13 +12,13 @@ from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 from semraft.sample.classes import ClassList
 from semraft.storage.pickles import accepts_old_pickles
 
-Image = UInt8[np.ndarray, "H W 3"]
+type Image = UInt8[np.ndarray, "H W 3"]
 """An RGB image as a uint8 array (H, W, 3)."""
 Flow = Float32[np.ndarray, "H W 2"]
 """A flow in pixels as a float32 array (H, W, 2). Component 0 points right and component 1 points down."""
-Mask = Bool[np.ndarray, "H W"]
+type Mask = Bool[np.ndarray, "H W"]
 """A bool array (H, W)."""
-Labels = UInt8[np.ndarray, "H W"]
+type Labels = UInt8[np.ndarray, "H W"]
 """The class id of each pixel as a uint8 array (H, W)."""
 
 IGNORE_LABEL = 255

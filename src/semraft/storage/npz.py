@@ -30,7 +30,7 @@ MAX_TEXT_BYTES = 4096
 MAX_INFLATED = 1032
 """The maximum compression ratio of a deflate stream, as documented by zlib."""
 
-Layout = tuple[str, str]
+type Layout = tuple[str, str]
 """An array's dtype (a prefix of `numpy.dtype.name`) and shape, such as ("float16", "H W 2"). A letter must
 have the same value in all arrays of a file."""
 ANY_SHAPE = "..."

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePath
 
-PathName = str | os.PathLike[str]
+type PathName = str | os.PathLike[str]
 """A path as a user passes it."""
 STANDARD_OUTPUT = "-"
 

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 from charset_normalizer import from_bytes
 
-Cell = str | int | float | Decimal
+type Cell = str | int | float | Decimal
 _FORMULA = re.compile(r"'*[=+\-@\t\r]")
 """Matches text that a spreadsheet would interpret as a formula, even if it is already escaped."""
 _ENCODINGS = ["utf_8", "utf_16", "cp1252"]

@@ -19,7 +19,7 @@ from semraft.sample import FlowBatch, Prediction
 from semraft.system.full_memory import naming_memory_remedies
 from semraft.system.notices import option
 
-LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
+type LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 
 
 def pairs_at_once(optim: OptimConfig) -> int:

@@ -42,7 +42,7 @@ from semraft.training.step_result import StepResult
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
-OpenBatches = Callable[..., Generator[TrainingBatch]]
+type OpenBatches = Callable[..., Generator[TrainingBatch]]
 """`data.loader.training_batches`, or a function with the same arguments."""
 
 

@@ -15,7 +15,7 @@ from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import IGNORE_LABEL, Flow, FlowSample, Image, Labels, Mask, required
 
-Errors = Float64[np.ndarray, "2"]
+type Errors = Float64[np.ndarray, "2"]
 """A photometric error in color (index `COLOR`, 0..255) and in texture (index `TEXTURE`)."""
 COLOR, TEXTURE = 0, 1
 Sums = dict[str, Any]
@@ -25,9 +25,9 @@ For each way to read the flow, `reading NAME` is the error on the moving pixels.
 labels, `labels NAME` counts the compared pixels and `differ NAME` counts the pixels whose labels differ.
 `unwarped NAME` counts the same with zero flow, for the labels of another pair.
 """
-Neighbours = Mapping[str, FlowSample]
+type Neighbours = Mapping[str, FlowSample]
 """The pairs `before` and `after` a pair in its dataset, where they exist."""
-_Features = UInt8[np.ndarray, "H W 4"]
+type _Features = UInt8[np.ndarray, "H W 4"]
 """The RGB values of a frame, with its texture as a fourth channel."""
 
 AS_READ = "as read"

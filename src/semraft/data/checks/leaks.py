@@ -12,7 +12,7 @@ from semraft.sample import Pair
 from semraft.sample.datasets import frame_files
 from semraft.storage.hashes import file_sha256
 
-Use = tuple[Path, str]
+type Use = tuple[Path, str]
 """An image file, and a split that has it."""
 
 

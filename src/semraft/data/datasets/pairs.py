@@ -38,13 +38,13 @@ from semraft.sample.datasets import files_to_read
 from semraft.sample.samples import CLASS_FIELDS
 from semraft.storage.records import read_bytes
 
-Listing = Callable[[Path], Mapping[str, int]]
+type Listing = Callable[[Path], Mapping[str, int]]
 """A function that maps a folder to the size in bytes of each of its files. A missing folder is empty."""
-Readers = Mapping[str, Callable[..., np.ndarray]]
+type Readers = Mapping[str, Callable[..., np.ndarray]]
 """The reader for each role of a file. A reader takes the path and the keyword `part`."""
-Fields = tuple[dict[str, Any], FramePart]
+type Fields = tuple[dict[str, Any], FramePart]
 """The fields of a `FlowSample` that is cropped to a window, and the position of that window in the frame."""
-SamplePart = tuple[FlowSample, tuple[int, int]]
+type SamplePart = tuple[FlowSample, tuple[int, int]]
 """A window of a pair, and the height and width of the whole frame."""
 UNKNOWN = {"labels1": IGNORE_LABEL, "labels2": IGNORE_LABEL, "instances1": 0, "instances2": 0}
 """The fill value of each field, for a pair that lacks a file that other pairs have."""

@@ -16,7 +16,7 @@ CHANNELS = ("red", "green", "blue", "alpha")
 """The channels of a PNG file, in the order in which they are stored."""
 MIN_OVERLAY_LEVEL = 64
 """The colors of an overlay reach this level, unlike the class ids that accompany ids in alpha."""
-Channels = tuple[str, ...]
+type Channels = tuple[str, ...]
 """Names from `CHANNELS`. The first channel holds the most significant part of an id."""
 
 

@@ -48,8 +48,8 @@ class Header(TypedDict):
     arrays: dict[str, StoredArray]
 
 
-Array = Shaped[np.ndarray, "H W *channels"]
-Stored = Array | bytes
+type Array = Shaped[np.ndarray, "H W *channels"]
+type Stored = Array | bytes
 """An array, or an encoded image file that is stored in its place."""
 
 _MAGIC = b"semraft pack 1\n"

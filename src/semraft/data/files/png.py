@@ -29,7 +29,7 @@ _HEADER = struct.Struct(">IIBBBBB")
 HEAD_BYTES = len(SIGNATURE) + 8 + _HEADER.size
 """The size of the signature, the first chunk's length and type, and the header."""
 
-Chunks = list[tuple[bytes, bytes]]
+type Chunks = list[tuple[bytes, bytes]]
 """The type and the body of each chunk, from IHDR to IEND."""
 
 

@@ -18,7 +18,7 @@ from semraft.ops.classes import Color
 from semraft.sample import ClassList, DamagedFile
 from semraft.storage.records import read_bytes
 
-ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
+type ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
 """The pixel counts of each color in the whole image, in the upper third and in the lower third."""
 
 

@@ -10,7 +10,7 @@ from jaxtyping import Float, Int32, Integer
 from semraft.sample import Mask
 from semraft.storage.pickles import accepts_old_pickles
 
-Size = tuple[int, ...]
+type Size = tuple[int, ...]
 """The height and width of a frame. Further entries, as in the shape of an image, are ignored."""
 
 

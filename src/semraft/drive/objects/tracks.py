@@ -37,7 +37,7 @@ BORDER_FRAC = 0.01
 MAX_HIDDEN_FRAC = 0.9
 """An object's foot is hidden if this fraction of its lowest row touches another object or the hood."""
 
-ObjectTracks = dict[int, Track]
+type ObjectTracks = dict[int, Track]
 """The state of each id."""
 
 

@@ -11,7 +11,7 @@ from torch.nn import functional as F
 from semraft.geometry.matrix import Matrix
 from semraft.geometry.sizes import interpolate, reduced_size, scaling
 
-Field = Float32[np.ndarray, "_ _ 2"]
+type Field = Float32[np.ndarray, "_ _ 2"]
 """A position or a flow for each pixel."""
 
 

@@ -24,7 +24,7 @@ from semraft.storage.own_code import differing_files
 from semraft.storage.paths import user_path
 from semraft.system.notices import option
 
-Request = dict[str, Any]
+type Request = dict[str, Any]
 USER_PARTS = "network code or settings"
 """The entry for `NetworkIdentity.user_parts`."""
 EDITS = "edits of semraft's networks"

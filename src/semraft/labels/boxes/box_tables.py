@@ -34,7 +34,7 @@ MOT_ENDING = ["-1"] * 3
 _NESTED = ("box", "segments")
 """The columns of Ultralytics that hold dictionaries."""
 
-NamedRow = tuple[str, dict[str, Any]]
+type NamedRow = tuple[str, dict[str, Any]]
 """The place of a row in its file, and its values by their titles."""
 
 

@@ -30,7 +30,7 @@ ROUNDING_PX = 1.5
 """Two descriptions of one box differ by at most this much."""
 _OWN_TITLES = {"name", "frame", "time_s", "source", "class"}
 _COARSE_CLASSES = {"vehicle", "animal", "twowheeler", "largevehicle"}
-Cells = dict[str, list[str]]
+type Cells = dict[str, list[str]]
 """The cells of some rows, by the titles of their columns."""
 
 

@@ -27,7 +27,7 @@ _MOT_WIDTH = 10
 _MOT_BOX = range(2, 6)
 _YOLO_COLUMNS = ("x", "y", "width", "height"), ("center_x", "center_y", "width", "height")
 
-Line = tuple[int, str]
+type Line = tuple[int, str]
 """The number and the text of a line."""
 
 

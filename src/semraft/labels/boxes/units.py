@@ -20,7 +20,7 @@ MAX_OUTSIDE_FRAC = 0.25
 MIN_INSIDE_FRAC = 0.7
 """An object that was detected has this fraction of its box in the frame at some time."""
 
-Samples = Sequence[tuple[list[Detection], Size]]
+type Samples = Sequence[tuple[list[Detection], Size]]
 """The detections and the size of some frames, each of which has at least one."""
 
 

@@ -32,9 +32,9 @@ from semraft.sample import IGNORE_LABEL, SourceClass
 from semraft.storage.paths import absolute_path
 from semraft.system.notices import join_some, option
 
-Reader = tuple[Callable[[Path], Instances], str]
+type Reader = tuple[Callable[[Path], Instances], str]
 """A function that reads the objects of a label image, and a description of the encoding."""
-Decode = Callable[[np.ndarray], Instances]
+type Decode = Callable[[np.ndarray], Instances]
 """A function that returns the objects of an image from `to_values`."""
 MIN_BACKGROUND_FRAC = 0.5
 MIN_TOP_ROW_FRAC = 0.9

@@ -14,7 +14,7 @@ from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.first_order import kernel_backward
 from semraft.system.notices import inform
 
-Tensors = tuple[Tensor, ...]
+type Tensors = tuple[Tensor, ...]
 
 
 def kernel_lookup(

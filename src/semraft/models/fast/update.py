@@ -43,7 +43,7 @@ from semraft.ops.kernels.cpu.unrolled import LANES
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import fixed_shape
 
-Kernels = Mapping[nn.Module, Kernel]
+type Kernels = Mapping[nn.Module, Kernel]
 """Maps each plain convolution to its prepared weights (see `prepare_all`)."""
 
 for _layer in (MotionEncoder, ConvGRU, UpdateBlock, MaskHead):

@@ -13,7 +13,7 @@ import torch
 from torch import Tensor
 from torch.utils.checkpoint import CheckpointError
 
-Backward = Callable[..., tuple[Tensor | None, ...]]
+type Backward = Callable[..., tuple[Tensor | None, ...]]
 
 _USE_PLAIN = 'run the forward pass inside `with semraft.models.kernel_choice.use_kernels("plain")`'
 

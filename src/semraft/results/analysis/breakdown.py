@@ -21,7 +21,7 @@ from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.variants import variants
 from semraft.runs.outcome import BROKEN, Outcome
 
-Groups = Mapping[str, Sequence[Run]]
+type Groups = Mapping[str, Sequence[Run]]
 """The runs of each variant."""
 
 

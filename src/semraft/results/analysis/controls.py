@@ -14,7 +14,7 @@ from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import differences
 from semraft.results.analysis.wording import HEAD_SETTINGS, heads_of, terms_of
 
-Terms = dict[str, dict[str, Any]]
+type Terms = dict[str, dict[str, Any]]
 """Settings of loss terms, by the name of the term and of the setting."""
 
 _MAY_DIFFER = {"recipe", "loss.terms", "model.heads", "model.backbone", "model.conditioning", *HEAD_SETTINGS}

@@ -19,7 +19,7 @@ from semraft.results.analysis.inputs import (
 )
 from semraft.results.analysis.runs import Run
 
-Counted = Mapping[str, Mapping[int, Run]]
+type Counted = Mapping[str, Mapping[int, Run]]
 """The runs that are included in the statistics, by variant and seed."""
 
 DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}

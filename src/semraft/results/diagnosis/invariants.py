@@ -55,7 +55,7 @@ class Check:
     """The loss term that violates the invariant."""
 
 
-Invariant = Callable[[Record], Check | None]
+type Invariant = Callable[[Record], Check | None]
 """A function that checks a record. It returns None if the record lacks the required values."""
 
 

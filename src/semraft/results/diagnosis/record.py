@@ -19,9 +19,9 @@ from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, lines_of, read_json
 
-Line = dict[str, Any]
+type Line = dict[str, Any]
 """One line of a .jsonl file, with the key `step` and named values."""
-Values = Float64[np.ndarray, " N"]
+type Values = Float64[np.ndarray, " N"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

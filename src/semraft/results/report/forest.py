@@ -44,7 +44,7 @@ _REGION_LABELS = {
     "ground": "sidewalk or terrain",
 }
 
-MapRows = list[tuple[str, list[Comparison | None]]]
+type MapRows = list[tuple[str, list[Comparison | None]]]
 """The rows of a map: the label of a region and the comparison of each variant, or None if it is missing."""
 
 

@@ -44,7 +44,7 @@ OCCLUSION_COLORS = [(45, 45, 45), (235, 235, 235)]
 AGAINST = "Change in error"
 """The caption of the image that shows a variant's error minus the error of its reference."""
 
-Shown = tuple[Run, int, str, SavedPair]
+type Shown = tuple[Run, int, str, SavedPair]
 """A run, the index and name of its variant, and the validation pair that the run saved."""
 
 

@@ -58,7 +58,7 @@ class Task(Protocol):
         """Do the work that remains, and return the result."""
 
 
-Submit = Callable[[Task], Future[Any]]
+type Submit = Callable[[Task], Future[Any]]
 """A function that queues a task and returns a future of its result."""
-Engine = Callable[[], AbstractContextManager[Submit]]
+type Engine = Callable[[], AbstractContextManager[Submit]]
 """A factory of context managers that run tasks. Leaving the context stops those that are still running."""

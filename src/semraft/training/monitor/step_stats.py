@@ -41,7 +41,7 @@ CLIPPED_EVERY = 5
 OF_GROUND_TRUTH = ("first_epe_px", "epe_px", "length_px", "true_length_px")
 """The means over the pixels with ground truth. They are 0 for a batch that has none."""
 
-StepStatistics = dict[str, Tensor]
+type StepStatistics = dict[str, Tensor]
 """The scalar statistics of one step by name, on any device."""
 
 

@@ -40,7 +40,7 @@ APART = "terms apart"
 """The backward passes that compute each term's gradient separately (`--loss.combine`, `--loss.share-cap`)."""
 BACKWARD_OP = "autograd::engine::evaluate_function"
 
-Seconds = dict[str, float]
+type Seconds = dict[str, float]
 """Maps a part of a step, or the name of a loss term, to its time in seconds."""
 
 

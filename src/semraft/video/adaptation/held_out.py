@@ -12,7 +12,7 @@ HELD_OUT_FRAC = 0.1
 MIN_HELD_OUT = 3
 """A short part holds out this many pairs, but at most a quarter of its pairs."""
 
-Span = tuple[float, float]
+type Span = tuple[float, float]
 
 
 class Moment(NamedTuple):

@@ -11,8 +11,8 @@ import random
 import numpy as np
 from jaxtyping import Float64
 
-Matrix = Float64[np.ndarray, "3 3"]
-Shear = tuple[float, float, float, float, float]
+type Matrix = Float64[np.ndarray, "3 3"]
+type Shear = tuple[float, float, float, float, float]
 """The parameters of a shear: k_x, k_y, phase, u_x, u_y."""
 
 WAVE_LARGEST = 0.168

@@ -27,7 +27,7 @@ LEVELS = 6
 LEVEL_STARTS = np.cumsum([0] + [(SIDE >> level) ** 2 for level in range(LEVELS)])
 """Index of each mip level's first texel. The last entry is the total number of texels."""
 
-Tile = Float32[np.ndarray, "512 512"]
+type Tile = Float32[np.ndarray, "512 512"]
 _PICTURE_SUFFIXES = (".jpg", ".jpeg", ".png", ".ppm")
 
 

@@ -21,7 +21,7 @@ EVERYWHERE, BARS = -1, -2
 _FINE = 4
 """Supersampling factor at which outlines are drawn."""
 
-Mask = UInt8[np.ndarray, "512 512"]
+type Mask = UInt8[np.ndarray, "512 512"]
 
 
 class OutlineBank:

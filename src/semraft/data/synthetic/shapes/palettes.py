@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float32, Float64
 
-Color = tuple[float, float, float]
+type Color = tuple[float, float, float]
 _LEVELS = np.linspace(0, 1, 256)
 
 

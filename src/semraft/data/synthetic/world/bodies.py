@@ -20,8 +20,8 @@ _IDS = [entry.id for entry in CLASSES]
 ROAD, SIDEWALK, TERRAIN, BUILDING, BARRIER, THIN, VEGETATION, SKY = _IDS[:8]
 PERSON, TWO_WHEELER, CAR, LARGE_VEHICLE = _IDS[8:]
 
-Vector = tuple[Number, Number, Number]
-Edges = tuple[Vector, Vector, Vector]
+type Vector = tuple[Number, Number, Number]
+type Edges = tuple[Vector, Vector, Vector]
 """The corner and the right and down edge vectors of a patch, in its body's coordinates."""
 
 

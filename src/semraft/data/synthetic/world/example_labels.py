@@ -12,7 +12,7 @@ from semraft.data.synthetic.world.route import speeds_m_s
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import Mask
 
-Annotation = dict[str, Any]
+type Annotation = dict[str, Any]
 
 
 def label_objects(view: Projection, patches: Shaped[np.ndarray, " Q"], hidden: Mask) -> list[Annotation]:

@@ -17,12 +17,12 @@ from jaxtyping import Float32, Float64, UInt8
 from semraft.data.synthetic.shapes.layer_textures import to_bytes
 
 Split = Literal["train", "val"]
-Tile = Float32[np.ndarray, "256 256"]
-Number = float | int
+type Tile = Float32[np.ndarray, "256 256"]
+type Number = float | int
 """Includes `int` because the tests check types at runtime, where 0 is not a float."""
-Color = Number | tuple[Number, ...] | Float64[np.ndarray, "3"]
-Box = tuple[Number, Number, Number, Number]
-Texture = Float32[np.ndarray, "256 256 3"]
+type Color = Number | tuple[Number, ...] | Float64[np.ndarray, "3"]
+type Box = tuple[Number, Number, Number, Number]
+type Texture = Float32[np.ndarray, "256 256 3"]
 
 SIDE = 256
 """Number of texels along each side of a texture at full resolution."""

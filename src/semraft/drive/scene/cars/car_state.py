@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float64
 
-State = Float64[np.ndarray, " 22"]
+type State = Float64[np.ndarray, " 22"]
 
 X, Y, Z = 0, 1, 2
 """The car's position along the road's axes, in meters. `Y` is also the camera's height above that ground."""

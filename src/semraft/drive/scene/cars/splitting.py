@@ -30,7 +30,7 @@ SIZE_BONUS = 0.2
 """A part of a car fits more easily, so a misfit is lowered by this times the logarithm of the area."""
 MIN_SOLIDITY = 0.8
 """The fraction of a car's convex hull that must be labeled. A more ragged region is a segmenter's error."""
-Chosen = Bool[np.ndarray, " segments"]
+type Chosen = Bool[np.ndarray, " segments"]
 
 
 class _Row(NamedTuple):

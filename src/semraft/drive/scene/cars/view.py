@@ -13,8 +13,8 @@ from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.matrix import Matrix
 from semraft.geometry.types import CameraMotion
 
-Pixels = Float[np.ndarray, "2 _"]
-Rays = Float32[np.ndarray, "3 _"]
+type Pixels = Float[np.ndarray, "2 _"]
+type Rays = Float32[np.ndarray, "3 _"]
 """Directions along the road's axes, scaled to a depth of 1 in front of the camera."""
 
 

@@ -24,7 +24,7 @@ from semraft.drive.scene.correspondence.matching import (
 from semraft.drive.scene.ego_motion.consistency import MOVING_PX
 from semraft.drive.scene.ego_motion.stationary import HOOD_FRAC
 
-Weights = Float32[np.ndarray, "_ _ lanes"]
+type Weights = Float32[np.ndarray, "_ _ lanes"]
 """The weights of the proposals at each point of the half grid, in the order of `Candidates`."""
 
 STILL_GAIN = 4.0

@@ -12,8 +12,8 @@ from semraft.drive.scene.correspondence.matching import Gray, Region, dilate
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.matrix import Matrix
 
-Points = Float[np.ndarray, "_ 2"]
-Values = Float[np.ndarray, " _"]
+type Points = Float[np.ndarray, "_ 2"]
+type Values = Float[np.ndarray, " _"]
 
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds on tracks assume."""

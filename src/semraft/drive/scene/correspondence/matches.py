@@ -22,7 +22,7 @@ from semraft.drive.scene.correspondence.matching import (
 from semraft.geometry.derived import once_per_frame
 from semraft.ops.kernels.side_tasks import SideTask
 
-ObjectIds = Int32[np.ndarray, "_ _"]
+type ObjectIds = Int32[np.ndarray, "_ _"]
 """An instance map with 0 for the background and 1 to N for the objects."""
 
 MAX_TRUSTED_COST = 0.7

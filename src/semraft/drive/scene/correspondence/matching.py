@@ -15,14 +15,14 @@ from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.sample import Image
 
-Positions = Float32[np.ndarray, "2 _ _"]
+type Positions = Float32[np.ndarray, "2 _ _"]
 """The x and y coordinates of a grid of points, in pixels."""
-Map = Float32[np.ndarray, "_ _"]
+type Map = Float32[np.ndarray, "_ _"]
 """A scalar value for each point of a grid."""
-Gray = UInt8[np.ndarray, "_ _"]
-Features = Float32[np.ndarray, "_ _ 4"]
+type Gray = UInt8[np.ndarray, "_ _"]
+type Features = Float32[np.ndarray, "_ _ 4"]
 """The locally normalized brightness, its gradients in x and y, and the gray level."""
-Box = tuple[slice, slice]
+type Box = tuple[slice, slice]
 """The rows and columns of a part of a grid."""
 
 HALF = np.s_[::2, ::2]

@@ -8,8 +8,8 @@ from jaxtyping import Float
 from semraft.drive.scene.ego_motion.robust import geman_mcclure_loss, geman_mcclure_weight
 from semraft.geometry.matrix import Matrix
 
-Rays = Float[np.ndarray, "3 N"]
-Matrices = Float[np.ndarray, "_ 3 3"]
+type Rays = Float[np.ndarray, "3 N"]
+type Matrices = Float[np.ndarray, "_ 3 3"]
 
 LINE_PX = 0.5
 """Maximum Sampson distance of an inlier of the fundamental matrix."""

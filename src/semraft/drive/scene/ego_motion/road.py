@@ -37,7 +37,7 @@ _MAX_POINTS = 1500
 _HYPOTHESES = 200
 _SCALES_PX = (1.0,) * 5
 
-Plane = Float[np.ndarray, " 3"]
+type Plane = Float[np.ndarray, " 3"]
 """The coefficients of a plane's parallax a x + b y + c."""
 
 

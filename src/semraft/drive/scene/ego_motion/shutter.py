@@ -31,7 +31,7 @@ MIN_SHIFT_PX = 0.25
 """The fit ends without a result if no coefficient reaches this size."""
 _SCALES_PX = 2.0, 1.0, 1.0, LINE_PX, LINE_PX
 
-RowShift = Float[np.ndarray, "2 _"]
+type RowShift = Float[np.ndarray, "2 _"]
 """The coefficients of the shift in x and in y, in pixels."""
 
 

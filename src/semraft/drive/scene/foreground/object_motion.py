@@ -11,9 +11,9 @@ from semraft.drive.body import Body
 from semraft.drive.scene.correspondence.matching import SLOPE_GAIN, Box, Features, Gray, Region, sample
 from semraft.drive.scene.kernels.fitting_numba import align_motion
 
-Affine = Float[np.ndarray, "2 3"]
+type Affine = Float[np.ndarray, "2 3"]
 """A matrix that maps (x, y, 1) in image 1 to (x, y) in image 2."""
-Points = Float32[np.ndarray, "2 N"]
+type Points = Float32[np.ndarray, "2 N"]
 
 ZOOMS = (0.8, 0.9, 1.0, 1.1, 1.25)
 SEARCH_SIZES = 2.0

@@ -8,8 +8,8 @@ from semraft.drive.scene.cars.car_state import SIZE
 from semraft.drive.scene.kernels.car_view_numba import Faces, measure_gaps, move_surface, place_car
 from semraft.ops.kernels.compiled import kernel
 
-Arrays = tuple[np.ndarray, ...]
-Terms = tuple[Faces, np.ndarray, Arrays, Arrays]
+type Arrays = tuple[np.ndarray, ...]
+type Terms = tuple[Faces, np.ndarray, Arrays, Arrays]
 """The faces, the projection, the outline and the matches."""
 
 MAX_STEP_STDS = 2.0

@@ -20,8 +20,8 @@ from semraft.drive.scene.kernels.car_rays_numba import (
 )
 from semraft.ops.kernels.compiled import kernel
 
-Faces = tuple[np.ndarray, np.ndarray, np.ndarray, int]
-Placed = tuple[np.ndarray, np.ndarray, np.ndarray]
+type Faces = tuple[np.ndarray, np.ndarray, np.ndarray, int]
+type Placed = tuple[np.ndarray, np.ndarray, np.ndarray]
 """The planes along the road's axes, the derivatives of their offsets by the dimensions, and the maps."""
 
 MIN_INCIDENCE = 0.15

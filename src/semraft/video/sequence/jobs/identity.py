@@ -23,7 +23,7 @@ from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import StreamOptions
 
-Description = dict[str, Any]
+type Description = dict[str, Any]
 """The content of a job's file of settings."""
 DIGESTED = {
     "input_content": "the frames",

@@ -128,5 +128,5 @@ class Journal(logging.Handler):
             report(content if is_named else f"{name}: {content}")
 
 
-Meter = PairBar | Journal
+type Meter = PairBar | Journal
 """The receiver of a job's progress."""

@@ -35,7 +35,7 @@ class Caption(NamedTuple):
     """The object that it describes, which no text may cover. An object without a label has an empty text."""
 
 
-Captions = tuple[Caption, ...]
+type Captions = tuple[Caption, ...]
 
 
 def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:

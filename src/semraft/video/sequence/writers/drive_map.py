@@ -14,7 +14,7 @@ MAX_BREAKS = 200
 MIN_EXTENT_M = 1.0
 """A shorter path is not drawn."""
 
-Point = tuple[float, float]
+type Point = tuple[float, float]
 
 
 class DriveMap(NamedTuple):

@@ -24,7 +24,7 @@ SCALE_QUANTILE = 0.7
 WHEEL_RADIUS = 256
 """The colors are looked up in a color wheel of this radius, which is faster than computing them."""
 
-Outlines = tuple[list[int], ...]
+type Outlines = tuple[list[int], ...]
 """The x and y of each corner of some polygons."""
 
 

@@ -11,7 +11,7 @@ from semraft.geometry.sizes import interpolate, resize
 from semraft.ops.classes import Color
 from semraft.sample import Image
 
-Rectangle = tuple[int, int, int, int]
+type Rectangle = tuple[int, int, int, int]
 """The left, top, right and bottom edge."""
 GRAY = 128
 """The value of both color planes where there is no color."""

@@ -15,7 +15,7 @@ from semraft.geometry.camera import MAX_SCALE_STD, Camera
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
 
-Row = Sequence[str | float | None]
+type Row = Sequence[str | float | None]
 SHARED_COLUMNS = ("name", "frame", "time_s")
 """The first columns of each table, which identify the first frame of the pair."""
 REPEATED = "the second frame is a copy of the first"
