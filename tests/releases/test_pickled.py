@@ -21,7 +21,7 @@ UNREADABLE = {
 """The pickles that hold replaced readers or settings. They must fail, and not give other values."""
 NESTED = {"0.1.0-first": ("fields-RunConfig", "fields-Term")}
 """The records that never occur without an unreadable part."""
-MOVED = {"0.19.0": ("instances",), "0.20.0": ()}
+MOVED = {"0.19.0": ("instances",), "0.20.0": (), "0.21.0": ()}
 """The pickles of a release that name a module which has moved."""
 ARCHIVES = [file.name.removesuffix(".tar.xz") for file in sorted(FIXTURES.glob("*.tar.xz"))]
 WITH_PICKLES = [name for name in ARCHIVES if f"{name}-pickles" not in ARCHIVES and "outputs" not in name]
