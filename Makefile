@@ -29,10 +29,11 @@ setup: $(VENV)/.ready $(VENV)/.compiled
 # Install only semraft and its runtime dependencies, which is all that the demo needs.
 install: $(VENV)/.compiled
 
-# An environment of an older Python is replaced. One that uv has created has no pip.
+# An environment that uv has created has no pip.
 $(VENV)/.installed: pyproject.toml .python-version
 	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 14) or sys.exit("semraft needs Python 3.14 or later, but this is " + sys.version)'
-	@$(BIN)/python -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2> /dev/null || $(PYTHON) -m venv --clear $(VENV)
+	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(BIN)/python -c 'import sys; sys.exit(sys.version_info < (3, 14))' || { echo "$(VENV) has an older Python: delete it"; exit 1; }
 	@$(BIN)/python -m pip --version > /dev/null 2>&1 || $(BIN)/python -m ensurepip --default-pip
 	$(BIN)/python benchmarks/tools/constraints.py $(CONSTRAINTS)
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable .

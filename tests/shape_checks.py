@@ -1,7 +1,11 @@
 """The type checker of jaxtyping's import hook, for the packages that pyproject.toml lists in `addopts`."""
 
+import sys
+from importlib.util import cache_from_source
+
 import jaxtyping
 from beartype import BeartypeConf, beartype
+from jaxtyping import _import_hook
 
 typechecked = beartype(conf=BeartypeConf(is_pep484_tower=True))  # An int is a float.
 
@@ -10,3 +14,20 @@ for _kind in (jaxtyping.Int32, jaxtyping.Int, jaxtyping.Integer):
     _kind.dtypes += ("intc",)
 for _kind in (jaxtyping.UInt32, jaxtyping.Integer):
     _kind.dtypes += ("uintc",)
+
+
+class Loader(_import_hook._JaxtypingLoader):
+    """jaxtyping's loader, which also accepts the module's name that Python 3.15 passes."""
+
+    def source_to_code(self, data, path, fullname=None, *, _optimize=-1):
+        return super().source_to_code(data, path, _optimize=_optimize)
+
+
+def cache_with_checks(path, _debug_override, *, optimization):
+    """Drop the argument that jaxtyping still passes, and that Python 3.15 has removed."""
+    return cache_from_source(path, optimization=optimization)
+
+
+if sys.version_info >= (3, 15):
+    _import_hook._JaxtypingLoader = Loader
+    _import_hook.cache_from_source = cache_with_checks

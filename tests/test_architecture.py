@@ -251,13 +251,6 @@ def test_optional_packages_are_not_imported() -> None:
     assert optional.strip() == "set()"
 
 
-def test_least_squares_state_their_cutoff() -> None:
-    """NumPy 1.26 warns without `rcond`."""
-    for name, file in MODULES.items():
-        text = file.read_text("utf-8")
-        assert text.count("np.linalg.lstsq(") <= text.count("rcond="), name
-
-
 def test_no_other_file_imports_a_test_module() -> None:
     """What several test modules share belongs in a module without tests."""
     for file in (ROOT / "tests").rglob("*.py"):

@@ -184,7 +184,8 @@ difference (uint8[1, H, W, 3] image1, uint8[1, H, W, 3] image2) => (float[1, H, 
 @pytest.mark.extended
 def test_the_example_for_onnxruntime(tmp_path: Path) -> None:
     import onnx.parser
-    import onnxruntime
+
+    onnxruntime = pytest.importorskip("onnxruntime")
 
     example = imported("onnx_flow", (ROOT / "examples" / "onnx_flow.py").read_text("utf-8"), tmp_path)
     network, clip, out = (str(tmp_path / name) for name in ("a.onnx", "clip.avi", "out.mp4"))

@@ -1,6 +1,6 @@
 """Install semraft from a wheel and from this clone's git URL, and try it with each given Python.
 
-    python -m benchmarks.tools.wheel_check ~/.pyenv/versions/3.1[1-4]*/bin/python
+    python -m benchmarks.tools.wheel_check python3.14 python3.15
 
 Each environment gets the newest dependencies, as a user's does. It has no development tools and cannot import
 this checkout. The check needs a package index.

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from semraft.video.sequence.stream import Stream as Stream
 
 
-__version__ = "0.21.0"
+__version__ = "0.22.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",

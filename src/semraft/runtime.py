@@ -286,11 +286,8 @@ def _emulates_bfloat16(device: torch.device) -> bool:
 
 def _cpu_has_bfloat16() -> bool:
     """Check whether the CPU multiplies bfloat16 numbers natively."""
-    if hasattr(torch.cpu, "get_capabilities"):
-        known = torch.cpu.get_capabilities()
-        return bool(known.get("avx512_bf16") or known.get("amx_bf16"))
-    queries = ("_is_avx512_bf16_supported", "_is_amx_tile_supported")  # Before torch 2.11.
-    return any(getattr(torch.cpu, query, bool)() for query in queries)
+    known = torch.cpu.get_capabilities()
+    return bool(known.get("avx512_bf16") or known.get("amx_bf16"))
 
 
 def widen(values: Tensor) -> Tensor:

@@ -28,11 +28,6 @@ def test_automatic_precision_on_a_cpu_is_what_it_multiplies_natively(monkeypatch
     for capabilities, expected in (({"avx2": True}, "float32"), ({"amx_bf16": True}, "bfloat16")):
         monkeypatch.setattr(torch.cpu, "get_capabilities", capabilities.copy, raising=False)
         assert runtime.choose_precision("auto", CPU) == expected
-    monkeypatch.delattr(torch.cpu, "get_capabilities")  # As in torch 2.7.
-    monkeypatch.setattr(torch.cpu, "_is_amx_tile_supported", lambda: False, raising=False)
-    for is_native, expected in ((False, "float32"), (True, "bfloat16")):
-        monkeypatch.setattr(torch.cpu, "_is_avx512_bf16_supported", is_native.__bool__, raising=False)
-        assert runtime.choose_precision("auto", CPU) == expected
 
 
 def test_impossible_choices_are_refused() -> None:
@@ -351,7 +346,6 @@ def test_the_trial_asks_a_device_for_no_float64(monkeypatch):
     assert {(values.device, values.dtype) for values in found.values()} == {(CPU, torch.float64)}
 
 
-@pytest.mark.skipif(not hasattr(torch.backends.cudnn, "conv"), reason="needs torch 2.9")
 @pytest.mark.parametrize(
     "choose",
     [

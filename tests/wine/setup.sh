@@ -17,11 +17,11 @@ if [ ! -e "$WINEPREFIX/.ready" ]; then
   touch "$WINEPREFIX/.ready"
 fi
 
-# Later versions of Python call WMI and PssCaptureSnapshot, in which Wine 8 crashes.
-version=3.11
+version=$(cat "$checkout/.python-version")
 if [ ! -e "$folder/python/.ready" ]; then
   micromamba create --yes --quiet --prefix "$folder/python" --channel conda-forge --platform win-64 "python=$version"
   x86_64-w64-mingw32-gcc -shared -o "$folder/python/bcryptprimitives.dll" "$checkout/tests/wine/process_prng.c"
+  rm "$folder/python/DLLs/_wmi.pyd"  # Wine 8 crashes in WMI, and `platform` works without it.
   touch "$folder/python/.ready"
 fi
 

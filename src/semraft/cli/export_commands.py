@@ -22,6 +22,7 @@ from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskMo
 from semraft.config.ranges import require
 from semraft.storage.output_file import OutputFile, open_output
 from semraft.storage.output_tree import VISIBLE, replace_if_asked
+from semraft.system.extras import how_to_get
 from semraft.system.notices import inform, warn
 
 MIX_FRAC = 0.7
@@ -116,7 +117,7 @@ def export(
     updates = model.validation_updates if num_updates is None else num_updates
     with output.writing():
         difference_px = export_network(model, out, kind, updates, heads=heads, opset=opset, size=size)
-    compared = "not compared: onnxruntime is not installed"
+    compared = f"not compared without onnxruntime: {how_to_get('onnxruntime', 'export')}"
     if difference_px is not None:
         compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"
     name = f"ONNX with opset {opset or OPSET}" if kind == "onnx" else "torch.export"

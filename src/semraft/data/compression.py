@@ -88,7 +88,7 @@ def compress(images: Sequence[Image], crf: float, encoder: str) -> list[Image]:
     encoding.pix_fmt = PIXEL_FORMAT
     encoding.framerate = Fraction(FRAMES_PER_S)
     encoding.time_base = Fraction(1, FRAMES_PER_S)
-    encoding.options = _encoder_options(encoder, crf)
+    encoding.options = {**_encoder_options(encoder, crf)}
     packets = []
     for number, image in enumerate(images):
         frame = _convert(av.VideoFrame.from_ndarray(np.pad(image, padding, "edge"), "rgb24"), PIXEL_FORMAT)

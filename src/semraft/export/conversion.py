@@ -196,5 +196,5 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
 def made_pair(height: int = 128, width: int = 160) -> list[UInt8[np.ndarray, "H W 3"]]:
     """Create two frames of a blurred random texture that moves 3 px to the left and 2 px up."""
     noise = np.random.default_rng(0).integers(0, 256, (height + 8, width + 8, 3), np.uint8)
-    texture = cv2.normalize(cv2.GaussianBlur(noise, (0, 0), 2), None, 0, 255, cv2.NORM_MINMAX)  # type: ignore[call-overload]
+    texture = cv2.normalize(cv2.GaussianBlur(noise, (0, 0), 2), None, 0, 255, cv2.NORM_MINMAX)
     return [np.ascontiguousarray(texture[y : y + height, x : x + width]) for y, x in ((0, 0), (2, 3))]

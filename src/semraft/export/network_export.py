@@ -31,7 +31,7 @@ EXTENSIONS: dict[str, ExportFormat] = {".onnx": "onnx", ".pt2": "torch-export"}
 OPSET = 18
 """The default and oldest opset. TensorRT has been reported to misread GridSample from opset 20 on."""
 MAX_OPSET = 22
-"""The newest opset of the oldest supported onnxruntime."""
+"""The newest opset that the tests run in onnxruntime."""
 MAX_SIZE_PX = 8192
 INPUTS = ("image1", "image2")
 HEAD_OUTPUTS = ("segmentation1", "segmentation2", "occlusion")
@@ -174,8 +174,6 @@ def _compare_outputs(
 
 
 def _require_exportable(model: FlowNetwork, size: tuple[int, int] | None) -> IterativeNetwork:
-    if torch.torch_version.TorchVersion(torch.__version__) < "2.8":  # It cannot trace a dynamic frame size.
-        raise ValueError(f"torch {torch.__version__} cannot export the network: upgrade torch")
     if not isinstance(model, IterativeNetwork):
         raise ValueError(
             f"the custom network {model.arch!r} cannot be exported: derive its class from "

@@ -35,16 +35,11 @@ def free_bytes(device: torch.device) -> int | None:
     if device.type == "cpu":
         return None
     try:
-        # Before torch 2.10, only the module of each device type has these functions.
-        is_generic = hasattr(torch.accelerator, "get_memory_info")
-        source: Any = torch.accelerator if is_generic else torch.get_device_module(device)
-        free: int
-        total: int
-        free, total = source.get_memory_info(device) if is_generic else source.mem_get_info(device)
+        free, total = torch.accelerator.get_memory_info(device)
         if torch.are_deterministic_algorithms_enabled():  # A resumed run must make the same choices.
             return int(DETERMINISTIC_FRAC * total)
-        unused: int = source.memory_reserved(device) - source.memory_allocated(device)
-    except RuntimeError, NotImplementedError, AttributeError:
+        unused: int = torch.accelerator.memory_reserved(device) - torch.accelerator.memory_allocated(device)
+    except RuntimeError:
         return None
     return free + unused
 

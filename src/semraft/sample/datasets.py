@@ -13,7 +13,7 @@ from torch.utils.data import ConcatDataset, Dataset
 
 from semraft.sample.classes import ClassList
 from semraft.sample.origin import Origin
-from semraft.sample.samples import FlowSample, Item, Window
+from semraft.sample.samples import FlowSample, Window
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile
 
@@ -238,7 +238,7 @@ class FlowDataset:
         with unreadable_is_damaged(self.pairs[index]):
             return self._with_class_names(self.read(self.pairs[index]))
 
-    def _with_class_names(self, sample: Item) -> Item:
+    def _with_class_names[Item](self, sample: Item) -> Item:
         if not self.classes or not isinstance(sample, FlowSample):  # A user's reader may return any type.
             return sample
         return dataclasses.replace(sample, _class_names="\n".join(entry.name for entry in self.classes))

@@ -30,4 +30,5 @@ class Origin(_Items):
         return origin
 
     def _replace(self, **changes: Any) -> Origin:
-        return type(self)(**self._asdict() | {"checksums": self.checksums} | changes)
+        values: dict[str, Any] = self._asdict() | {"checksums": self.checksums} | changes
+        return type(self)(**values)

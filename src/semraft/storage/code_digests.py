@@ -76,8 +76,6 @@ def _defines_study(statement: ast.stmt) -> bool:
 
 def _plain(node: object) -> object:
     """Convert a syntax tree to lists. Empty fields are omitted, because new versions of Python add some."""
-    if isinstance(node, ast.JoinedStr):  # Python 3.12.1 adds empty strings to a nested format specifier.
-        node = ast.JoinedStr([part for part in node.values if getattr(part, "value", None) != ""])
     if isinstance(node, ast.AST):
         fields = [(name, _plain(value)) for name, value in ast.iter_fields(node) if value not in (None, [])]
         return [type(node).__name__, *fields]

@@ -29,13 +29,12 @@ _STARTING = process_lock()
 
 
 def are_forked() -> bool:
-    """Return whether workers are forked. On Linux they are by default, in every version of Python.
+    """Return whether workers are forked. On Linux they are by default.
 
-    The default of Python 3.14, "forkserver", would import torch in each worker, and copy the datasets instead
+    Python's default, "forkserver", would import torch in each worker, and copy the datasets instead
     of sharing their memory.
     """
-    method = multiprocessing.get_start_method()
-    return method == "fork" or (method == "forkserver" and sys.version_info >= (3, 14))
+    return multiprocessing.get_start_method() in ("fork", "forkserver")
 
 
 def worker_context() -> BaseContext:

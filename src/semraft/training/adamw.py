@@ -31,10 +31,7 @@ class EagerAdamW(torch.optim.AdamW):
     def _accelerator_graph_capture_health_check(self) -> None:
         """Skip torch's check for weights on the CPU. It would initialize CUDA, and so occupy a GPU."""
         if not all(weight.is_cpu for group in self.param_groups for weight in group["params"]):
-            check = getattr(super(), "_accelerator_graph_capture_health_check", None)
-            (check or super()._cuda_graph_capture_health_check)()
-
-    _cuda_graph_capture_health_check = _accelerator_graph_capture_health_check  # Its name in torch 2.7.
+            super()._accelerator_graph_capture_health_check()
 
     def _match_strides(self, weight: Tensor, gradient: Tensor) -> None:
         """Give a weight's tensors one layout. The CPU's fused kernel assumes that without checking it."""

@@ -2,7 +2,7 @@
 
 The gradient of a new head is dominated by a few directions, those that separate the frequent classes. Muon
 gives all directions the same step, so rare classes are learned early. `torch.optim.Muon` rejects the weights
-of convolutions, and older versions of torch lack it.
+of convolutions.
 """
 
 from typing import Any

@@ -7,7 +7,6 @@ import struct
 from pathlib import Path
 
 import cv2
-import h5py
 import numpy as np
 import pytest
 
@@ -226,7 +225,7 @@ def write_spring(root: Path, scene: str, frames: int) -> None:
                     stored[:2] = stored[4, 6, 1] = np.nan
                     path = root / "train" / scene / f"flow_{name}/flow_{name}_{frame:04d}.flo5"
                     path.parent.mkdir(parents=True, exist_ok=True)
-                    with h5py.File(path, "w") as file:
+                    with pytest.importorskip("h5py").File(path, "w") as file:
                         file.create_dataset("flow", data=stored, compression="gzip", compression_opts=5)
                     kind = f"matchmap_flow_{name}"
                     _written(root / "train" / scene / f"maps/{kind}/{kind}_{frame:04d}.png", matches)

@@ -51,8 +51,7 @@ def frames(height: int, width: int) -> tuple[np.ndarray, np.ndarray]:
 
 
 def flow_by_onnxruntime(file: Path, image1: np.ndarray, image2: np.ndarray) -> np.ndarray:
-    import onnxruntime
-
+    onnxruntime = pytest.importorskip("onnxruntime")
     session = onnxruntime.InferenceSession(file, providers=["CPUExecutionProvider"])
     return session.run(["flow"], {"image1": image1[None], "image2": image2[None]})[0][0]
 

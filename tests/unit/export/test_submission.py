@@ -42,9 +42,7 @@ def read_independently(benchmark: str, out: Path, name: str) -> np.ndarray:
         assert (stored[..., 0] == 1).all()
         return (stored[..., :0:-1].astype(np.float32) - 2**15) / 64
     if benchmark == "spring":
-        import h5py
-
-        with h5py.File(out / name) as file:
+        with pytest.importorskip("h5py").File(out / name) as file:
             assert list(file) == ["flow"]
             return file["flow"][()]
     data = (out / name).read_bytes()

@@ -71,13 +71,10 @@ def test_volumes_are_stored_while_they_and_their_gradient_fit(
 
 
 def test_memory_that_torch_holds_unused_is_free(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module, name in ((torch.accelerator, "get_memory_info"), (torch.cuda, "mem_get_info")):
-        monkeypatch.setattr(module, name, lambda device: (1000, 9000), raising=False)
-        monkeypatch.setattr(module, "memory_reserved", lambda device: 500, raising=False)
-        monkeypatch.setattr(module, "memory_allocated", lambda device: 200, raising=False)
+    monkeypatch.setattr(torch.accelerator, "get_memory_info", lambda device: (1000, 9000))
+    monkeypatch.setattr(torch.accelerator, "memory_reserved", lambda device: 500)
+    monkeypatch.setattr(torch.accelerator, "memory_allocated", lambda device: 200)
     assert memory.free_bytes(THERE) == 1300
-    monkeypatch.delattr(torch.accelerator, "get_memory_info")  # As in torch 2.7.
-    assert memory.free_bytes(torch.device("cuda", 0)) == 1300
     assert memory.free_bytes(torch.device("cpu")) is None
 
 

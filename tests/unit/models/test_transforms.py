@@ -85,7 +85,6 @@ def test_the_gradients_per_sample_equal_those_of_autograd(arch):
 
 @pytest.mark.extended
 @NETWORKS
-@pytest.mark.skipif(torch.__version__ < "2.13", reason="grid_sample may have no second derivative")
 def test_a_second_derivative_is_right_or_names_the_switch(arch):
     network = Outputs(arch)
     network.model.label_conditioning = None  # It reads only float32.

@@ -25,7 +25,7 @@ from semraft.storage.atomic import atomic_write, write_bytes
 from semraft.storage.npz import npz_keys, read_npz, require_size
 from semraft.storage.paths import user_path
 from semraft.storage.records import read_bytes
-from semraft.system.extras import install_command
+from semraft.system.extras import how_to_get
 
 Encoding = Literal["kitti", "virtual-kitti"]
 """The encodings of flow in a 16-bit PNG file."""
@@ -220,7 +220,7 @@ def hdf5() -> Any:
     try:
         import h5py
     except ImportError as error:
-        raise ValueError(f"Spring's .flo5 files need h5py: {install_command('spring')}") from error
+        raise ValueError(f"Spring's .flo5 files need h5py: {how_to_get('h5py', 'spring')}") from error
     return h5py
 
 

@@ -203,7 +203,7 @@ def _decode_stored(
         header = png.header_of(chunks)
         if (header.depth, header.color_type) == (8, png.RGB):
             return stored_pixels(path, chunks, choose)
-    # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
+    # OpenCV's own error would not name the cause.
     if data.startswith(JPEG_SIGNATURE) and _is_truncated_jpeg(path, data):
         raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION

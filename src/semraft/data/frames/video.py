@@ -129,7 +129,8 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
         tracks = _tracks(container)
         index.track, index.tracks = tracks.index(stream), len(tracks)
         index.size = stream.codec_context.height, stream.codec_context.width
-        index.pixel_aspect = Fraction(stream.sample_aspect_ratio or 1)  # PyAV 19 has its own type.
+        aspect = stream.sample_aspect_ratio or Fraction(1)
+        index.pixel_aspect = Fraction(aspect.numerator, aspect.denominator)
         for packet in read_packets(container):
             if packet is None:
                 index.truncated = True
@@ -209,10 +210,7 @@ def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
 def open_container(path: Path) -> InputContainer:
     """Open a media file for reading, even if its metadata is not UTF-8."""
     # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
-    file = str(path.absolute())
-    if av.__version__.startswith("18."):
-        return av.open(file, metadata_errors="replace")
-    return av.open(file)  # PyAV 19 accepts such metadata by itself, and has no option for it.
+    return av.open(str(path.absolute()))
 
 
 @contextmanager

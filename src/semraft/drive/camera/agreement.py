@@ -54,7 +54,7 @@ def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Ma
     wanted, weights = on_grid.parallax(pixels + scene.static_flow[grid].transpose(2, 0, 1))
     weights = (weights * (inverse_depth[grid] != 0)).ravel()
     terms = np.stack([inverse_depth[grid], *pixels, np.ones_like(wanted)]).reshape(4, -1).astype(float)
-    solution = np.linalg.lstsq((terms * weights).T, wanted.ravel() * weights, rcond=None)[0]
+    solution = np.linalg.lstsq((terms * weights).T, wanted.ravel() * weights)[0]
     factor, by_x, by_y, offset = solution.astype(np.float32)
     converted = factor * inverse_depth + by_x * columns + (by_y * rows + offset)
     return np.asarray(np.maximum(converted, 0) * (inverse_depth != 0))

@@ -111,6 +111,7 @@ def _find_marks(agreement: Map) -> Region:
     """Find the tall regions that clearly move with the road. Glossy paint agrees only in patches."""
     clear = cv2.blur(np.clip(agreement / ROAD_AGREEMENT, -4, 2), (5, 5)) > 1
     clear = dilate(~dilate(~clear, 5), 5)  # Thin threads would join those patches into a tall region.
+    parts: np.ndarray
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(clear.view(np.uint8))
     return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts])
 
@@ -170,5 +171,5 @@ def _is_crossed(rows: np.ndarray, lowest_road: np.ndarray, leak_frac: float) -> 
 def _is_arc(rows: np.ndarray, width: int) -> bool:
     """Return whether a path is one smooth curve over at least half of the image's width."""
     powers = np.vander(np.linspace(-1, 1, len(rows)), 5)
-    residuals = rows - powers @ np.linalg.lstsq(powers, rows.astype(float), rcond=None)[0]
+    residuals = rows - powers @ np.linalg.lstsq(powers, rows.astype(float))[0]
     return bool(2 * len(rows) > width and np.abs(residuals).mean() < 1)

@@ -90,4 +90,4 @@ def _to_equidistant(k: float, corner: float) -> tuple[float, ...]:
     angles = np.arctan2(radii, 1 + k * radii**2)
     is_used = angles < np.radians(85)
     powers = angles[is_used, None] ** np.array([3, 5, 7, 9])
-    return tuple(np.linalg.lstsq(powers, (radii - angles)[is_used], rcond=None)[0].tolist())
+    return tuple(np.linalg.lstsq(powers, (radii - angles)[is_used])[0].tolist())

@@ -211,7 +211,7 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
     exact = np.array(levels)
     exact[exact.max(axis=1) < LEVEL_TOLERANCE] = 0
     exact[exact.min(axis=1) > 255 - LEVEL_TOLERANCE] = 255
-    return np.asarray(_pack(exact)[cv2.medianBlur(nearest, 3)])
+    return np.asarray(_pack(exact)[cv2.medianBlur(nearest, 3).astype(int)])
 
 
 def _find_nearest(image: np.ndarray, levels: Sequence[np.ndarray]) -> tuple[np.ndarray, np.ndarray]:

@@ -11,8 +11,6 @@ from semraft.system.shared_state import process_lock, shared_setting
 NETWORK_TURN = process_lock()
 """The lock of all networks that must not run beside another."""
 _CPU = torch.device("cpu")
-_HAS_INHERITANCE = hasattr(torch.backends, "fp32_precision")
-"""Since torch 2.9, an operation inherits its precision from its backend, and that from a main switch."""
 
 # MKL 2024 detects the processor in its first call of tanh, exp, sqrt or the like, without a lock. Another
 # thread may meanwhile get a kernel with half the precision, so that call must run on one thread.
@@ -75,11 +73,10 @@ def exact_float32(device: torch.device) -> Iterator[None]:
 
 @shared_setting
 def _exact_on_cpu() -> Iterator[None]:
-    """Undo `torch.set_float32_matmul_precision` for oneDNN, which has its own switches since torch 2.9."""
+    """Undo `torch.set_float32_matmul_precision` for oneDNN, which has its own switches."""
     with contextlib.ExitStack() as stack:
         for operation in ("matmul", "conv"):
-            backend = getattr(torch.backends.mkldnn, operation, None)
-            if getattr(backend, "fp32_precision", "") in ("tf32", "bf16"):
+            if getattr(torch.backends.mkldnn, operation).fp32_precision in ("tf32", "bf16"):
                 stack.enter_context(_exact_precision("mkldnn", operation))
         yield
 
@@ -90,8 +87,7 @@ def _exact_on_cuda() -> Iterator[None]:
     allowed_tf32 = _read_older_switch()
     with contextlib.ExitStack() as stack:
         # Nothing can restore the default of cuDNN's operations, so it is overruled from above.
-        if _HAS_INHERITANCE:
-            stack.enter_context(_exact_precision("cuda", "all"))
+        stack.enter_context(_exact_precision("cuda", "all"))
         # What still uses TF32 was set explicitly. torch has two sets of switches, and reading an older one
         # raises an error if the sets disagree. The older ones come first, so that they stay readable.
         if allows_tf32 := _read_older_switch():
@@ -100,20 +96,23 @@ def _exact_on_cuda() -> Iterator[None]:
             stack.enter_context(_older_switch_on_demand())
         with contextlib.suppress(RuntimeError):
             if (before := torch.get_float32_matmul_precision()) != "highest":
-                if _HAS_INHERITANCE:  # Restoring the older switch overwrites these two.
-                    stack.enter_context(_exact_precision("mkldnn", "matmul"))
-                    stack.enter_context(_exact_precision("cuda", "matmul"))
+                # Restoring the older switch overwrites these two.
+                stack.enter_context(_exact_precision("mkldnn", "matmul"))
+                stack.enter_context(_exact_precision("cuda", "matmul"))
                 torch.set_float32_matmul_precision("highest")
                 stack.callback(torch.set_float32_matmul_precision, before)
         for operation in ("conv", "matmul"):
-            if _HAS_INHERITANCE and torch._C._get_fp32_precision_getter("cuda", operation) == "tf32":
+            if torch._C._get_fp32_precision_getter("cuda", operation) == "tf32":
                 stack.enter_context(_exact_precision("cuda", operation))
         yield
 
 
 @contextlib.contextmanager
 def _exact_precision(backend: str, operation: str) -> Iterator[None]:
-    """Set one precision to "ieee". Afterwards, a value that was inherited is inherited again."""
+    """Set one precision to "ieee". Afterwards, a value that was inherited is inherited again.
+
+    An operation inherits its precision from its backend, and the backend from a main switch.
+    """
     # The public attribute for all of oneDNN sets the main switch instead.
     read = torch._C._get_fp32_precision_getter
     write = torch._C._set_fp32_precision_setter

@@ -244,8 +244,9 @@ def broken_losses(run: Run) -> Iterable[tuple[str, int, int]]:
 
 def load_pair(path: Path) -> SavedPair:
     """Load a saved validation pair, or raise DamagedFile if it is missing, incomplete or malformed."""
-    arrays = read_npz(path, PAIR_LAYOUT, may_lack=PAIR_MAY_LACK)
-    return SavedPair(**arrays | {"id": str(arrays["id"])})
+    arrays: dict[str, Any] = read_npz(path, PAIR_LAYOUT, may_lack=PAIR_MAY_LACK)
+    arrays["id"] = str(arrays["id"])
+    return SavedPair(**arrays)
 
 
 def add_conditions(

@@ -6,13 +6,14 @@ import socket
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 from semraft.system import linux_needed
 from semraft.system.engine.tasks import Slot, Submit, Task
 from semraft.system.engine.worker import GRACE_S
-from semraft.system.extras import install_command
+from semraft.system.extras import how_to_get
 from semraft.system.limits import CORES
 from semraft.system.notices import option, warn
 
@@ -134,13 +135,13 @@ def _connect(address: str) -> Any:
     for name, value in KEEPALIVE.items():  # Ray reads them when it is imported.
         os.environ.setdefault(name, value)
     try:
-        if port.isdigit():
+        if port.isdigit() and find_spec("ray"):  # Without Ray, the missing package is the error to report.
             socket.create_connection((host, int(port)), KNOCK_S).close()
         import ray
 
         ray.init(address=address, log_to_driver=False)
     except ImportError as error:
-        raise ValueError(f"{option('ray')} needs Ray: {install_command('ray')}") from error
+        raise ValueError(f"{option('ray')} needs Ray: {how_to_get('ray', 'ray')}") from error
     except (OSError, RuntimeError, ValueError) as error:
         raise ValueError(f"no Ray cluster at {address}: {error}") from error
     # In the main thread, Ray has replaced it with a handler that exits without a message.

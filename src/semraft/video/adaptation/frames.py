@@ -219,7 +219,7 @@ def _write_labels(folder: Path, number: int, instances: Instances, size: tuple[i
     classes = np.array(
         [IGNORE_LABEL, *(label if label in THINGS else COMMON["car"] for label in labels)], np.uint8
     )
-    ids = cv2.resize(instances.ids, size, interpolation=cv2.INTER_NEAREST_EXACT)
+    ids: np.ndarray = cv2.resize(instances.ids, size, interpolation=cv2.INTER_NEAREST_EXACT)
     for kind in ("classes", "instances"):
         (folder / kind).mkdir(parents=True, exist_ok=True)
     write_palette(folder / f"classes/{number:06d}.png", classes[ids], PALETTE)

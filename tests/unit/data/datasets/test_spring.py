@@ -4,7 +4,6 @@ import shutil
 import sys
 from pathlib import Path
 
-import h5py
 import numpy as np
 import pytest
 
@@ -74,11 +73,11 @@ def test_missing_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
     cut_off(flows / "flow_FW_left_0001.flo5")
     with pytest.raises(DamagedFile, match=r"flow_FW_left_0001\.flo5: .*HDF5"):
         dataset[0]
-    with h5py.File(flows / "flow_FW_left_0002.flo5", "w") as file:
+    with pytest.importorskip("h5py").File(flows / "flow_FW_left_0002.flo5", "w") as file:
         file["flow"] = flow_field()
     with pytest.raises(WrongSize, match=r"0002\.flo5: is 9x6 .* expected 18x12, twice frame_left_0002\.png"):
         dataset[1]
-    with h5py.File(flows / "flow_FW_left_0002.flo5", "w") as file:
+    with pytest.importorskip("h5py").File(flows / "flow_FW_left_0002.flo5", "w") as file:
         file["disparity"] = flow_field()
     with pytest.raises(DamagedFile, match="`flow`"):
         dataset[1]
@@ -87,7 +86,7 @@ def test_missing_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
 def test_without_h5py(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_spring(tmp_path, "0001", frames=2)
     monkeypatch.setitem(sys.modules, "h5py", None)
-    with pytest.raises(ValueError, match=r"pip install .h5py"):
+    with pytest.raises(ValueError, match=r"pip install .h5py|Python 3.14"):
         spring.index(tmp_path, "train")
 
 

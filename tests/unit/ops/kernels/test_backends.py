@@ -21,7 +21,6 @@ def test_tf32_stays_off_until_the_last_of_two_overlapping_passes_ends():
     assert torch.backends.cudnn.allow_tf32
 
 
-@pytest.mark.skipif(not hasattr(torch.backends.mkldnn, "matmul"), reason="needs torch 2.9")
 def test_a_cpu_does_not_multiply_float32_in_bfloat16(request):
     request.addfinalizer(lambda: setattr(torch.backends.mkldnn.matmul, "fp32_precision", "none"))
     torch.backends.mkldnn.matmul.fp32_precision = "bf16"
@@ -91,7 +90,6 @@ check()
 
 
 @pytest.mark.extended
-@pytest.mark.skipif(not hasattr(torch.backends.mkldnn, "matmul"), reason="needs torch 2.9")
 @pytest.mark.parametrize("use", ["with backends.cudnn.flags(): pass", "assert not backends.cudnn.allow_tf32"])
 def test_inherited_precisions_stay_inherited_and_the_older_switch_stays_readable(use):
     """Only a new process has cuDNN's default."""

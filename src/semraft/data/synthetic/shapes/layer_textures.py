@@ -209,6 +209,7 @@ def _cells(rng: np.random.Generator) -> Tile:
     margin = SIDE // 4
     seeds = np.ones((SIDE, SIDE), np.uint8)
     seeds[points[:, 0], points[:, 1]] = 0
+    label: np.ndarray
     distance, label = cv2.distanceTransformWithLabels(
         _wrapped(seeds, margin), cv2.DIST_L2, cv2.DIST_MASK_5, labelType=cv2.DIST_LABEL_PIXEL
     )

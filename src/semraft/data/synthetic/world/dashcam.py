@@ -34,7 +34,7 @@ class Cockpit(NamedTuple):
     def cover(self, color: Float32[np.ndarray, "H W 3"]) -> Float32[np.ndarray, "H W 3"]:
         """Put the car and the windshield in front of the street's light."""
         if self.car.any():
-            mirrored = cv2.remap(color, self.mirror, None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REFLECT)  # type: ignore[call-overload]
+            mirrored = cv2.remap(color, self.mirror, None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REFLECT)
             paint = self.paint * np.float32(color[::8, ::8].mean() / 128) + np.float32(self.gloss) * mirrored
             color = np.where(self.car[..., None], paint, color)
         return np.asarray(color + self.reflection * (255 - color) if self.reflection.any() else color)

@@ -82,7 +82,7 @@ def find_view(camera: CameraMotion, road: Map | None) -> RoadView | None:
         travel = None
     if road is not None:
         y, x = 2 * np.mgrid[: road.shape[0] : 8, : road.shape[1] : 8].reshape(2, -1)
-        slopes = np.linalg.lstsq(to_homogeneous(np.c_[x, y]), road[::8, ::8].ravel(), rcond=None)[0]
+        slopes = np.linalg.lstsq(to_homogeneous(np.c_[x, y]), road[::8, ::8].ravel())[0]
         down = camera.intrinsics.T @ slopes
         travel = float(np.linalg.norm(down))
     right = np.cross(down, forward)

@@ -83,6 +83,7 @@ def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) ->
 
 def _keep_outlined(blank: Region, outlines: Region) -> Region:
     """Return the connected parts of a mask whose rim lies largely along the outlines."""
+    parts: np.ndarray
     count, parts = cv2.connectedComponents(blank.view(np.uint8))
     rim = blank & dilate(~blank, 3)
     rim_lengths = np.bincount(parts[rim], minlength=count)

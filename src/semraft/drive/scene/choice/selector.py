@@ -61,4 +61,4 @@ def load_selector() -> Selector:
         selector = Selector()
     weights = {name: values.float() for name, values in load_file(WEIGHTS).items()}
     selector.load_state_dict(weights, assign=True)
-    return selector.to(memory_format=torch.channels_last).requires_grad_(False)  # type: ignore[call-overload, no-any-return]
+    return selector.to(memory_format=torch.channels_last).requires_grad_(False)

@@ -21,7 +21,7 @@ class RobustLoss(Enum):
 
 def cauchy_weight(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray, "*shape"]:
     """Return the weight of the Cauchy loss log(1 + s), under which an outlier keeps a little influence."""
-    return 1 / (1 + squared)
+    return np.asarray(1 / (1 + squared))
 
 
 def geman_mcclure_loss(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray, "*shape"]:
@@ -31,7 +31,7 @@ def geman_mcclure_loss(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray
 
 def geman_mcclure_weight(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray, "*shape"]:
     """Return the weight of the Geman-McClure loss s / (1 + s), which ignores gross outliers."""
-    return 1 / (1 + squared) ** 2
+    return np.asarray(1 / (1 + squared) ** 2)
 
 
 def fit_robustly(

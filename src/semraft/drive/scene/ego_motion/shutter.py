@@ -100,6 +100,6 @@ def _take_step(
     weighted = slopes * geman_mcclure_weight((distances_px / scale_px) ** 2) / scale_px**2
     prior = np.r_[np.full(7, 1e-3), np.full(shift.size, STIFFNESS)]
     gradient = weighted @ distances_px + prior * np.r_[np.zeros(7), shift.ravel()]
-    step = -np.linalg.lstsq(weighted @ slopes.T + np.diag(prior), gradient, rcond=None)[0]
+    step = -np.linalg.lstsq(weighted @ slopes.T + np.diag(prior), gradient)[0]
     moved = left @ (np.diag(values) + np.r_[0, step[:7], 0].reshape(3, 3)) @ right
     return with_rank_two(moved.reshape(1, 9))[0], shift + step[7:].reshape(shift.shape)

@@ -56,6 +56,7 @@ def complete_mask(
         affinities = find_affinities(smooth_colors(pair.image1)[around])
         follows = spread(gain[None], np.ones_like(mask), affinities)[0] > MIN_GAIN
         whole |= dilate(~dilate(~(mask | follows), 3), 3) & free
+        parts: np.ndarray
         count, parts = cv2.connectedComponents(dilate(whole, 5).view(np.uint8))
         whole &= (np.bincount(parts[mask], minlength=count) > 0)[parts]
     if 2 * width > height:  # A person has true gaps.

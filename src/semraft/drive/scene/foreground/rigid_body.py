@@ -63,7 +63,7 @@ def fit_rigid_body(
     known, values, scale = (array[..., use][some] for array in (terms, parallax, px_per_unit))
     weights = np.ones(len(values))
     for _ in range(6):
-        surface = np.linalg.lstsq((known * weights).T, values * weights, rcond=None)[0]
+        surface = np.linalg.lstsq((known * weights).T, values * weights)[0]
         weights = np.sqrt(cauchy_weight(((surface @ known - values) * scale) ** 2))
     return camera.targets(np.tensordot(surface.astype(np.float32), terms, 1))
 

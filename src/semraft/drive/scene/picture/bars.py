@@ -63,7 +63,7 @@ def mark_black_corners(image1: Image, image2: Image, fixed: Mask | None) -> Mask
     is_black = cv2.dilate((is_lit & (radii > 1.02)).view(np.uint8), np.ones((9, 9), np.uint8)) == 0
     outside = resize_mask(is_black, image1.shape).view(np.uint8)
     cv2.circle(outside, (round(step * x), round(step * y)), round(step * (radius + 1)), (0,), cv2.FILLED)
-    return outside.view(bool) | (False if fixed is None else fixed)
+    return np.asarray(outside.view(bool) | (False if fixed is None else fixed))
 
 
 @once_per_frame

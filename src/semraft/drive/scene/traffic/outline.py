@@ -165,6 +165,7 @@ def _remove_ground(mask: Region, witnesses: Region, lags: Region, road: Map) -> 
 
 def _keep_witnessed_parts(mask: Region, witnesses: Region) -> Region:
     """Return the connected parts of a mask that hold at least three witnesses."""
+    parts: np.ndarray
     count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=4)
     return np.asarray((np.bincount(parts[witnesses & mask], minlength=count) >= 3)[parts])
 

@@ -111,7 +111,7 @@ def _fit_motion(proposals: Proposals, seed: Seed) -> Motion | None:
     if seed.is_remembered:
         blank = to_motion(np.zeros((2, 3)), points)
         terms = (blank.as_quadratic() if seed.points.shape[1] > CURVED_CELLS else blank).terms(points)
-        expected = blank._replace(coefficients=np.linalg.lstsq(terms.T, targets.T, rcond=None)[0].T)
+        expected = blank._replace(coefficients=np.linalg.lstsq(terms.T, targets.T)[0].T)
         best = align(expected, points, [pair.features])
         cost = mean_cost(pair, points, best) - LEAVING_BONUS * (1 - pair.contains(targets).mean())
         targets = proposals.matches.targets[:, *(points[::-1] / 2).astype(np.intp)]

@@ -30,11 +30,7 @@ class Map(NamedTuple):
 
 
 class _Room(threading.local):
-    """One buffer serves all layers, so that it stays in the caches and on huge pages.
-
-    It must not be a tensor. Freeing a tensor takes the GIL again, which crashes Python before 3.12.4 when a
-    native thread returns from its callback.
-    """
+    """One buffer serves all layers, so that it stays in the caches and on huge pages."""
 
     values: np.ndarray
     address = 0

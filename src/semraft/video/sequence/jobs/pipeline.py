@@ -25,7 +25,6 @@ from semraft.video.sequence.scheduling.workers import (
     WAITING_CARRIED_TASKS,
     WAITING_DETECTED_TASKS,
     WAITING_TASKS,
-    Result,
     choose_workers,
     map_in_order,
 )
@@ -114,7 +113,7 @@ class Pipeline:
             is_single_pair = self._is_single_pair(sequence)
             yield [steps.observe(pair, is_single_pair) for steps in network_steps]
 
-    def solve_in_order(
+    def solve_in_order[Result](
         self,
         solve: Callable[[tuple[int, list[Task]]], Result],
         observed: Iterable[list[Observed]],

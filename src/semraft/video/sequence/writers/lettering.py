@@ -1,7 +1,7 @@
 """Images of a user's words in any script.
 
-OpenCV 4 draws only ASCII, and OpenCV 5 lacks some scripts and writes only from left to right. Other text is
-drawn by Pillow, with the first installed font that has its letters.
+OpenCV lacks some scripts and writes only from left to right. Other text is drawn by Pillow, with the first
+installed font that has its letters.
 """
 
 import unicodedata
@@ -53,7 +53,7 @@ def _is_right_to_left(letter: str) -> bool:
 def _opencv_draws(letter: str) -> bool:
     if letter.isascii():
         return True
-    if not hasattr(cv2, "FontFace") or _is_right_to_left(letter):
+    if _is_right_to_left(letter):
         return False
     return not np.array_equal(_draw_with_opencv(letter, LINE_PX), _draw_with_opencv("?", LINE_PX))
 
