@@ -110,9 +110,9 @@ class DrivePair:
     fixed: Mask
     intrinsics: Float64[np.ndarray, "3 3"]
     rotation: Float64[np.ndarray, "3 3"]
-    translation_m: Float64[np.ndarray, 3]
+    translation_m: Float64[np.ndarray, "3"]
     inverse_depth: Float32[np.ndarray, "H W"]
-    road_plane: Float64[np.ndarray, 3]
+    road_plane: Float64[np.ndarray, "3"]
     depth_ratio: Float32[np.ndarray, "H W"]
     footage: Footage
 

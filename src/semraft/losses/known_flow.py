@@ -23,7 +23,7 @@ class KnownFlow:
     kept: Int64[Tensor, ""]
     dropped: Int64[Tensor, ""]
 
-    def restrict(self, mask: Bool[Tensor, ...], shape: tuple[int, ...]) -> Bool[Tensor, ...]:
+    def restrict(self, mask: Bool[Tensor, "..."], shape: tuple[int, ...]) -> Bool[Tensor, "..."]:
         """Remove the pixels whose window is incomplete from the mask of a map of losses with this shape.
 
         A map that lacks n rows or columns of the flow was computed from windows of n + 1, as differences are.

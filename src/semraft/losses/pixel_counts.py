@@ -29,7 +29,7 @@ class MicroBatchCounts:
     """The counts of all micro-batches together, or None while they are being counted."""
     local_counts: Counts = field(default_factory=list)
 
-    def exchange(self, count: Int64[Tensor, ...]) -> Int64[Tensor, ...]:
+    def exchange(self, count: Int64[Tensor, "..."]) -> Int64[Tensor, "..."]:
         """Record the count of the next masked mean, and return the count that this mean divides by."""
         self.local_counts.append(count)
         if self.totals is None:

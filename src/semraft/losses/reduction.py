@@ -88,7 +88,7 @@ def masked_mean(values: Float[Tensor, "*shape"], mask: Bool[Tensor, "*shape"]) -
 
 def over_counts(
     sums: Float[Tensor, "*shape"],
-    counts: Int64[Tensor, "*shape"] | Int64[Tensor, 1],
+    counts: Int64[Tensor, "*shape"] | Int64[Tensor, "1"],
     loss: Tensor | None = None,
 ) -> Float[Tensor, "*shape"]:
     """Divide sums by their pixel counts, averaged over all processes that compute the loss.

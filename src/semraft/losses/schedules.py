@@ -82,9 +82,9 @@ class TermWeights:
     A term that is nearly 0 eventually gets a large weight, whose effect `--loss.share-cap` limits.
     """
 
-    shares: dict[str, Float[Tensor, 4]] = field(default_factory=dict)
+    shares: dict[str, Float[Tensor, "4"]] = field(default_factory=dict)
     """The `ShareMeasurement` of each term, in its stored form."""
-    flow_level: Float[Tensor, 3] = field(default_factory=lambda: to_stored(FlowLevel()))
+    flow_level: Float[Tensor, "3"] = field(default_factory=lambda: to_stored(FlowLevel()))
     """The `FlowLevel`, in its stored form."""
     log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
     """The log variance s of each term with `modulation=uncertainty`."""

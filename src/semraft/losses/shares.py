@@ -134,7 +134,7 @@ def _completed(chosen: TermConfig, step: int, known: ShareMeasurement) -> ShareM
     return ShareMeasurement(weight=chosen.share * flow_norm / term_norm)
 
 
-def _gradient_norms(of_flow: Gradients, of_term: Gradients) -> Float[Tensor, 2]:
+def _gradient_norms(of_flow: Gradients, of_term: Gradients) -> Float[Tensor, "2"]:
     """Compute the norms of two gradients over the parameters that both losses depend on."""
     pairs = zip(of_flow, of_term, strict=True)
     shared = [(flow, term) for flow, term in pairs if flow is not None and term is not None]

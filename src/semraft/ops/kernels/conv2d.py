@@ -28,8 +28,8 @@ class Kernel(NamedTuple):
 
     weight: Float[Tensor, "K C kh kw"]
     bias: Float[Tensor, " K"] | None
-    spectrum: Float[Tensor, ...] | None = None
-    mirrored_spectrum: Float[Tensor, ...] | None = None
+    spectrum: Float[Tensor, "..."] | None = None
+    mirrored_spectrum: Float[Tensor, "..."] | None = None
 
 
 def prepare(

@@ -34,12 +34,12 @@ class IntervalEstimate(NamedTuple):
     `error` is the standard error of the difference, and `freedom` is its degrees of freedom.
     """
 
-    difference: Float64[np.ndarray, ...]
-    low: Float64[np.ndarray, ...]
-    high: Float64[np.ndarray, ...]
-    p: Float64[np.ndarray, ...]
-    error: Float64[np.ndarray, ...]
-    freedom: Float64[np.ndarray, ...]
+    difference: Float64[np.ndarray, "..."]
+    low: Float64[np.ndarray, "..."]
+    high: Float64[np.ndarray, "..."]
+    p: Float64[np.ndarray, "..."]
+    error: Float64[np.ndarray, "..."]
+    freedom: Float64[np.ndarray, "..."]
 
 
 class Sums(NamedTuple):
@@ -54,8 +54,8 @@ class Sums(NamedTuple):
 
 
 def half_width(
-    error: Float64[np.ndarray, ...] | float,
-    freedom: Float64[np.ndarray, ...] | float | int,
+    error: Float64[np.ndarray, "..."] | float,
+    freedom: Float64[np.ndarray, "..."] | float | int,
     confidence: float = CONFIDENCE,
 ) -> Any:
     """Return half the width of Student's t interval, given a standard error and its degrees of freedom."""
@@ -63,9 +63,9 @@ def half_width(
 
 
 def student(
-    difference: Float64[np.ndarray, ...],
-    error: Float64[np.ndarray, ...],
-    freedom: Float64[np.ndarray, ...],
+    difference: Float64[np.ndarray, "..."],
+    error: Float64[np.ndarray, "..."],
+    freedom: Float64[np.ndarray, "..."],
 ) -> IntervalEstimate:
     """Compute Student's t intervals and tests from differences and their standard errors.
 

@@ -285,10 +285,10 @@ def compare(
         if splits[split]["comparable"]:
             rivals = (*numbers["initial"]["means"], *numbers["means"])
             mark_best([mean for mean in rivals if mean["split"] == split])
-    numbers = json_ready(numbers)
-    write_rows(numbers, describe_labels(outcomes, pairings, tests))
-    conclude(runs, numbers)
-    return numbers
+    summary: Summary = json_ready(numbers)
+    write_rows(summary, describe_labels(outcomes, pairings, tests))
+    conclude(runs, summary)
+    return summary
 
 
 def _result(test: JointTest, pairing: Pairing, initial: InitialScores) -> Result:

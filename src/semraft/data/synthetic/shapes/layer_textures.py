@@ -104,7 +104,7 @@ def _wrapped(tile: np.ndarray, margin: int) -> np.ndarray:
     return np.asarray(cv2.copyMakeBorder(tile, margin, margin, margin, margin, cv2.BORDER_WRAP))
 
 
-def to_bytes(values: Float32[np.ndarray, ...]) -> UInt8[np.ndarray, ...]:
+def to_bytes(values: Float32[np.ndarray, "..."]) -> UInt8[np.ndarray, "..."]:
     """Convert values from 0 to 1 to 8 bits, with clipping and rounding."""
     return np.asarray(np.clip(values, 0, 1) * 255 + 0.5, np.uint8)
 

@@ -45,8 +45,8 @@ class Daylight(NamedTuple):
     brightness: float
     color: Vector
     ambient: float
-    toward_sun: Float64[np.ndarray, 3]
-    fog_color: Float64[np.ndarray, 3]
+    toward_sun: Float64[np.ndarray, "3"]
+    fog_color: Float64[np.ndarray, "3"]
     fog_per_m: float
 
     def tints(self, patches: Shaped[np.ndarray, " Q"]) -> Float64[np.ndarray, "Q 3"]:
@@ -64,7 +64,7 @@ class Stage(NamedTuple):
     patches: Shaped[np.ndarray, " Q"]
     ego: Ego
     tints: Float64[np.ndarray, "Q 3"]
-    fog_color: Float64[np.ndarray, 3]
+    fog_color: Float64[np.ndarray, "3"]
     fog_per_m: float
     exposures: tuple[float, float]
 

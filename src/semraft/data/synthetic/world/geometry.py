@@ -46,7 +46,7 @@ class RenderCamera:
 
     size: tuple[int, int]
     focal_px: float
-    position: Float64[np.ndarray, 3]
+    position: Float64[np.ndarray, "3"]
     rotation: Float64[np.ndarray, "3 3"]
 
 

@@ -238,7 +238,7 @@ def _buildings(scene: SceneBuilder, verge: Number, side: int, *, dense: bool) ->
 
 
 def sunlight(
-    patches: Shaped[np.ndarray, " Q"], toward_sun: Float64[np.ndarray, 3], ambient: Number
+    patches: Shaped[np.ndarray, " Q"], toward_sun: Float64[np.ndarray, "3"], ambient: Number
 ) -> Float64[np.ndarray, " Q"]:
     """Compute each patch's brightness (0..1) in frame 1, as a matte surface under sun and ambient light."""
     outward = np.cross(patches["down"], patches["right"])

@@ -98,8 +98,8 @@ def add_shadows_and_reflections(
 
 
 def _seen_by(
-    camera: RenderCamera, picture: Shaped[np.ndarray, ...], places: Float64[np.ndarray, "3 3"], border: int
-) -> Shaped[np.ndarray, ...]:
+    camera: RenderCamera, picture: Shaped[np.ndarray, "..."], places: Float64[np.ndarray, "3 3"], border: int
+) -> Shaped[np.ndarray, "..."]:
     """Sample an image through a homography that is applied to the camera's centered pixel coordinates."""
     height, width = camera.size
     centred = np.array([[1, 0, (1 - width) / 2], [0, 1, (1 - height) / 2], [0, 0, 1]])

@@ -14,7 +14,7 @@ def shade(
     patches: Shaped[np.ndarray, " Q"],
     bank: TextureBank,
     tints: Float32[np.ndarray, "Q 3"],
-    fog_color: Float32[np.ndarray, 3],
+    fog_color: Float32[np.ndarray, "3"],
     fog_per_m: float,
     contrast: Float32[np.ndarray, " Q"],
 ) -> Float32[np.ndarray, "H W 3"]:

@@ -60,7 +60,7 @@ class Route:
         )
         return lift, pitch, roll
 
-    def pose(self, time_s: float) -> tuple[Float64[np.ndarray, 3], Float64[np.ndarray, "3 3"]]:
+    def pose(self, time_s: float) -> tuple[Float64[np.ndarray, "3"], Float64[np.ndarray, "3 3"]]:
         """Return the camera's position and its world-to-camera rotation."""
         z, speed = self.motion.distance_m(time_s), max(self.motion.speed, 3.0)
         bend = abs(self.motion.turn_rate) / speed

@@ -178,7 +178,7 @@ def local_mean(values: Map, side: int) -> Map:
     return np.asarray(cv2.blur(values, (side, side)))
 
 
-def sample(image: Float32[np.ndarray, ...] | UInt8[np.ndarray, ...], at: Positions) -> np.ndarray:
+def sample(image: Float32[np.ndarray, "..."] | UInt8[np.ndarray, "..."], at: Positions) -> np.ndarray:
     """Interpolate bilinearly. Positions outside the image take the value of its border."""
     return np.asarray(cv2.remap(image, at[0], at[1], cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE))
 
