@@ -35,7 +35,7 @@ class TermInputs:
 
     prediction: Prediction
     batch: FlowBatch
-    term: Term
+    term: "Term"
     config: TermConfig
     trusted: Bool[Tensor, "B H W"]
     """The pixels whose ground truth is valid, finite and shorter than `--loss.max-flow-px`."""

@@ -38,7 +38,7 @@ class Objective:
     values: dict[str, Float[Tensor, " T"]]
     """The values by metric name, such as `flow_loss`. A term that is evaluated once has a single value."""
 
-    def detached(self) -> Objective:
+    def detached(self) -> "Objective":
         """Return a copy that is detached from the autograd graph."""
         values = {name: value.detach() for name, value in self.values.items()}
         return Objective(total=self.total.detach(), values=values)

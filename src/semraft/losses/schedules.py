@@ -50,7 +50,7 @@ class FlowLevel(NamedTuple):
         """The running flow loss divided by the initial one, at most 1."""
         return min(self.running / self.initial, 1.0) if self.initial > 0 else 1.0
 
-    def follow(self, flow_loss: float) -> FlowLevel:
+    def follow(self, flow_loss: float) -> "FlowLevel":
         """Return the state after another batch.
 
         During the first MEASURED_STEPS batches, both values are the mean so far. Afterwards the initial value
@@ -90,7 +90,7 @@ class TermWeights:
     """The log variance s of each term with `modulation=uncertainty`."""
 
     @classmethod
-    def initial(cls, config: LossConfig) -> TermWeights:
+    def initial(cls, config: LossConfig) -> "TermWeights":
         """Create the initial state. Every s is 0, so a learned weight starts at the configured weight."""
         learnt = [chosen.name for chosen in config.terms if chosen.modulation == "uncertainty"]
         return cls(log_variances={name: nn.Parameter(torch.zeros(())) for name in learnt})

@@ -78,7 +78,7 @@ class Backbone(nn.Module):
             self.description = self.description.new_empty(stored.shape)
         super()._load_from_state_dict(state_dict, prefix, *arguments)
 
-    def train(self, mode: bool = True) -> Backbone:
+    def train(self, mode: bool = True) -> "Backbone":
         return super().train(False)
 
     def forward(self, images: Float[Tensor, "B 3 H W"]) -> list[Float[Tensor, "B _ _ _"]]:

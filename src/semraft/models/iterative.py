@@ -371,7 +371,7 @@ class IterativeNetwork(NetworkWithHeads):
         """The source of the classes that the context is conditioned on."""
         return "none" if self.label_conditioning is None else self.label_conditioning.conditioning
 
-    def condition_on(self, conditioning: Conditioning) -> IterativeNetwork:
+    def condition_on(self, conditioning: Conditioning) -> "IterativeNetwork":
         """Add class conditioning if it is missing. The new layer is zero, so the flow does not change."""
         if conditioning not in ("none", self.conditioning):
             if (channels := self._state_channels()) is None:

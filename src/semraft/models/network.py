@@ -159,7 +159,7 @@ class FlowNetwork(nn.Module):
         """Return the trainable parameters that may receive no gradient in a step."""
         return [parameter for parameter in self.parameters() if parameter.requires_grad]
 
-    def freeze_batch_norm(self) -> FlowNetwork:
+    def freeze_batch_norm(self) -> "FlowNetwork":
         """Freeze the running statistics of batch norm, also in every later call of `train()`.
 
         The scale and shift are still trained, as in RAFT's fine-tuning.
@@ -173,7 +173,7 @@ class FlowNetwork(nn.Module):
         for name in self._frozen_norms:
             self.get_submodule(name).eval()
 
-    def train(self, mode: bool = True) -> FlowNetwork:
+    def train(self, mode: bool = True) -> "FlowNetwork":
         super().train(mode)
         if self.batch_norm_is_frozen or self._frozen_norms:
             for name, norm in batch_norms(self).items():
