@@ -13,7 +13,6 @@ from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
 from semraft.data.frames.sequences import HASH, in_order, mask_numbers
 from semraft.data.labels.converted import CONVERTED
-from semraft.sample import Item
 
 MIN_UNNUMBERED = 20
 """A folder with this many files outside any series is a collection of freely named images."""
@@ -299,7 +298,7 @@ def _compare_folders(folder1: Path, folder2: Path) -> tuple[int, int]:
     return len({*folder1.parts} & {*folder2.parts}), sum(block.size for block in blocks)
 
 
-def _parts(values: tuple[Item, ...]) -> Iterator[tuple[Item, ...]]:
+def _parts[Item](values: tuple[Item, ...]) -> Iterator[tuple[Item, ...]]:
     """Yield each shorter run of consecutive values, the longest first."""
     for length in range(len(values) - 1, 0, -1):
         yield from dict.fromkeys(values[start : start + length] for start in range(len(values) - length + 1))

@@ -308,7 +308,7 @@ def _sort_by_texture(
 ) -> np.ndarray:
     """Return the points that stay in the image, from the most textured to the least."""
     points = points[camera.sees(transform(motion, points))]
-    return points.take(np.argsort(-texture[camera.pixels(points)], kind="stable"), axis=0)
+    return np.asarray(points[np.argsort(-texture[camera.pixels(points)], kind="stable")])
 
 
 def _track(

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from semraft.data.labels.converted import converted_path
 from semraft.data.labels.label_images import ClassGuess
-from semraft.sample import Item, Labels
+from semraft.sample import Labels
 from semraft.system.progress_bar import ProgressBar
 
 type Conversion = Callable[[], Labels]
@@ -53,6 +53,6 @@ def describe_second(image: Path, chosen: Path, other: Path) -> str:
     return f"{image}, which gets {chosen} and not {other} (choose with --labels)"
 
 
-def with_progress(files: Collection[Item], task: str) -> Iterable[Item]:
+def with_progress[Item](files: Collection[Item], task: str) -> Iterable[Item]:
     """Show a progress bar while iterating over many files."""
     yield from ProgressBar(files, task, unit="file", disable=len(files) < MIN_FILES_FOR_BAR)

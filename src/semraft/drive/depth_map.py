@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 
 from semraft.drive.hints import RoadMotion
-from semraft.drive.objects.instances import Instances
+from semraft.drive.objects.instances import Instances, connected_parts
 from semraft.drive.objects.reading import Reading
 from semraft.drive.scene.correspondence.matching import (
     Map,
@@ -146,8 +146,7 @@ def _is_flat(image: Image, along: Positions) -> Region:
     blue = shrink(cv2.extractChannel(image, 2), gray.shape)
     may_be_sky = (blue > SKY_FRAC * np.quantile(blue[::4, ::4], 0.98)) | ~dilate(~cores, MAX_PATCH_SIDE)
     may_be_sky[0] = True
-    parts: np.ndarray
-    count, parts = cv2.connectedComponents(cores.view(np.uint8), connectivity=4)
+    count, parts = connected_parts(cores, connectivity=4)
     is_open = np.bincount(parts[may_be_sky & cores], minlength=count) > 0
     return dilate(is_open[parts], MIN_FLAT_SIDE + 2)
 

@@ -6,7 +6,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Literal
 
 from semraft.runtime import own_cores
-from semraft.sample import DamagedFile, FlowDataset, FlowSample, Item, Problem, WrongSize
+from semraft.sample import DamagedFile, FlowDataset, FlowSample, Problem, WrongSize
 
 MAX_THREADS = 8
 """The limit on reader threads and on scorer threads. A 1080p pair with all maps takes about 100 MB."""
@@ -43,7 +43,7 @@ def readable(
             yield result
 
 
-def map_in_background[Result](
+def map_in_background[Item, Result](
     function: Callable[[Item], Result], items: Iterable[Item], ahead: int
 ) -> Iterator[Result]:
     """Yield `function(item)` for each item in order, while threads work on up to `ahead` further items.

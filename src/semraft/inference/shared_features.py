@@ -82,7 +82,7 @@ def _describe_encoder(model: IterativeNetwork) -> Hashable | None:
             if type(tensor) not in (Tensor, nn.Parameter) or tensor.is_quantized:
                 return None
             checksum = zlib.crc32(_read_bytes(tensor), checksum)
-    settings: tuple[Hashable, ...] = tuple(
+    settings: tuple[Any, ...] = tuple(
         (type(module), name, value)
         for module in (model, *modules)
         for name, value in vars(module).items()

@@ -196,4 +196,4 @@ def _warp(
 def _sum(differences: Shaped[np.ndarray, "H W 4"], mask: Mask) -> Errors:
     """Sum absolute differences of features over a mask, and average the three color channels."""
     red, green, blue, texture = cv2.mean(differences, mask.view(np.uint8))
-    return np.array([(red + green + blue) / 3, texture]) * int(np.count_nonzero(mask))
+    return np.asarray(np.array([(red + green + blue) / 3, texture]) * np.count_nonzero(mask))

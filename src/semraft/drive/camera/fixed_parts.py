@@ -23,6 +23,7 @@ from semraft.drive.camera.exposure import (
 )
 from semraft.drive.camera.hood import find_hood, shows_road
 from semraft.drive.hints import RoadMotion
+from semraft.drive.objects.instances import connected_parts
 from semraft.drive.optics.rectification import Rectifier
 from semraft.drive.scene.correspondence.corners import GrayPair
 from semraft.drive.scene.correspondence.matching import Gray, Map, Region, dilate
@@ -157,8 +158,7 @@ def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Reg
     level = min(DARK_LEVEL, 0.4 * float(exposure.gray.mean()))  # At night, most of the image is dark.
     dark = (exposure.gray < level) & (exposure.squares - exposure.gray**2 < DARK_SPREAD**2)
     dark = dilate(~dilate(~dark, 3), 3)
-    parts: np.ndarray
-    count, parts = cv2.connectedComponents(dark.view(np.uint8))
+    count, parts = connected_parts(dark)
     outline = dark & dilate(~dark, 3)
     length = np.bincount(parts[outline], minlength=count)
     sharp = np.bincount(parts[outline & dilate(edges, 5)], minlength=count)
@@ -185,6 +185,5 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
     weaker = (xx + yy) / 2 - np.hypot((xx - yy) / 2, xy)
     strokes = persistent & (x * x + y * y > TEXT_GRADIENT**2) & dilate(weaker > TEXT_GRADIENT**2, 7, 11)
     lines = ~dilate(~dilate(strokes, 5, 21), 5, 21)  # This covers digits that change, too.
-    parts: np.ndarray
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(lines.view(np.uint8))
-    return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts])
+    return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts.astype(int)])

@@ -111,9 +111,8 @@ def _find_marks(agreement: Map) -> Region:
     """Find the tall regions that clearly move with the road. Glossy paint agrees only in patches."""
     clear = cv2.blur(np.clip(agreement / ROAD_AGREEMENT, -4, 2), (5, 5)) > 1
     clear = dilate(~dilate(~clear, 5), 5)  # Thin threads would join those patches into a tall region.
-    parts: np.ndarray
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(clear.view(np.uint8))
-    return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts])
+    return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts.astype(int)])
 
 
 def _fill_outlines(edges: Map, road: SeenRoad, height_frac: float, is_spanning: bool) -> Region:

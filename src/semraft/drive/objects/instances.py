@@ -98,6 +98,12 @@ def find_boxes(ids: np.ndarray, window: tuple[slice, slice]) -> Integer[np.ndarr
     return np.array(edges, np.int64).reshape(-1, 4)
 
 
+def connected_parts(mask: Mask, connectivity: int = 8) -> tuple[int, Int32[np.ndarray, "H W"]]:
+    """Return the number of a mask's connected parts, including the background, and each pixel's part."""
+    count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=connectivity)
+    return count, np.asarray(parts, np.int32)
+
+
 def number_parts(mask: Mask) -> Int32[np.ndarray, "H W"]:
     """Number the connected parts of a mask from 1."""
     return np.asarray(cv2.connectedComponents(mask.astype(np.uint8, order="C"))[1], np.int32)

@@ -209,7 +209,6 @@ def _cells(rng: np.random.Generator) -> Tile:
     margin = SIDE // 4
     seeds = np.ones((SIDE, SIDE), np.uint8)
     seeds[points[:, 0], points[:, 1]] = 0
-    label: np.ndarray
     distance, label = cv2.distanceTransformWithLabels(
         _wrapped(seeds, margin), cv2.DIST_L2, cv2.DIST_MASK_5, labelType=cv2.DIST_LABEL_PIXEL
     )
@@ -218,10 +217,10 @@ def _cells(rng: np.random.Generator) -> Tile:
     # The wrapped copies of a point have separate labels but must get the same gray.
     rows, columns = np.nonzero(_wrapped(seeds, margin) == 0)
     of_point = rng.random((SIDE, SIDE), dtype=np.float32)
-    grey[label[rows, columns]] = of_point[(rows - margin) % SIDE, (columns - margin) % SIDE]
+    grey[label[rows, columns].astype(int)] = of_point[(rows - margin) % SIDE, (columns - margin) % SIDE]
     size = SIDE / count**0.5
     dome = np.clip(distance[inner, inner] / size, 0, 1)
-    tile = rng.uniform(0.3, 1) * grey[label[inner, inner]] + rng.uniform(-0.8, 0.8) * dome
+    tile = rng.uniform(0.3, 1) * grey[label[inner, inner].astype(int)] + rng.uniform(-0.8, 0.8) * dome
     return np.asarray(tile + 0.3 + _one_of(rng, 0.05, 0.3) * _spectral(rng, 1.2), np.float32)
 
 

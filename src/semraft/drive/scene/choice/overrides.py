@@ -4,10 +4,10 @@ The selector has learned from drives, so it erases small moving things in front 
 continues the road over a hood. Each function changes the weights of the proposals in place.
 """
 
-import cv2
 import numpy as np
 from jaxtyping import Float32
 
+from semraft.drive.objects.instances import connected_parts
 from semraft.drive.scene.choice.proposals import Candidates, Proposals
 from semraft.drive.scene.correspondence.matches import can_distinguish
 from semraft.drive.scene.correspondence.matching import (
@@ -83,8 +83,7 @@ def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) ->
 
 def _keep_outlined(blank: Region, outlines: Region) -> Region:
     """Return the connected parts of a mask whose rim lies largely along the outlines."""
-    parts: np.ndarray
-    count, parts = cv2.connectedComponents(blank.view(np.uint8))
+    count, parts = connected_parts(blank)
     rim = blank & dilate(~blank, 3)
     rim_lengths = np.bincount(parts[rim], minlength=count)
     outlined = np.bincount(parts[rim & dilate(outlines, 7)], minlength=count)

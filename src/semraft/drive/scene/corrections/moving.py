@@ -3,6 +3,7 @@
 import cv2
 import numpy as np
 
+from semraft.drive.objects.instances import connected_parts
 from semraft.drive.scene.choice.proposals import Proposals
 from semraft.drive.scene.correspondence.matches import ObjectIds
 from semraft.drive.scene.correspondence.matching import Box, Map, Positions, Region, close_gaps, dilate
@@ -70,8 +71,7 @@ def _drop_beyond_sky(proposals: Proposals, targets: Positions, moving: Region, r
     A jolt of a rolling shutter moves distant trees in that way. Receding traffic also reaches the road.
     """
     _, _, on_line = static_matches(proposals.pair.pixels, proposals.geometry.camera, targets)
-    parts: np.ndarray
-    count, parts = cv2.connectedComponents(moving.view(np.uint8))
+    count, parts = connected_parts(moving)
     grounded = np.bincount(parts[moving & ((road > 0) | ~on_line)], minlength=count)
     return np.asarray((grounded > MIN_GROUNDED_FRAC * np.bincount(parts[moving], minlength=count))[parts])
 

@@ -7,6 +7,7 @@ in dark paint. The selector trusts the labels, so these parts would get the flow
 import cv2
 import numpy as np
 
+from semraft.drive.objects.instances import connected_parts
 from semraft.drive.scene.correspondence.affinities import find_affinities, spread
 from semraft.drive.scene.correspondence.matches import Matches, can_distinguish, smooth_colors
 from semraft.drive.scene.correspondence.matching import (
@@ -56,8 +57,7 @@ def complete_mask(
         affinities = find_affinities(smooth_colors(pair.image1)[around])
         follows = spread(gain[None], np.ones_like(mask), affinities)[0] > MIN_GAIN
         whole |= dilate(~dilate(~(mask | follows), 3), 3) & free
-        parts: np.ndarray
-        count, parts = cv2.connectedComponents(dilate(whole, 5).view(np.uint8))
+        count, parts = connected_parts(dilate(whole, 5))
         whole &= (np.bincount(parts[mask], minlength=count) > 0)[parts]
     if 2 * width > height:  # A person has true gaps.
         reach = round(MAX_GAP_FRAC * height / 2) + 1

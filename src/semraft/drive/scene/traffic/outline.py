@@ -6,9 +6,9 @@ background. They must be found again in every pair, so that a false object canno
 
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 
+from semraft.drive.objects.instances import connected_parts
 from semraft.drive.scene.choice.proposals import Proposals
 from semraft.drive.scene.choice.ratings import CELL_PX, Cells, Match, Rating, compare_images
 from semraft.drive.scene.correspondence.affinities import find_affinities, spread
@@ -165,8 +165,7 @@ def _remove_ground(mask: Region, witnesses: Region, lags: Region, road: Map) -> 
 
 def _keep_witnessed_parts(mask: Region, witnesses: Region) -> Region:
     """Return the connected parts of a mask that hold at least three witnesses."""
-    parts: np.ndarray
-    count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=4)
+    count, parts = connected_parts(mask, connectivity=4)
     return np.asarray((np.bincount(parts[witnesses & mask], minlength=count) >= 3)[parts])
 
 
