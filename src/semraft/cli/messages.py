@@ -18,7 +18,9 @@ class _StderrHandler(logging.Handler):
 def _write_line(text: str) -> None:
     """Write a line to standard error, above any progress bar."""
     if "tqdm" in sys.modules:  # Otherwise there is no bar, and importing tqdm would slow the command down.
-        sys.modules["tqdm"].tqdm.write(text, file=sys.stderr)
+        from semraft.system.progress_bar import ProgressBar
+
+        ProgressBar.write(text, file=sys.stderr)
     else:
         print(text, file=sys.stderr)
 

@@ -229,13 +229,13 @@ def _guess_jobs(inputs: Sequence[Path], jobs: int | None) -> int:
 
 def _report_all(results: Iterable[JobResult], out: Path | None) -> int:
     """Print each input's result as it ends, and then the sum of several. Return the exit code."""
-    from tqdm import tqdm
+    from semraft.system.progress_bar import ProgressBar
 
     videos = 0
     failed = []
     written = 0
     for result in results:
-        with tqdm.external_write_mode():
+        with ProgressBar.external_write_mode():
             _report(result, out)
         videos += 1
         written += result.written

@@ -8,11 +8,16 @@ from typing import Any
 
 from tqdm import tqdm
 
+from semraft.system.shared_state import process_lock
+
 LINE_EVERY_S = 30.0
 
 
 class ProgressBar(tqdm):  # type: ignore[misc]
     """A tqdm bar that writes no control characters to a log, and ignores a log that cannot be written."""
+
+    _lock = process_lock()
+    """tqdm's own lock is a semaphore. Python would start a process to track it, which a signal can end."""
 
     def __init__(self, iterable: Iterable[Any] | None = None, desc: str = "", **options: Any) -> None:
         self._is_logged = not _can_redraw(sys.stderr)
@@ -60,7 +65,7 @@ class ProgressBar(tqdm):  # type: ignore[misc]
 def print_result(text: str) -> None:
     """Print a line above the bars at once. A lost terminal or a closed pipe does not stop the work."""
     with suppress(OSError):
-        tqdm.write(text)
+        ProgressBar.write(text)
         sys.stdout.flush()
 
 
