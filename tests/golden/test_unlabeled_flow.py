@@ -7,7 +7,7 @@ import semraft
 from tests.golden.files import golden_value
 from tests.unit.drive.scene.street import CROSSING, street
 
-ADVICE = "the flow has changed: measure the tables without labels again, and raise FLOW_REVISION"
+ADVICE = "the flow has changed: measure the tables without labels again, and raise METHOD_REVISION"
 
 
 @pytest.mark.extended
