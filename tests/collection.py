@@ -35,12 +35,12 @@ CORE = (
     "unit/ops/test_warp.py",
     "unit/test_metrics.py",
     # Each other part has one file.
-    "unit/describe/test_folder.py",
-    "unit/export/test_submission_record.py",
-    "unit/labels/test_conversion.py",
+    "unit/data/describe/test_folder.py",
+    "unit/evaluation/export/test_submission_record.py",
+    "unit/data/objects/test_conversion.py",
     "unit/plugins/test_activation.py",
     "unit/results/diagnosis/test_diagnose.py",
-    "unit/video/sequence/test_outputs.py",
+    "unit/inference/writers/test_outputs.py",
 )
 """The paths whose quick tests `python -m tests` runs by default, in this order."""
 RELEASES = TESTS / "releases"

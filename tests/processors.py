@@ -32,7 +32,7 @@ ARITHMETIC = (
     "tests/unit/training/test_step.py",
     "tests/unit/data/test_augment.py",
     "tests/unit/data/world/test_driving_scene.py",
-    "tests/unit/drive/scene/kernels",
+    "tests/unit/inference/estimator/scene/kernels",
     "tests/unit/inference/test_api.py",
     "tests/unit/test_metrics.py",
 )

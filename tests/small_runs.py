@@ -69,7 +69,8 @@ def small_adaptation():
     config = changed(RECIPES["files-adapt"].config, data=data, num_updates=1, validation_updates=1)
     with (
         patch.dict(RECIPES, {"files-adapt": Recipe("", config)}),
-        patch("semraft.video.adaptation.adapt.MIN_PAIRS", 4),
-        patch("semraft.video.adaptation.targets.MIN_PAIRS", 4),
+        patch("semraft.training.adaptation.MIN_PAIRS", 4),
+        patch("semraft.inference.drive_targets.MIN_PAIRS", 4),
+        patch("semraft.inference.targets.targets.MIN_PAIRS", 4),
     ):
         yield

@@ -21,7 +21,6 @@ MODULES = {
 LAYERS = [
     ["system"],
     ["storage"],
-    ["geometry"],
     ["sample", "distributed"],
     ["config"],
     ["ops"],
@@ -29,23 +28,26 @@ LAYERS = [
     ["runs"],
     ["data", "models", "losses"],
     ["runtime", "plugins"],
-    ["drive"],
-    ["labels"],
+    ["loading", "datasets"],
     ["inference", "results"],
-    ["describe"],
-    ["evaluation", "export"],
+    ["evaluation"],
     ["training"],
     ["studies"],
-    ["api"],
-    ["video"],
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
+ABOVE_THE_LIBRARY = {"cli", "studies", "training", "evaluation", "inference", "results"}
+OF_RESEARCH = {"studies", "training", "evaluation", "results"}
+WAYS_INTO_INFERENCE = {
+    "cli": {"predict_files", "job_options", "arguments", "calibrate", "label_frames", "drive_targets"},
+    "evaluation": {"samples", "network_objects", "api", "requests", "revision"},
+    "training": {"drive_targets", "job_options", "arguments"},
+}
+"""The modules of `inference` that each other package may import. All lie at the top of that folder."""
 INNER_ORDER = [
     ["ops.kernels", "ops"],
     ["results.diagnosis", "results.analysis", "results.report"],
-    ["studies", "studies.experiments"],
-    ["video.sequence", "video.adaptation"],
+    ["studies", "studies.built_in"],
 ]
 """The parts of the larger packages, from bottom to top."""
 READS_FILES_ONLY = {
@@ -55,8 +57,8 @@ READS_FILES_ONLY = {
 """Packages that may not import the code that trains or evaluates."""
 TEXT_OF_COMMANDS = (
     "semraft.cli",
-    *("semraft.config.recipes", "semraft.studies.experiments"),  # The listings of recipes and studies.
-    *("semraft.describe", "semraft.data.labels.label_images"),
+    *("semraft.config.recipes", "semraft.studies.built_in"),  # The listings of recipes and studies.
+    *("semraft.data.describe", "semraft.data.labels.label_images"),
     *(
         "semraft.results.diagnosis",
         "semraft.results.analysis.caveats",
@@ -120,7 +122,30 @@ def forbidden_imports(module: str) -> set[str]:
 def test_imports_go_down() -> None:
     modules = MODULES.keys() - {"semraft", "semraft.__main__"}
     found = {(module, name) for module in modules for name in forbidden_imports(module)}
-    assert {pair for pair in found if package_of(pair[0]) != "drive"} == set()
+    assert found == set()
+
+
+def test_the_two_products_share_only_the_library_and_a_few_ways_into_inference() -> None:
+    for module in MODULES.keys() - {"semraft", "semraft.__main__"}:
+        package = package_of(module)
+        imported = {name for name in imports_of(MODULES[module]) if package_of(name) != package}
+        packages = set(map(package_of, imported))
+        if package not in ABOVE_THE_LIBRARY:
+            assert not packages & ABOVE_THE_LIBRARY, module
+        if package == "inference":
+            assert not packages & OF_RESEARCH, module
+        ways = {f"semraft.inference.{name}" for name in WAYS_INTO_INFERENCE.get(package, ())}
+        assert {name for name in imported if package_of(name) == "inference"} <= ways, module
+    # Imports are transitive, so the training loop needs a check of its own.
+    assert "inference" not in packages_reached_from("semraft.training.loop")
+
+
+def packages_reached_from(module: str) -> set[str]:
+    """Return the packages that a module imports, however indirectly."""
+    reached = {module}
+    while more := {name for known in reached for name in imports_of(MODULES[known])} - reached:
+        reached |= more
+    return set(map(package_of, reached))
 
 
 @pytest.mark.parametrize("parts", INNER_ORDER, ids=lambda parts: package_of(parts[0]))
@@ -200,7 +225,7 @@ def test_no_code_reads_variable_names_or_intercepts_every_attribute() -> None:
     hidden = re.compile(r"\b(locals|vars)\(\)|\b(f_locals|co_varnames|co_names)\b|def __getattribute__")
     found = [module for module, file in MODULES.items() if hidden.search(file.read_text("utf-8"))]
     # This module hashes a user's code to recognize stored results. No name decides how that code is called.
-    assert found == ["semraft.inference.identity.user_parts"]
+    assert found == ["semraft.models.running.user_parts"]
 
 
 def test_every_progress_bar_suits_a_log_file() -> None:
@@ -225,7 +250,7 @@ def test_there_is_no_import_cycle() -> None:
 
 def test_training_does_not_import_what_reads_its_files() -> None:
     for module, file in MODULES.items():
-        if package_of(module) in ("training", "evaluation"):
+        if package_of(module) == "training":
             assert not set(map(part_of, imports_of(file))) & READS_FILES_ONLY.keys(), module
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from semraft.cli import main, study_commands
-from semraft.studies.experiments.original import VIPER
+from semraft.studies.built_in.original import VIPER
 from tests.manual import GUIDE, TOY, commands_of, mentioned_in
 
 

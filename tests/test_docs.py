@@ -24,7 +24,7 @@ from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.manual import DOCS, PAGES, ROOT, SHORT_RUN, commands_of, files_of, mentioned_in
-from tests.unit.labels.pretrained.tiny_models import save_tiny_models
+from tests.unit.inference.objects.pretrained.tiny_models import save_tiny_models
 from tests.unit.results.analysis.page import Page
 
 QUICKER = {

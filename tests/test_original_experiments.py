@@ -8,7 +8,7 @@ import torch
 from benchmarks.tools.wheel_check import find_block
 
 import semraft
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from tests.manual import GUIDE, ROOT, commands_in_table, commands_of
 
 

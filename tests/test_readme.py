@@ -20,7 +20,7 @@ from packaging.requirements import Requirement
 
 import semraft
 from semraft.cli import main
-from tests.unit.labels.pretrained.tiny_models import save_tiny_models
+from tests.unit.inference.objects.pretrained.tiny_models import save_tiny_models
 
 TRUE_SPEED_M_S = 12.0
 SMALLER = ["--size", "144", "480", "--frames", "20"]

@@ -28,10 +28,10 @@ from scipy import stats
 import semraft
 from semraft import runtime
 from semraft.data.frames import Cut
-from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.evaluation.validate import PADDED_BELOW
+from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.revision import METHOD_REVISION
-from semraft.labels.sources import instances_of_sample
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import Flow, FlowSample
 
 PUBLIC = "weights/raft-small.pth"

@@ -39,14 +39,14 @@ from tyro.conf import Positional
 
 from semraft.config import changed, load_config
 from semraft.evaluation.evaluate import evaluate
+from semraft.evaluation.export.conversion import mix_weights
 from semraft.evaluation.validate import network_predictor
-from semraft.export.conversion import mix_weights
-from semraft.inference.loading import load
+from semraft.loading import load
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.statistics import paired_t
 from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.summary import compare, summarize_study
-from semraft.studies.experiments.answer import ANSWER
+from semraft.studies.built_in.answer import ANSWER
 from semraft.training.loop import train
 from semraft.training.run_data import validation_data
 

@@ -16,7 +16,7 @@ import numpy as np
 from benchmarks.results.answer import REGIMES, WORLD, markdown
 
 from semraft.results.analysis.statistics import paired_t
-from semraft.studies.experiments.answer import ANSWER, REAL
+from semraft.studies.built_in.answer import ANSWER, REAL
 
 RESULTS = Path(__file__).with_name("stored") / "answer.json"
 STARTS = {"raft-small.pth": "public", "small": "included"}

@@ -40,13 +40,13 @@ from benchmarks.results.tables import print_header, print_row
 from benchmarks.tools.assumed_scale import trusting_assumed_camera
 
 import semraft
+from semraft.data.cameras.camera_file import read_camera, write_camera
 from semraft.data.datasets.kitti_raw import RawDrive
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut
-from semraft.drive.optics.camera_file import read_camera, write_camera
-from semraft.geometry.sizes import resize, scaling
+from semraft.inference.jobs import pipeline
 from semraft.sample import Image
-from semraft.video.sequence.jobs import pipeline
+from semraft.sample.geometry.sizes import resize, scaling
 
 WHEELBASE_M, STEERING_RATIO = 2.85, 14.8
 """The car that recorded `hills`."""

@@ -42,13 +42,13 @@ from benchmarks.tools.footage import Dashcam, DrivePair, Footage, Motion, drive
 import semraft
 from semraft.data.datasets import kitti_raw
 from semraft.data.files.pictures import read_image
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.road import road_homography
-from semraft.drive.camera.state import Step
-from semraft.drive.hints import RoadMotion
-from semraft.geometry.lens import CAMERA_HEIGHT_M
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.road import road_homography
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.stream.options import StreamOptions
 from semraft.sample import Image
-from semraft.video.sequence.options import StreamOptions
+from semraft.sample.geometry.lens import CAMERA_HEIGHT_M
 
 KITTI_HEIGHT_M, KITTI_RATE = 1.65, 10.0
 DASHCAM_FRAMES, GRAVITY = 481, 9.81
@@ -80,17 +80,27 @@ KINDS = {
 }
 STEPS = {
     "none": {},
-    "ratio of the corners' depths": {"semraft.drive.camera.state.distance_ratio": lambda *_: None},
-    "the corners' term of the likelihood": {
-        "semraft.drive.camera.odometry.Odometry.lowest_level": lambda _: 1e-4
+    "ratio of the corners' depths": {
+        "semraft.inference.estimator.camera.state.distance_ratio": lambda *_: None
     },
-    "road tilt": {"semraft.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
-    "heading from lane lines": {"semraft.drive.camera.heading.find_lane_direction": lambda *_: None},
-    "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
-    "fixed parts": {"semraft.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before},
-    "road behind reflections": {"semraft.drive.camera.state.find_veiled_road": lambda *_: None},
-    "depth propagation": {"semraft.drive.history.use_known_depth": lambda _, scene, *__: (scene, None)},
-    "confirmation of moving regions": {"semraft.drive.step.confirm_moving": lambda _, scene, *__: scene},
+    "the corners' term of the likelihood": {
+        "semraft.inference.estimator.camera.odometry.Odometry.lowest_level": lambda _: 1e-4
+    },
+    "road tilt": {"semraft.inference.estimator.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
+    "heading from lane lines": {
+        "semraft.inference.estimator.camera.heading.find_lane_direction": lambda *_: None
+    },
+    "landmarks": {"semraft.inference.estimator.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
+    "fixed parts": {
+        "semraft.inference.estimator.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before
+    },
+    "road behind reflections": {"semraft.inference.estimator.camera.state.find_veiled_road": lambda *_: None},
+    "depth propagation": {
+        "semraft.inference.estimator.history.use_known_depth": lambda _, scene, *__: (scene, None)
+    },
+    "confirmation of moving regions": {
+        "semraft.inference.estimator.step.confirm_moving": lambda _, scene, *__: scene
+    },
 }
 """What replaces a function to turn each step off."""
 

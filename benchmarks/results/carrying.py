@@ -23,7 +23,7 @@ from benchmarks.results.tables import Table, report_table
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
-from semraft.drive.carrying import schedule
+from semraft.inference.estimator.carrying import schedule
 from semraft.models.network import FlowNetwork
 from semraft.sample import FlowSample
 

@@ -30,12 +30,12 @@ import semraft
 from semraft import Instances, SceneOptions, runtime
 from semraft.data.datasets.kitti_raw import IMAGES
 from semraft.data.labels.synonyms import CAR, common_class
-from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.settings import resolve_settings
-from semraft.labels.instances import as_regions, split_into_parts
-from semraft.labels.own_vehicle import is_own_vehicle
-from semraft.labels.pretrained.labeler import shared_labeler
-from semraft.labels.sources import instances_of_sample
+from semraft.data.objects.ids import as_regions, split_into_parts
+from semraft.data.objects.own_vehicle import is_own_vehicle
+from semraft.inference.objects.decoder_objects import DecoderSource
+from semraft.inference.objects.pretrained.labeler import shared_labeler
+from semraft.inference.objects.sources import instances_of_sample
+from semraft.models.running.settings import resolve_settings
 from semraft.sample import FlowSample
 
 WITH_PARKED_CARS = 3, 6, 15, 21, 33, 39, 48, 51, 60, 63, 75, 111, 126, 132, 138, 141, 151, 180

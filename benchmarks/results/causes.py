@@ -25,8 +25,8 @@ from semraft.config.recipes import WORLD
 from semraft.results.diagnosis.diagnose import Diagnosis, diagnose
 from semraft.results.diagnosis.record import read_record
 from semraft.runs.evidence import read_evidence
+from semraft.studies.experiments import FailedRun, train_repetitions
 from semraft.studies.job import Job, training_command
-from semraft.studies.repetitions import FailedRun, train_repetitions
 
 KINDS = {
     "sound": (),

@@ -21,7 +21,7 @@ from semraft.config.recipes import STUDY
 from semraft.data.synthetic.world import world_dataset
 from semraft.models.raft import RAFT, Layer
 from semraft.models.update import MaskHead
-from semraft.studies.experiments.original import with_v1_and_half_softmax
+from semraft.studies.built_in.original import with_v1_and_half_softmax
 from semraft.studies.study import Study
 
 PAN_PX = (240.0, 0.0)

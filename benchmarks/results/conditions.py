@@ -30,8 +30,8 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 from semraft import runtime
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.correspondence.dense import opencv_flow
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import Flow
 
 CONDITIONS = [
@@ -88,8 +88,8 @@ def read_clips(data: Path) -> Iterator[MatchedClip]:
 def predict_uncorrected(model: torch.nn.Module, clip: MatchedClip) -> Flow:
     """Run the default method as if the frames had standard levels, a straight lens and a global shutter."""
     with (
-        patch("semraft.drive.observation.measure_picture", return_value=Levels()),
-        patch("semraft.drive.scene.ego_motion.shutter.MIN_SHIFT_PX", np.inf),
+        patch("semraft.inference.estimator.observation.measure_picture", return_value=Levels()),
+        patch("semraft.inference.estimator.scene.ego_motion.shutter.MIN_SHIFT_PX", np.inf),
     ):
         return semraft.predict(model, *clip.frames, field_of_view=80)
 
@@ -183,7 +183,7 @@ def score_night(options: argparse.Namespace) -> Table:
         stream = semraft.Stream(model, frames_per_s=night.RATE, **method)
         return night.score_results(options.data, list(map(stream.push, frames))[1:])
 
-    with patch("semraft.drive.imaging.noise.MAX_NOISE", 0):
+    with patch("semraft.inference.estimator.imaging.noise.MAX_NOISE", 0):
         scores = {"a stream that keeps the noise": score()}
     scores |= {
         "a stream": score(),

@@ -23,8 +23,8 @@ from benchmarks.results.tables import Cell, Table, add_store_option, report_tabl
 
 import semraft
 from semraft.data.frames import Cut
-from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.models.network import FlowNetwork
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import Flow
 
 RANGE_PAIRS = 4

@@ -38,9 +38,9 @@ from benchmarks.tools.footage import drive
 import semraft
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import WHOLE, Cut
-from semraft.drive.objects.tracker import MIN_REGION_FRAC
-from semraft.geometry.sizes import scaling, shrink
+from semraft.inference.estimator.tracking.tracker import MIN_REGION_FRAC
 from semraft.sample import Image
+from semraft.sample.geometry.sizes import scaling, shrink
 
 SHADOW_FRAC = 0.25
 """A vehicle's box is widened by this fraction of its height, because its shadow moves with it."""

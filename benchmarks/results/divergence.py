@@ -16,7 +16,7 @@ test. Its constant weight keeps the bias while the flow loss falls. `--loss.comb
 and `schedule=learning-rate` seem to remove most of the harm. `--loss.combine project` removes little, because
 the two gradients are nearly orthogonal.
 
-`AS_IT_WAS` in src/semraft/studies/experiments/faults/fault_config.py lists the bugs of the original code.
+`AS_IT_WAS` in src/semraft/training/faults/fault_config.py lists the bugs of the original code.
 None makes V1 significantly worse, although `broadcast-flow-mask` harms even without V1. Their combination and
 `v1-mean-all` ran at V1's original strength, and the others at half of it.
 

@@ -29,13 +29,13 @@ from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import draw_cockpit
-from semraft.drive.camera.follower import ENOUGH_PAIRS
-from semraft.geometry.sizes import resize_mask
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.camera.follower import ENOUGH_PAIRS
+from semraft.inference.jobs.steps import Steps
+from semraft.inference.stream.feed import Feed
+from semraft.inference.stream.options import StreamOptions
 from semraft.sample import FlowSample, Image, Mask
-from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.jobs.steps import Steps
-from semraft.video.sequence.options import StreamOptions
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.geometry.types import Scene
 
 HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 

@@ -26,8 +26,8 @@ from semraft.distributed import TrainingStopped
 from semraft.results.analysis.runs import is_finished, load_without_pairs
 from semraft.runs.evidence import read_evidence
 from semraft.runs.outcome import BROKEN, DOUBTFUL, KINDS, find_outcome
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.studies.experiments.faults.altered_training import train
+from semraft.training.faults.altered_recipes import ALTERED_RECIPES
+from semraft.training.faults.altered_training import train
 
 WITHOUT_FAULT = ("sound", "overfitting")
 COURSES = (*WITHOUT_FAULT, "high-rate", "heavy-term", "late-rate")

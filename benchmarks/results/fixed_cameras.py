@@ -8,8 +8,8 @@ import numpy as np
 from benchmarks.results.real_pairs import read_video
 from benchmarks.tools.conditions import MatchedClip
 
-from semraft.geometry.sizes import reduced_size, resize
 from semraft.sample import Flow, Image, Mask
+from semraft.sample.geometry.sizes import reduced_size, resize
 
 RATE = 10.0
 """Frames are skipped to get about this rate."""

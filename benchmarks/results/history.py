@@ -32,8 +32,8 @@ from benchmarks.results.tables import (
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
-from semraft.drive.scene.traffic.stage import add_traffic
-from semraft.labels import open_objects
+from semraft.inference.estimator.scene.traffic.stage import add_traffic
+from semraft.inference.objects.sources import open_objects
 from semraft.sample import Flow, Image, Mask
 
 FRAMES_PER_S = 10.0
@@ -87,7 +87,9 @@ def score_clip(model: torch.nn.Module, clip: Clip, mode: str) -> list[float | No
     stream = semraft.Stream(
         model, "detect" if mode == "detect" else None, fast=mode == "fast", frames_per_s=FRAMES_PER_S
     )
-    forgetting = patch("semraft.drive.step.add_traffic", lambda proposals, _: add_traffic(proposals, ()))
+    forgetting = patch(
+        "semraft.inference.estimator.step.add_traffic", lambda proposals, _: add_traffic(proposals, ())
+    )
     with forgetting if mode == "forgetful" else nullcontext():
         *_, last = map(stream.push, clip.frames)
     image1, image2 = clip.frames[-2:]

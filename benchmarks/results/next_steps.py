@@ -9,7 +9,7 @@ The results are in benchmarks/results/heads.md.
 from dataclasses import replace
 
 from semraft.config import RunConfig, changed
-from semraft.studies.experiments.original import VIPER_NEXT
+from semraft.studies.built_in.original import VIPER_NEXT
 
 STEPS = 200
 VARIANTS = ("base", "segmentation", "warp-flow", "warp-backward", "warp-predicted")

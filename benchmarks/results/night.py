@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 
 import semraft
-from semraft.video.sequence.stream import StreamResult
+from semraft.inference.stream.stream import StreamResult
 
 RATE = 15.0
 SKY = np.s_[20:130, 250:800]

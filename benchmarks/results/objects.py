@@ -38,12 +38,12 @@ from semraft import runtime
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import Cut
 from semraft.data.lidar import transform
-from semraft.labels import InputFrames, open_objects
-from semraft.labels.instances import box_overlaps
-from semraft.labels.sources import instances_of_sample
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.lens.calibration.automatic import find_camera
+from semraft.inference.objects.sources import instances_of_sample, open_objects
+from semraft.inference.stream.stream import StreamResult
 from semraft.sample import FlowSample
-from semraft.video.sequence.calibration.automatic import find_camera
-from semraft.video.sequence.stream import StreamResult
+from semraft.sample.instances import box_overlaps
 
 KITTI_LENS = np.array([[721.5, 0, 609.6], [0, 721.5, 172.9], [0, 0, 1]])
 PARKED_M_S, MOVING_M_S, MIN_HEIGHT_PX, MAX_TIME_S = 0.7, 3.0, 25, 6.0
@@ -211,7 +211,7 @@ def timed_calibration() -> Iterator[list[float]]:
         return camera
 
     times_s: list[float] = []
-    with mock.patch("semraft.video.sequence.jobs.pipeline.find_camera", find_timed):
+    with mock.patch("semraft.inference.jobs.pipeline.find_camera", find_timed):
         yield times_s
 
 
@@ -330,7 +330,9 @@ def main() -> None:
     if options.store and (options.without_rigid_bodies or options.labels != LABELS):
         parser.error("the manual's table needs all labels and the rigid bodies")
     if options.without_rigid_bodies:
-        mock.patch("semraft.drive.scene.foreground.objects.fit_rigid_body", keep_polynomial).start()
+        mock.patch(
+            "semraft.inference.estimator.scene.foreground.objects.fit_rigid_body", keep_polynomial
+        ).start()
     warnings.simplefilter("ignore", semraft.SemraftWarning)
     cv2.setNumThreads(1)
     torch.set_num_threads(1)

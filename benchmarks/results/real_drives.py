@@ -44,7 +44,7 @@ from semraft.data.labels.synonyms import CAR
 from semraft.metrics import evaluate_flow
 from semraft.ops.classes import THINGS
 from semraft.results.analysis.statistics import Sums, crossed_interval, half_width
-from semraft.studies.experiments.real_drives import REAL_DRIVES
+from semraft.studies.built_in.real_drives import REAL_DRIVES
 
 REGIONS = ("nine pairs", "objects", "the rest", "near cars")
 NEAR_FLOW_PX = 15

@@ -10,8 +10,8 @@ import numpy as np
 from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
-from semraft.geometry.sizes import resize
 from semraft.sample import FlowSample, Image
+from semraft.sample.geometry.sizes import resize
 
 
 def read_video(file: Path, start: int, stop: int) -> tuple[list[Image], float]:

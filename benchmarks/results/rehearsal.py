@@ -34,10 +34,10 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.results.diagnosis.record import Series, read_record
 from semraft.runs.checkpoints import BEST, numbered_checkpoints
 from semraft.runs.directory import CONFIG
-from semraft.studies.experiments.faults.altered_training import altered_step
-from semraft.studies.experiments.faults.as_it_was import resize_as_it_was
-from semraft.studies.experiments.faults.fault_config import SOUND
 from semraft.training import loop
+from semraft.training.faults.altered_training import altered_step
+from semraft.training.faults.as_it_was import resize_as_it_was
+from semraft.training.faults.fault_config import SOUND
 from semraft.training.state import link_checkpoint
 
 STORED = Path(__file__).with_name("stored") / "rehearsal.json"

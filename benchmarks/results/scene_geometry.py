@@ -32,11 +32,11 @@ from scipy import stats
 
 import semraft
 from semraft import SceneOptions, runtime
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.inference.network_passes import run_network, run_short_pass
-from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.settings import resolve_settings
-from semraft.labels.sources import instances_of_sample
+from semraft.inference.objects.sources import instances_of_sample
+from semraft.inference.pair.network_passes import run_network, run_short_pass
+from semraft.inference.pair.pair_inputs import PairInputs, Request
+from semraft.models.running.settings import resolve_settings
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import FlowSample
 
 ROOT, RELEASE = Path(__file__).parents[2], "0bb8fdbc"

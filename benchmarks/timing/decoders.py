@@ -15,10 +15,10 @@ from benchmarks.timing.peers import time_in_turn
 from benchmarks.timing.workloads import images
 
 import semraft
-from semraft.inference.segmentation import class_probabilities
-from semraft.inference.settings import resolve_settings
 from semraft.models.backbone import load_backbone
 from semraft.models.network import FlowNetwork
+from semraft.models.running.segmentation import class_probabilities
+from semraft.models.running.settings import resolve_settings
 
 CAMVID_HEIGHT = 360
 DECODERS = {

@@ -24,8 +24,8 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 
-WAITING = "semraft.drive.step.follow_traffic", "semraft.drive.step.correct"
-PREPARE = "semraft.drive.step.observe"
+WAITING = "semraft.inference.estimator.step.follow_traffic", "semraft.inference.estimator.step.correct"
+PREPARE = "semraft.inference.estimator.step.observe"
 WARM_UP_FRAMES = 4
 
 seconds: Counter[str] = Counter()

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from semraft.geometry.camera import Camera
+from semraft.sample.geometry.camera import Camera
 
 
 @contextmanager

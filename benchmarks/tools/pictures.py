@@ -25,14 +25,14 @@ from benchmarks.tools.wheel_check import find_block, find_commands
 import semraft
 from semraft.cli import demo_drive
 from semraft.cli.main import run
-from semraft.drive.hints import Hints
-from semraft.drive.scene.cars import stage
-from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.types import SceneOptions
-from semraft.labels.sources import objects_of_sample
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.cars import stage
+from semraft.inference.estimator.scene.choice.proposals import add_labels, match_pair, propose
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import FlowSample
+from semraft.sample.geometry.types import SceneOptions
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"
 TILE_PX = 440

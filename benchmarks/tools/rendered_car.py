@@ -12,8 +12,8 @@ from scipy import ndimage
 from scipy.spatial import ConvexHull
 
 from semraft import Instances
-from semraft.drive.scene.cars.shape import build_solids
-from semraft.geometry.lens import centered_intrinsics
+from semraft.inference.estimator.scene.cars.shape import build_solids
+from semraft.sample.geometry.lens import centered_intrinsics
 
 SIZE = 176, 480
 CAMERA_HEIGHT_M, TRAVEL_M, WALL_M, END_M = 1.5, 0.5, 9.0, 60.0

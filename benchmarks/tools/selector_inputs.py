@@ -16,11 +16,11 @@ from semraft.config import ShapesConfig
 from semraft.data.synthetic.shapes import shapes_dataset
 from semraft.data.synthetic.world import driving_scene
 from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.geometry.sizes import resize, resize_flow
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.hints import Hints, RoadMotion
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample
+from semraft.sample.geometry.sizes import resize, resize_flow
+from semraft.sample.geometry.types import CameraMotion
 
 SEED = 53
 WIDE, DASHCAM = (256, 832), (344, 608)

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.drive.scene.picture.quality import measure_picture
+from semraft.inference.estimator.scene.picture.quality import measure_picture
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
@@ -28,20 +28,25 @@ from tqdm import tqdm
 
 import semraft
 from semraft import runtime
-from semraft.drive.imaging.levels import standardize
-from semraft.drive.scene.choice.evidence import (
+from semraft.inference.estimator.imaging.levels import standardize
+from semraft.inference.estimator.scene.choice.evidence import (
     CHANNELS,
     COUNT,
     PER_PROPOSAL,
     collect_evidence,
     describe_pair,
 )
-from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose, rate_candidates
-from semraft.drive.scene.choice.ratings import to_cells
-from semraft.drive.scene.choice.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
-from semraft.drive.scene.correspondence.matching import HALF, length
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.types import SceneOptions
+from semraft.inference.estimator.scene.choice.proposals import (
+    add_labels,
+    match_pair,
+    propose,
+    rate_candidates,
+)
+from semraft.inference.estimator.scene.choice.ratings import to_cells
+from semraft.inference.estimator.scene.choice.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
+from semraft.inference.estimator.scene.correspondence.matching import HALF, length
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.sample.geometry.types import SceneOptions
 
 BATCH, CROP = 4, (56, 136)
 STAGES = "dis", "road", "near_objects", "unlabeled_objects", "static_scene"

@@ -6,9 +6,6 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from semraft import losses as losses
     from semraft import metrics as metrics
-    from semraft.api import evaluate as evaluate
-    from semraft.api import open_dataset as open_dataset
-    from semraft.api import train as train
     from semraft.config.label_models import ObjectOptions as ObjectOptions
     from semraft.data.files.formats import read_flow as read_flow
     from semraft.data.files.formats import write_flow as write_flow
@@ -16,20 +13,25 @@ if TYPE_CHECKING:
     from semraft.data.lidar import lidar_flow as lidar_flow
     from semraft.data.torch_data import Augment as Augment
     from semraft.data.torch_data import collate as collate
-    from semraft.drive.objects.motions import ObjectMotion as ObjectMotion
-    from semraft.geometry.camera import Camera as Camera
-    from semraft.geometry.camera import Certainty as Certainty
-    from semraft.geometry.types import CameraMotion as CameraMotion
-    from semraft.geometry.types import Scene as Scene
-    from semraft.geometry.types import SceneOptions as SceneOptions
-    from semraft.inference import estimate as estimate
-    from semraft.inference import estimate_scene as estimate_scene
-    from semraft.inference import load as load
-    from semraft.inference import predict as predict
-    from semraft.inference import refine_flow as refine_flow
-    from semraft.inference import segment as segment
+    from semraft.datasets import open_dataset as open_dataset
+    from semraft.evaluation.api import evaluate as evaluate
+    from semraft.inference.api import estimate as estimate
+    from semraft.inference.api import predict as predict
+    from semraft.inference.api import segment as segment
+    from semraft.inference.arguments import CameraArguments as CameraArguments
+    from semraft.inference.arguments import FlowArguments as FlowArguments
+    from semraft.inference.calibrate import calibrate as calibrate
+    from semraft.inference.estimator.tracking.motions import ObjectMotion as ObjectMotion
     from semraft.inference.label import label as label
-    from semraft.labels import Instances as Instances
+    from semraft.inference.predict_files import PredictedFiles as PredictedFiles
+    from semraft.inference.predict_files import predict_files as predict_files
+    from semraft.inference.predict_video import predict_video as predict_video
+    from semraft.inference.refinement import estimate_scene as estimate_scene
+    from semraft.inference.refinement import refine_flow as refine_flow
+    from semraft.inference.stream.result import StreamResult as StreamResult
+    from semraft.inference.stream.stream import Stream as Stream
+    from semraft.inference.writers.overlay import Overlay as Overlay
+    from semraft.loading import load as load
     from semraft.losses.auxiliary_term import Term as Term
     from semraft.metrics import evaluate_flow as evaluate_flow
     from semraft.models.iterative import IterativeNetwork as IterativeNetwork
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
     from semraft.models.raft import raft_small as raft_small
     from semraft.models.raft import raft_tiny as raft_tiny
     from semraft.models.refinement import Refinement as Refinement
+    from semraft.models.running.network import carried_forward as carried_forward
     from semraft.models.sea_raft import sea_raft_m as sea_raft_m
     from semraft.models.sea_raft import sea_raft_s as sea_raft_s
     from semraft.ops.user_arrays import flow_to_image as flow_to_image
@@ -47,64 +50,73 @@ if TYPE_CHECKING:
     from semraft.sample import FlowSample as FlowSample
     from semraft.sample import Pair as Pair
     from semraft.sample import Prediction as Prediction
+    from semraft.sample.geometry.camera import Camera as Camera
+    from semraft.sample.geometry.camera import Certainty as Certainty
+    from semraft.sample.geometry.types import CameraMotion as CameraMotion
+    from semraft.sample.geometry.types import Scene as Scene
+    from semraft.sample.geometry.types import SceneOptions as SceneOptions
+    from semraft.sample.instances import Instances as Instances
     from semraft.system.notices import SemraftWarning as SemraftWarning
-    from semraft.video.adaptation.adapt import adapt as adapt
-    from semraft.video.sequence.calibration.calibrate import calibrate as calibrate
-    from semraft.video.sequence.predict_files import predict_files as predict_files
-    from semraft.video.sequence.predict_video import predict_video as predict_video
-    from semraft.video.sequence.result import StreamResult as StreamResult
-    from semraft.video.sequence.stream import Stream as Stream
+    from semraft.training.adaptation import Adaptation as Adaptation
+    from semraft.training.adaptation import adapt as adapt
+    from semraft.training.api import train as train
 
 
 __version__ = "0.22.0"
 
 _HOMES = {
+    "Adaptation": "semraft.training.adaptation",
     "Augment": "semraft.data.torch_data",
-    "Camera": "semraft.geometry.camera",
-    "CameraMotion": "semraft.geometry.types",
-    "Certainty": "semraft.geometry.camera",
+    "Camera": "semraft.sample.geometry.camera",
+    "CameraArguments": "semraft.inference.arguments",
+    "CameraMotion": "semraft.sample.geometry.types",
+    "Certainty": "semraft.sample.geometry.camera",
     "Estimate": "semraft.sample",
+    "FlowArguments": "semraft.inference.arguments",
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
-    "Instances": "semraft.labels",
+    "Instances": "semraft.sample.instances",
     "IterativeNetwork": "semraft.models.iterative",
-    "ObjectMotion": "semraft.drive.objects.motions",
+    "ObjectMotion": "semraft.inference.estimator.tracking.motions",
     "ObjectOptions": "semraft.config.label_models",
+    "Overlay": "semraft.inference.writers.overlay",
     "Pair": "semraft.sample",
+    "PredictedFiles": "semraft.inference.predict_files",
     "Prediction": "semraft.sample",
     "Refinement": "semraft.models.refinement",
-    "Scene": "semraft.geometry.types",
-    "SceneOptions": "semraft.geometry.types",
+    "Scene": "semraft.sample.geometry.types",
+    "SceneOptions": "semraft.sample.geometry.types",
     "SemraftWarning": "semraft.system.notices",
-    "Stream": "semraft.video.sequence.stream",
-    "StreamResult": "semraft.video.sequence.result",
+    "Stream": "semraft.inference.stream.stream",
+    "StreamResult": "semraft.inference.stream.result",
     "Term": "semraft.losses.auxiliary_term",
-    "adapt": "semraft.video.adaptation.adapt",
-    "calibrate": "semraft.video.sequence.calibration.calibrate",
+    "adapt": "semraft.training.adaptation",
+    "calibrate": "semraft.inference.calibrate",
+    "carried_forward": "semraft.models.running.network",
     "collate": "semraft.data.torch_data",
-    "estimate": "semraft.inference",
-    "estimate_scene": "semraft.inference",
-    "evaluate": "semraft.api",
+    "estimate": "semraft.inference.api",
+    "estimate_scene": "semraft.inference.refinement",
+    "evaluate": "semraft.evaluation.api",
     "evaluate_flow": "semraft.metrics",
     "flow_to_image": "semraft.ops.user_arrays",
-    "resize_flow": "semraft.ops.user_arrays",
     "label": "semraft.inference.label",
     "lidar_flow": "semraft.data.lidar",
-    "load": "semraft.inference",
-    "open_dataset": "semraft.api",
-    "predict": "semraft.inference",
-    "predict_files": "semraft.video.sequence.predict_files",
-    "predict_video": "semraft.video.sequence.predict_video",
+    "load": "semraft.loading",
+    "open_dataset": "semraft.datasets",
+    "predict": "semraft.inference.api",
+    "predict_files": "semraft.inference.predict_files",
+    "predict_video": "semraft.inference.predict_video",
     "raft_large": "semraft.models.raft",
     "raft_small": "semraft.models.raft",
     "raft_tiny": "semraft.models.raft",
     "read_flow": "semraft.data.files.formats",
     "read_image": "semraft.data.files.pictures",
-    "refine_flow": "semraft.inference",
+    "refine_flow": "semraft.inference.refinement",
+    "resize_flow": "semraft.ops.user_arrays",
     "sea_raft_m": "semraft.models.sea_raft",
     "sea_raft_s": "semraft.models.sea_raft",
-    "segment": "semraft.inference",
-    "train": "semraft.api",
+    "segment": "semraft.inference.api",
+    "train": "semraft.training.api",
     "warp": "semraft.ops.user_arrays",
     "write_flow": "semraft.data.files.formats",
 }

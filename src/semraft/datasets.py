@@ -3,10 +3,7 @@
 from typing import Any
 
 from semraft import data
-from semraft.config import (
-    ShapesConfig,
-    WorldConfig,
-)
+from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform

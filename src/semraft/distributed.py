@@ -25,6 +25,7 @@ from torch import Tensor
 
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.connections import probing_new_connections
+from semraft.system.memory import keep_freed_memory as keep_freed_memory
 from semraft.system.notices import option
 from semraft.system.quoting import shell_command
 
@@ -272,3 +273,8 @@ def lost_processes_named(processes: Processes, run: Path) -> Iterator[None]:
 def _is_of_an_exchange(error: RuntimeError) -> bool:
     """Return whether an error is a communication failure. gloo's errors have no specific class."""
     return isinstance(error, torch.distributed.DistError) or "gloo" in str(error).lower()
+
+
+def local_rank() -> int:
+    """Return the number of this process on its machine."""
+    return int(os.environ.get("LOCAL_RANK", "0"))

@@ -9,12 +9,12 @@ import torch
 from semraft import runtime
 from semraft.config import CorrelationKind
 from semraft.config.architectures import ARCHITECTURES
-from semraft.inference.settings import require_one_of
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, as_network, unwrap_module
 from semraft.models.custom_weights import build_custom, names_plugin_network
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.plugin_facts import inspect_network
+from semraft.models.running.settings import require_one_of
 from semraft.models.weights import load_model
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins

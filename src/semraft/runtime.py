@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
-from typing import Any, Literal, cast, get_args
+from typing import Any, Literal
 
 import cv2
 import numpy
@@ -19,8 +19,8 @@ import torch.distributed
 from torch import Tensor
 
 import semraft
-from semraft.config import ModelConfig, Precision
-from semraft.distributed import Processes
+from semraft.config import ModelConfig
+from semraft.distributed import Processes, local_rank
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.ops.kernels.backends import cpu_by_default, exact_float32
@@ -72,7 +72,7 @@ def choose_device(name: str) -> torch.device:
         raise ValueError(f"{problem}; to run on the CPU, pass {option('device', 'cpu')} to all processes")
     if problem:
         warn(f"device: cpu, because {problem}")
-    elif name == "auto" and device.type != "cpu" and _local_rank() == 0:
+    elif name == "auto" and device.type != "cpu" and local_rank() == 0:
         inform(f"device: {device} ({device_name(device)})")
     return device
 
@@ -131,7 +131,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     if device.type != kind or (device.index or 0) >= count:
         raise ValueError(f"no GPU {device}: torch sees {count} here; pass {option('device', 'cpu')}")
     if ":" not in name:
-        device = torch.device(kind, _local_rank() % count)  # A launcher may show a process only its device.
+        device = torch.device(kind, local_rank() % count)  # A launcher may show a process only its device.
     try:
         torch.accelerator.set_device_index(device.index)
     except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
@@ -148,10 +148,6 @@ def is_device_failure(error: BaseException) -> bool:
     if isinstance(error, RuntimeError) and DEVICE_ERROR.search(str(error)):
         return True
     return error.__cause__ is not None and is_device_failure(error.__cause__)
-
-
-def _local_rank() -> int:
-    return int(os.environ.get("LOCAL_RANK", "0"))
 
 
 def describe_device(device: torch.device, precision: str, processes: Processes, workers: int) -> str:
@@ -254,40 +250,6 @@ def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
 def cpu_loader_workers(cores: int) -> int:
     """Return the number of loader workers that `auto` wants for a run that trains on this many cores."""
     return min(MAX_WORKERS_ON_CPU, cores // 4)
-
-
-def choose_precision(name: str, device: torch.device) -> Precision:
-    """Resolve a precision name. `auto` is bfloat16 if the hardware multiplies it natively.
-
-    Otherwise `auto` is float16 on a CUDA device and float32 elsewhere.
-
-    Raises:
-        ValueError: The name is unknown, or it is float16 on a CPU, where float16 has no advantage.
-    """
-    if name == "auto":
-        if device.type == "cuda":
-            return "float16" if _emulates_bfloat16(device) else "bfloat16"
-        return "bfloat16" if _cpu_has_bfloat16() else "float32"
-    if name == "float16" and device.type == "cpu":
-        raise ValueError("precision float16 needs a GPU: use bfloat16 or float32 on a CPU")
-    if name not in get_args(Precision):
-        raise ValueError(f"unknown precision {name!r}: use auto, {', '.join(get_args(Precision))}")
-    if name == "bfloat16" and _emulates_bfloat16(device) and _local_rank() == 0:
-        warn(
-            f"{device} has no fast convolutions in bfloat16: {option('precision', 'float16')} suits it better"
-        )
-    return cast(Precision, name)
-
-
-def _emulates_bfloat16(device: torch.device) -> bool:
-    """Check whether a device is a GPU before Ampere, on which torch does not use cuDNN for bfloat16."""
-    return device.type == "cuda" and torch.cuda.get_device_capability(device) < (8, 0)
-
-
-def _cpu_has_bfloat16() -> bool:
-    """Check whether the CPU multiplies bfloat16 numbers natively."""
-    known = torch.cpu.get_capabilities()
-    return bool(known.get("avx512_bf16") or known.get("amx_bf16"))
 
 
 def widen(values: Tensor) -> Tensor:

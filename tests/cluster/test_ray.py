@@ -9,7 +9,7 @@ from tests.cluster.hosts import ADDRESSES, wait_for
 from tests.e2e.commands import lines
 from tests.e2e.study_file import mine
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.jobs import results_in
+from tests.unit.inference.jobs.jobs import results_in
 
 pytestmark = pytest.mark.slow
 

@@ -15,11 +15,12 @@ import pytest
 from semraft import Instances, SemraftWarning
 from semraft.cli import demo_command, demo_drive
 from semraft.config import changed
-from semraft.labels.pretrained.labeler import Labeler
+from semraft.inference.objects.pretrained.labeler import Labeler
+from semraft.inference.targets import targets
 from semraft.results.report.viewer import Server
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.study import load_study
-from semraft.video.adaptation import adapt, targets
+from semraft.training import adaptation as adapt
 from tests.contract import workspace
 from tests.contract.calls import Call, Result
 from tests.e2e import small_study

@@ -19,8 +19,8 @@ import torch
 from threadpoolctl import ThreadpoolController
 
 import semraft
-from semraft.inference.network import network_turn
 from semraft.models.custom import as_network
+from semraft.models.running.network import network_turn
 from semraft.runtime import misfit
 from tests.patience import PATIENCE_S
 from tests.preloaded import wait_for_exit

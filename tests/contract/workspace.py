@@ -14,8 +14,8 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import changed, load_config, to_json
 from tests.e2e import small_study
-from tests.unit.export.benchmark_frames import make_frames
-from tests.unit.video.sequence.drives import drive_frames, write_folder
+from tests.unit.evaluation.export.benchmark_frames import make_frames
+from tests.unit.inference.jobs.drives import drive_frames, write_folder
 
 PLUGIN = """
 import semraft

@@ -24,8 +24,8 @@ from tests.e2e.commands import ONE_THREAD, lines, semraft, weights
 from tests.e2e.needs import needs_stand_in
 from tests.preloaded import start_python, wait_for_exit
 from tests.small_runs import small_adaptation
-from tests.unit.labels.pretrained.tiny_models import save_tiny_models
-from tests.unit.video.sequence.drives import drive_frames, write_folder
+from tests.unit.inference.jobs.drives import drive_frames, write_folder
+from tests.unit.inference.objects.pretrained.tiny_models import save_tiny_models
 
 pytestmark = [pytest.mark.extended, needs_stand_in]
 SMALL = (
@@ -161,7 +161,7 @@ def test_the_default_prediction_and_a_stream_equal_those_of_a_cpu(told: Told) ->
         """
         import numpy as np
         import semraft
-        from tests.unit.video.sequence.drives import drive_frames
+        from tests.unit.inference.jobs.drives import drive_frames
 
         def predict(model):
             frames = drive_frames(frames=3)
@@ -184,8 +184,8 @@ def test_detection_finds_the_boxes_of_a_cpu_and_serves_a_stream(told: Told, tmp_
     here, there = told(
         f"""
         import semraft
-        from semraft.labels.pretrained.labeler import Labeler
-        from tests.unit.video.sequence.drives import drive_frames
+        from semraft.inference.objects.pretrained.labeler import Labeler
+        from tests.unit.inference.jobs.drives import drive_frames
 
         models = dict(model="{tmp_path}/detector", mask_model="{tmp_path}/sam")
         frames = drive_frames(frames=3)
@@ -486,8 +486,8 @@ def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path:
     command = ("adapt", str(root / "frames"), "--out", str(root / "here"), "--steps", "0")
     with (
         small_adaptation(),
-        patch("semraft.video.adaptation.adapt.CPU_PAIRS", 5),
-        patch("semraft.video.adaptation.frames.STRETCH_PAIRS", 5),
+        patch("semraft.inference.drive_targets.CPU_PAIRS", 5),
+        patch("semraft.inference.targets.frames.STRETCH_PAIRS", 5),
     ):
         semraft(*command, "--device", "cpu")
     code = told(

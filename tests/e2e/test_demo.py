@@ -19,7 +19,7 @@ from semraft.data.synthetic.world.drive import video_flows
 from semraft.results.analysis.conclusion import MIN_SEEDS
 from semraft.results.analysis.statistics import MIN_SCENES
 from semraft.studies import runner
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.plan import prepare
 from semraft.studies.study import override
 from semraft.system.engine.local import share_cores

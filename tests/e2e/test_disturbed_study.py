@@ -16,7 +16,7 @@ import torch
 
 from semraft.cli.main import run
 from semraft.config import ModelConfig
-from semraft.export.conversion import convert_weights
+from semraft.evaluation.export.conversion import convert_weights
 from semraft.models.weights import build_model
 from semraft.results.report import report
 from semraft.studies import runner

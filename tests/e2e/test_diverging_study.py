@@ -9,7 +9,7 @@ import torch
 from semraft.cli import data_commands
 from semraft.config import changed
 from semraft.results.analysis.summary import summarize_study
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.study import override, with_seeds
 from semraft.training.loop import train

@@ -16,7 +16,7 @@ from semraft.config import ModelConfig
 from semraft.models.weights import build_model
 from tests.manual import DOCS, SHORT_RUN, commands_of
 from tests.unit.data.datasets.camvid_tree import save_camvid
-from tests.unit.export.benchmark_frames import FRAMES, make_frames
+from tests.unit.evaluation.export.benchmark_frames import FRAMES, make_frames
 
 LESS = shlex.split(f"{SHORT_RUN} --num-updates 1")
 MORE_OF = {"train": LESS, "predict": ["--num-updates", "1"], "submit": ["--num-updates", "1", "--partial"]}

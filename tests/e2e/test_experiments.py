@@ -8,7 +8,8 @@ import pytest
 
 from semraft.cli import main
 from semraft.config import changed, load_config
-from semraft.studies import Study, repetitions
+from semraft.studies import Study
+from semraft.studies import experiments as repetitions
 from semraft.studies.folder import store_study
 from semraft.studies.job import training_command
 from tests.e2e.commands import lines

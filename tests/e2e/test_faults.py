@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from semraft.cli import main
-from semraft.studies.experiments.faults.fault_config import FAULTS, fault_of
+from semraft.training.faults.fault_config import FAULTS, fault_of
 from tests.e2e.commands import lines, on_two_processes, semraft
 from tests.e2e.jobs import run_jobs_in_this_process
 

@@ -13,9 +13,9 @@ from semraft.cli import study_commands
 from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
-from semraft.export.conversion import made_pair
+from semraft.evaluation.export.conversion import made_pair
 from semraft.plugins.registry import use_plugins
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.plugin_folder import EXAMPLES, SHORT, assert_same_weights, call
 

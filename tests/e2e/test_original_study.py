@@ -19,7 +19,7 @@ from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.models.weights import build_model
 from semraft.results.analysis.runs import load_run
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.manual import DOCS, GUIDE, SHORT_RUN, TOY, commands_of, printed_line
 

@@ -19,11 +19,11 @@ from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.native_classes import native_classes
 from semraft.data.loader import training_sample
 from semraft.distributed import OutOfTime
-from semraft.export.conversion import mix_weights
-from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.settings import resolve_settings
+from semraft.evaluation.export.conversion import mix_weights
+from semraft.inference.objects.decoder_objects import DecoderSource
 from semraft.losses.objective import term_inputs
 from semraft.models.conditioning import classes_of_labels, classes_of_logits
+from semraft.models.running.settings import resolve_settings
 from semraft.sample import Prediction
 from semraft.storage.spreadsheet import format_csv
 from semraft.training.loop import train

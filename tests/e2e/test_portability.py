@@ -20,7 +20,7 @@ import torch  # It chooses its calls by sys.platform.
 for name in ("sched_getaffinity", "O_NOFOLLOW", "killpg"):
     delattr(os, name)
 from semraft.cli.main import run
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies import runner
 runner.engine(STUDIES["objects"], jobs=None, ray="", launcher=())
 sys.exit(run("predict a.png b.png --out flow --formats flo --num-updates 1 --device cpu".split()))

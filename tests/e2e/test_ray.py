@@ -18,7 +18,7 @@ from tests.e2e.study_file import mine, study_command
 from tests.patience import PATIENCE_S
 from tests.slurm.scripts import saved_step
 from tests.systems import needs_linux
-from tests.unit.video.sequence.jobs import make_mortal, results_in, videos
+from tests.unit.inference.jobs.jobs import make_mortal, results_in, videos
 
 __all__ = ["cluster", "videos"]  # pytest finds imported fixtures by name.
 

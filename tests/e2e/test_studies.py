@@ -139,7 +139,7 @@ def test_status_of_a_study_that_has_not_begun(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     from semraft.studies import runner
-    from semraft.studies.experiments.catalog import STUDIES
+    from semraft.studies.built_in.catalog import STUDIES
 
     monkeypatch.chdir(tmp_path)
     assert call("study", "status") == 0

@@ -12,7 +12,7 @@ from semraft.evaluation import upsampling
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.update import upsample_convex
 from semraft.models.weights import build_model
-from semraft.studies.experiments.faults.half_softmax import upsample_with_half_softmax
+from semraft.training.faults.half_softmax import upsample_with_half_softmax
 
 pytestmark = pytest.mark.extended
 

@@ -5,7 +5,7 @@ import pytest
 
 import semraft
 from tests.golden.files import golden_value
-from tests.unit.drive.scene.street import CROSSING, street
+from tests.unit.inference.estimator.scene.street import CROSSING, street
 
 ADVICE = "the flow has changed: measure the tables without labels again, and raise METHOD_REVISION"
 

@@ -4,7 +4,7 @@ import json
 
 import numpy as np
 
-from tests.unit.labels.drawn import HEIGHT, WIDTH
+from tests.unit.inference.objects.drawn import HEIGHT, WIDTH
 
 FRAMES, NAMES = 3, ["person", "car", "van, parked"]
 CORNERS = [0, 1, 2, 1, 2, 3, 0, 3]

@@ -9,9 +9,9 @@ import torch
 from torch.nn.functional import interpolate
 
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.labels import Instances
+from semraft.sample.instances import Instances
 from tests.property import box_forms
-from tests.unit.labels.drawn import HEIGHT, SIZE, WIDTH
+from tests.unit.inference.objects.drawn import HEIGHT, SIZE, WIDTH
 
 NAMES = "person", "car", "truck"
 BLENDS = "bilinear", "bicubic", "area"

@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.config import changed, to_json
 from semraft.results.analysis.summary import summarize_study
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 
 SCENES = [f"scene{number}" for number in range(8)]

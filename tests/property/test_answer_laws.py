@@ -20,7 +20,7 @@ from semraft.results.analysis.summary import summarize_study
 from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import full_text, short_summary
 from semraft.runs.study_layout import START
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from tests.manual import GUIDE, commands_in_table
 from tests.property.drawn_studies import SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
 

@@ -7,18 +7,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from semraft.labels import to_instances
-from semraft.labels.boxes.text_files import read_text_file
+from semraft.data.objects.boxes.text_files import read_text_file
+from semraft.data.objects.conversion import to_instances
 from semraft.sample import DamagedFile
 from tests.property import table_forms
-from tests.property.box_forms import (
-    FORMS,
-    FRAMES,
-    NAMES,
-    centered,
-    sized,
-)
-from tests.unit.labels.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
+from tests.property.box_forms import FORMS, FRAMES, NAMES, centered, sized
+from tests.unit.inference.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
 
 
 def random_objects(seed):

@@ -10,9 +10,9 @@ from semraft.data.files.masks import read_mask
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.taxonomy import read_source_ids
-from semraft.labels import to_instances
+from semraft.data.objects.conversion import to_instances
 from semraft.sample import FlowSample
-from tests.unit.labels.drawn import CARS, FRAME, SIZE, assert_two_cars
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars
 
 ORDERS = [(0, 1, 2), (2, 0, 1)]
 BITMASK = [(0, 0, 0, 0), (3, 0, 0, 7), (3, 0, 0, 9)]

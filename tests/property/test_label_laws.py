@@ -13,9 +13,10 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.labels import KnownTable, to_instances
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.masks.public_labels import KnownTable
 from tests.property.label_forms import FORMS, Choices, deliver, draw_street
-from tests.unit.labels.drawn import SIZE
+from tests.unit.inference.objects.drawn import SIZE
 
 TOLERANCE_PX = 2
 """Labels at half the resolution move an edge by up to one of their pixels."""

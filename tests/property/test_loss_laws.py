@@ -15,13 +15,7 @@ from semraft.losses.objective import Objective, objective
 from semraft.losses.terms import TERMS
 from semraft.ops.classes import PLANAR, THINGS
 from semraft.sample import FlowBatch, Prediction, Viewed
-from tests.property.loss_inputs import (
-    CLASSES,
-    UPDATES,
-    VARIANTS,
-    make,
-    value,
-)
+from tests.property.loss_inputs import CLASSES, UPDATES, VARIANTS, make, value
 
 NEED_TRUTH = {"semantic-v1", "gradient-matching", "boundary-weight", "matching", "class-weight"}
 seeds = st.integers(0, 2**32 - 1)

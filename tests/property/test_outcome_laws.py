@@ -12,22 +12,18 @@ from collections import Counter
 import numpy as np
 import pytest
 
+from semraft.evaluation import compared_runs as scoring
 from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import NewScores, choose_runs, compare_on
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.study_selection import select_runs
-from semraft.results.analysis.summary import (
-    NothingToCompare,
-    compare,
-    summarize_study,
-)
+from semraft.results.analysis.summary import NothingToCompare, compare, summarize_study
 from semraft.results.report import report
-from semraft.results.report.page import render_html
 from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
 from semraft.runs.find import find_compared_runs
 from semraft.runs.outcome import AMBIGUITY
-from semraft.studies import scoring
+from semraft.storage.pages.page import render_html
 from tests.property import read_forms
 from tests.property.drawn_courses import (
     CONTROLS,

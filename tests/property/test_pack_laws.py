@@ -15,7 +15,7 @@ from semraft.data import DATASETS, MADE
 from semraft.data.files import packed
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.evaluation.flow_files import flow_files
-from semraft.evaluation.geometry import open_sample_objects
+from semraft.inference.samples import open_sample_objects
 from semraft.sample import DamagedFile, Origin
 from tests.unit.data import fake_trees as trees
 from tests.unit.data.datasets.raw_drive import write_car_boxes, write_drive

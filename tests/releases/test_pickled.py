@@ -21,8 +21,9 @@ UNREADABLE = {
 """The pickles that hold replaced readers or settings. They must fail, and not give other values."""
 NESTED = {"0.1.0-first": ("fields-RunConfig", "fields-Term")}
 """The records that never occur without an unreadable part."""
-MOVED = {"0.19.0": ("instances",), "0.20.0": (), "0.21.0": ()}
-"""The pickles of a release that name a module which has moved."""
+RELEASES = ("0.19.0", "0.20.0", "0.21.0")
+MOVED = ("instances", "scene-options", "stream-result")
+"""The pickles that name a module which has moved."""
 ARCHIVES = [file.name.removesuffix(".tar.xz") for file in sorted(FIXTURES.glob("*.tar.xz"))]
 WITH_PICKLES = [name for name in ARCHIVES if f"{name}-pickles" not in ARCHIVES and "outputs" not in name]
 
@@ -42,14 +43,14 @@ def assert_same_content(file, load):
         assert flow_grid(flow) == pytest.approx(expected["flow"], rel=1e-3, abs=1e-4)
 
 
-@pytest.mark.parametrize("release", MOVED)
+@pytest.mark.parametrize("release", RELEASES)
 def test_the_manuals_pickles_need_a_conversion_only_if_their_module_has_moved(release, tmp_path, monkeypatch):
     unpack(f"{release}-pickles", tmp_path)
     monkeypatch.chdir(tmp_path)
     files = sorted(Path("pickles").glob("*.pickle"))
     assert len(files) == 25
     for file in files:
-        assert_same_content(file, pickles.load if file.stem in MOVED[release] else pickle.load)
+        assert_same_content(file, pickles.load if file.stem in MOVED else pickle.load)
 
 
 @pytest.mark.parametrize("release", WITH_PICKLES)

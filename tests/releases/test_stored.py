@@ -10,7 +10,7 @@ import torch
 from packaging.version import Version
 
 import semraft
-from semraft.drive.optics.camera_file import read_camera
+from semraft.data.cameras.camera_file import read_camera
 from semraft.inference.revision import METHOD_REVISION
 from tests.e2e import commands
 from tests.e2e.jobs import run_jobs_in_this_process

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.labels.pretrained import labeler
+from semraft.inference.objects.pretrained import labeler
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.archives import pack
 from tests.releases.recording import record

@@ -20,7 +20,7 @@ from semraft.config import AugmentConfig, load_config
 from semraft.data import DATASETS
 from semraft.data.files.pictures import write_image
 from semraft.distributed import OutOfTime
-from semraft.inference import FlowArray
+from semraft.inference.conversions import FlowArray
 from tests.helpers import make_sample
 
 PUBLIC = {

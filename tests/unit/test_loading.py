@@ -11,8 +11,8 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.inference.identity.networks import fingerprint_of
-from semraft.inference.loading import describe_network
+from semraft.loading import describe_network
+from semraft.models.running.identity import fingerprint_of
 from semraft.system.notices import SemraftWarning
 
 NETWORKS = """

@@ -16,6 +16,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft import distributed, runtime
 from semraft.cli.messages import command_messages
+from semraft.models.running.precision import choose_precision
 from semraft.ops.kernels.backends import autocast
 from semraft.sample import Prediction
 from semraft.system.notices import SemraftWarning
@@ -27,14 +28,14 @@ CPU = torch.device("cpu")
 def test_automatic_precision_on_a_cpu_is_what_it_multiplies_natively(monkeypatch: pytest.MonkeyPatch) -> None:
     for capabilities, expected in (({"avx2": True}, "float32"), ({"amx_bf16": True}, "bfloat16")):
         monkeypatch.setattr(torch.cpu, "get_capabilities", capabilities.copy, raising=False)
-        assert runtime.choose_precision("auto", CPU) == expected
+        assert choose_precision("auto", CPU) == expected
 
 
 def test_impossible_choices_are_refused() -> None:
     with pytest.raises(ValueError, match="needs a GPU"):
-        runtime.choose_precision("float16", CPU)
+        choose_precision("float16", CPU)
     with pytest.raises(ValueError, match="int4"):
-        runtime.choose_precision("int4", CPU)
+        choose_precision("int4", CPU)
     with pytest.raises(ValueError, match="abacus"):
         runtime.choose_device("abacus")
 
@@ -375,6 +376,6 @@ def test_float32_is_exact_on_a_gpu_and_the_callers_switches_are_kept(have, choos
 
 def test_bfloat16_gets_a_warning_before_ampere(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(torch.cuda, "get_device_capability", lambda device: (7 + device.index, 0))
-    assert runtime.choose_precision("bfloat16", torch.device("cuda:1")) == "bfloat16"
+    assert choose_precision("bfloat16", torch.device("cuda:1")) == "bfloat16"
     with pytest.warns(SemraftWarning, match="'float16'"):
-        assert runtime.choose_precision("bfloat16", torch.device("cuda:0")) == "bfloat16"
+        assert choose_precision("bfloat16", torch.device("cuda:0")) == "bfloat16"

@@ -15,8 +15,8 @@ from semraft.models.encoder import STRIDE
 from semraft.models.update import MaskHead, upsample_convex
 from semraft.ops.kernels.conv2d import convolve_once
 from semraft.sample import IGNORE_LABEL
-from semraft.studies.experiments.faults.half_softmax import SCALED_GRADIENT, upsample_with_half_softmax
 from semraft.system.threads import thread_pool
+from semraft.training.faults.half_softmax import SCALED_GRADIENT, upsample_with_half_softmax
 
 
 class Objective(NamedTuple):

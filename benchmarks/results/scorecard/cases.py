@@ -29,11 +29,11 @@ from benchmarks.tools.conditions import compress_video, simulate
 import semraft
 from semraft import runtime
 from semraft.data.frames import Cut
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.geometry.sizes import resize_flow, resize_mask
-from semraft.labels.sources import instances_of_sample
+from semraft.inference.objects.sources import instances_of_sample
+from semraft.inference.stream.stream import StreamResult
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import Flow, Image, Mask
-from semraft.video.sequence.stream import StreamResult
+from semraft.sample.geometry.sizes import resize_flow, resize_mask
 
 SUBFOLDERS = (
     *("cameras", "dashcams", "fixed_cameras", "jam", "middlebury", "night_highway"),

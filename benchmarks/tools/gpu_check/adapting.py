@@ -12,9 +12,9 @@ from benchmarks.tools.gpu_check.setting import Row, Setting
 
 import semraft
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.labels.sources import objects_of_sample
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.targets import targets
 from semraft.storage import shipped
-from semraft.video.adaptation import targets
 
 SPARE_FRAMES = 4
 """The drive has this many frames more than `adapt` needs, because a pair may have no reliable flow."""

@@ -18,12 +18,12 @@ from benchmarks.tools.gpu_check.speed import CASES, SMALL_CASES, Case, pair_of_i
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft import runtime
 from semraft.models.fast import update as fast_update
 from semraft.models.fast.encoder import FastEncoder
 from semraft.models.fast.update import GateConstants
 from semraft.models.layouts import build_empty_model
 from semraft.models.raft import RAFT
+from semraft.models.running.precision import choose_precision
 from semraft.ops.kernels import conv2d
 from semraft.ops.kernels.backends import autocast, cudnn_benchmark
 
@@ -90,7 +90,7 @@ ALTERNATIVES = {
 
 
 def measure(setting: Setting) -> Iterator[Row]:
-    precision = runtime.choose_precision("auto", setting.device) if setting.is_cuda else "bfloat16"
+    precision = choose_precision("auto", setting.device) if setting.is_cuda else "bfloat16"
     for case in SMALL_CASES if setting.small else CASES[:2]:
         case_row: Row = {"work": str(case), "precision": precision}
         with cudnn_benchmark() if case.does == "training" else nullcontext():

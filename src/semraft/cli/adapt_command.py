@@ -72,8 +72,8 @@ def adapt(
             and in the loss.
     """
     with fast_imports():
-        from semraft.video.adaptation.adapt import TARGETS
-        from semraft.video.adaptation.adapt import adapt as adapt_network
+        from semraft.inference.drive_targets import TARGETS
+        from semraft.training.adaptation import adapt as adapt_network
 
     source = "detect" if "detect" in objects else max(objects, default="")
     options = object_options(source, reading, label_table, model, mask_model)

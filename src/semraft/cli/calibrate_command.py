@@ -56,7 +56,7 @@ def calibrate(
             model, or which a file or folder labels as for `semraft predict`.
     """
     with fast_imports():
-        from semraft.video.sequence.calibration.calibrate import calibrate as measure
+        from semraft.inference.calibrate import calibrate as measure
 
     calibrated_camera = measure(
         inputs,

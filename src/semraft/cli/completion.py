@@ -48,7 +48,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.cli.train_help import options_of
         from semraft.config import RunConfig
         from semraft.config.recipes import RECIPES
-        from semraft.studies.experiments.catalog import STUDIES
+        from semraft.studies.built_in.catalog import STUDIES
 
         names = list(RECIPES)
         flags = ["json", *re.findall(r"(?m)^  --([a-z-]+)", TRAIN_HELP)]

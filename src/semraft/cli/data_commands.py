@@ -67,9 +67,9 @@ def synthesize(
 
 
 def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int, overwrite: bool) -> None:
+    from semraft.data.cameras.camera_file import format_camera
+    from semraft.data.frames.encoders import ENCODER_OPTIONS, choose_codec
     from semraft.data.synthetic.world.drive import write_video
-    from semraft.drive.optics.camera_file import format_camera
-    from semraft.video.sequence.writers.overlay import ENCODER_OPTIONS, choose_codec
 
     codec = choose_codec(video)
     output = OutputFile(
@@ -210,11 +210,11 @@ def describe(
         stills: List each labeled image as a still image, which trains only the segmentation decoder.
         consecutive: Pair labeled frames by their numbers, even if they look too different for flow.
     """
+    from semraft.data.describe import description
+    from semraft.data.describe import folder as described
+    from semraft.data.describe.stated import Stated
     from semraft.data.files.flow_units import FlowUnits
     from semraft.data.labels.converted import trial_conversion
-    from semraft.describe import description
-    from semraft.describe import folder as described
-    from semraft.describe.stated import Stated
 
     is_usable = all(0 < abs(factor) < math.inf for factor in flow_scale)
     require(is_usable, "flow-scale", flow_scale, "two nonzero numbers")

@@ -36,8 +36,8 @@ class DriveScores(TypedDict):
 def predict_drive(folder: Path, device: str) -> None:
     """Write a drive, its overlay and its scores to a folder, which appears only when it is complete."""
     with fast_imports():
-        from semraft.inference.loading import choose_network
-        from semraft.video.sequence.predict_files import predict_files
+        from semraft.inference.predict_files import predict_files
+        from semraft.loading import choose_network
 
     network = choose_network(device=device)
     folder.parent.mkdir(parents=True, exist_ok=True)
@@ -81,8 +81,8 @@ def _score(video: Path, flows: Path) -> DriveScores:
     from semraft.data.files.formats import read_flow
     from semraft.data.frames import frame_pairs
     from semraft.data.synthetic.world.drive import video_flows
-    from semraft.drive.scene.correspondence.dense import opencv_flow
     from semraft.metrics import measure, pool
+    from semraft.ops.classical_flow import opencv_flow
 
     predicted = []
     classical = []

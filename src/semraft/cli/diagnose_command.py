@@ -96,7 +96,7 @@ def diagnose(
 
 def _run_experiments(runs: list[Path], settings: dict[str, str], jobs: int | None, ray: str) -> bool:
     with fast_imports():
-        from semraft.studies.repetitions import run_experiments
+        from semraft.studies.experiments import run_experiments
 
     return run_experiments(runs, settings, jobs, ray)
 

@@ -60,7 +60,7 @@ def convert(
         if mix_with or drop_heads or layout != "semraft":
             raise ValueError(f"{source} is a flow file: omit --layout, --mix-with and --drop-heads")
         output = open_output(out, "image", [source], overwrite, argument="")
-        from semraft.export.flow_image import draw_flow_file
+        from semraft.evaluation.export.flow_image import draw_flow_file
 
         with output.writing():
             draw_flow_file(Path(source), out)
@@ -69,8 +69,8 @@ def convert(
     output = open_output(out, "weights", [source, mix_with], overwrite, argument="")
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")
-    from semraft.export.conversion import convert_weights, mix_weights, remove_heads
-    from semraft.inference.loading import load
+    from semraft.evaluation.export.conversion import convert_weights, mix_weights, remove_heads
+    from semraft.loading import load
 
     models = [load(source), load(mix_with)] if mix_with else [load(source)]
     if drop_heads:
@@ -109,11 +109,11 @@ def export(
         size: Fix the frame size in the graph. Default: any size.
     """
     output = open_output(out, "graph", [checkpoint], overwrite, argument="")
-    from semraft import inference
-    from semraft.export.network_export import OPSET, choose_format, export_network
+    from semraft.evaluation.export.network_export import OPSET, choose_format, export_network
+    from semraft.loading import load
 
     kind = choose_format(out, format)
-    model = inference.load(checkpoint)
+    model = load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
     with output.writing():
         difference_px = export_network(model, out, kind, updates, heads=heads, opset=opset, size=size)
@@ -164,9 +164,9 @@ def submit(
             the sequence (Sintel and Spring).
         partial: Accept an incomplete test set, for a trial run. The server rejects such a submission.
     """
-    from semraft.export.benchmark_files import identify_benchmark
-    from semraft.export.submission import folder_of, packing_command, write_submission
-    from semraft.inference.loading import choose_network, describe_network
+    from semraft.evaluation.export.benchmark_files import identify_benchmark
+    from semraft.evaluation.export.submission import folder_of, packing_command, write_submission
+    from semraft.loading import choose_network, describe_network
     from semraft.models.kernel_choice import use_kernels
 
     options = object_options(objects, reading, label_table, model, mask_model)

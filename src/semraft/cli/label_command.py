@@ -44,18 +44,15 @@ def label(
         out: The folder to write to. To train on a folder of frames, pass that folder itself.
     """
     with fast_imports():
-        from semraft import runtime
         from semraft.data.frames import single_frames
-        from semraft.inference.identity.requests import open_label_folder
-        from semraft.labels.pretrained.files import write_labels
-        from semraft.labels.pretrained.labeler import Labeler
+        from semraft.inference.label_frames import load_labeler, open_label_folder, write_labels
 
     footage = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)
-    labeler = Labeler(model, mask_model, runtime.choose_device(device), min_score, object_classes)
     options = ObjectOptions(
         model=model, mask_model=mask_model, min_score=min_score, object_classes=object_classes
     )
+    labeler = load_labeler(options, device)
     written = write_labels(labeler, footage, open_label_folder(out, inputs, footage, options, overwrite))
     print_left_out(footage.left_out, [*footage.notices, labeler.notice])
     print(f"labels: {out} ({written} of {footage.count} frames, model-labelled by {labeler.description})")

@@ -45,7 +45,7 @@ MIN_WIDTH, MAX_WIDTH = 80, 120
 
 def recipes(json: Json = False, all: All = False) -> None:
     """List the recipes of `semraft train`, grouped by purpose."""
-    from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
+    from semraft.training.faults.altered_recipes import ALTERED_RECIPES
 
     every = RECIPES | ALTERED_RECIPES
     if json:

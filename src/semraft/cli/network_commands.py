@@ -98,10 +98,10 @@ def evaluate(
         from semraft import runtime
         from semraft.evaluation import evaluate_command, score_table
         from semraft.evaluation.baselines import BASELINES
+        from semraft.evaluation.compared_runs import compare_evaluations, expand_folders
         from semraft.evaluation.score_files import ScoreFiles
         from semraft.models.custom import CUSTOM_ARCHITECTURES
         from semraft.models.kernel_choice import use_kernels
-        from semraft.studies.scoring import compare_evaluations, expand_folders
 
     if not checkpoints and not flow:
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)

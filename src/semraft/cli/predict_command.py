@@ -55,7 +55,7 @@ from semraft.system.limits import usable_cores, usable_memory
 from semraft.system.notices import inform, join_some
 
 if TYPE_CHECKING:
-    from semraft.video.sequence.jobs.summary import JobResult
+    from semraft.inference.predict_files import JobResult
 
 MAX_GUESSED_FILES = 2000
 """The number of files of a folder from which the number of jobs is guessed."""
@@ -156,13 +156,13 @@ def predict(
         average_classes: A decoder's class probabilities are averaged along the flow, which reduces flicker.
             --no-average-classes segments each frame independently.
     """
-    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.video.sequence.scheduling.parallel"):
+    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.inference.jobs.scheduling.parallel"):
         with fast_imports():
-            from semraft.inference.loading import choose_network, describe_network
+            from semraft.inference.arguments import read_arguments
+            from semraft.inference.job_options import JobOptions
+            from semraft.inference.predict_files import run_jobs
+            from semraft.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
-            from semraft.video.sequence.arguments import read_arguments
-            from semraft.video.sequence.jobs.job_options import JobOptions
-            from semraft.video.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix.lower() in WEIGHTS_SUFFIXES or is_run(inputs[0])):
             if weights:

@@ -73,7 +73,7 @@ def run(arguments: Sequence[str]) -> int:
         return_unknown_args=True,
         registry=plain_metavars(),
     )
-    from semraft.studies.experiments.catalog import STUDIES
+    from semraft.studies.built_in.catalog import STUDIES
 
     definition = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{definition.name}")
@@ -85,7 +85,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _run_definition(definition: Study, folder: Path, options: RunOptions, overrides: list[str]) -> int:
-    from semraft.studies.experiments.catalog import STUDIES
+    from semraft.studies.built_in.catalog import STUDIES
     from semraft.studies.plan import resolve_plugins
 
     if options.study in STUDIES and started_variants(folder):
@@ -171,8 +171,8 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
 def shipped(json: Json = False, all: All = False) -> None:
     """List the built-in studies, grouped by purpose."""
     from semraft.results.analysis.conclusion import counted
-    from semraft.studies.experiments.catalog import SMOKE, STUDIES
-    from semraft.studies.experiments.original import ORIGINAL_STUDIES
+    from semraft.studies.built_in.catalog import SMOKE, STUDIES
+    from semraft.studies.built_in.original import ORIGINAL_STUDIES
 
     rows = {
         name: {

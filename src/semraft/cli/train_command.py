@@ -43,7 +43,7 @@ def train(arguments: Sequence[str]) -> None:
     """Train a recipe, repeat a run (--from RUN), or resume a run (--resume RUN)."""
     from semraft.config.dataset_options import warn_of_unused_options
     from semraft.config.recipes import RECIPE_WEIGHTS, RECIPES
-    from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
+    from semraft.training.faults.altered_recipes import ALTERED_RECIPES
 
     is_main = os.environ.get("RANK", "0") == "0"
     arguments = separate_values(arguments, OWN_OPTIONS)
@@ -142,7 +142,7 @@ def train(arguments: Sequence[str]) -> None:
         loop.train(config, run, validate_only=True)
         return
     if config.altered:
-        from semraft.studies.experiments.faults import altered_training
+        from semraft.training.faults import altered_training
 
         altered_training.train(config, run, resume, max_minutes, stop_after)
     else:

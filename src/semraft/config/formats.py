@@ -1,8 +1,8 @@
 """The files that `semraft predict` can write.
 
 The choices and the help of `--formats`, and the images that are never read as frames, follow from `FORMATS`.
-A new format needs a row here and an entry in `video/sequence/writers/outputs.py`, or for a table in
-`video/sequence/writers/tables.py`.
+A new format needs a row here and an entry in `inference/writers/outputs.py`, or for a table in
+`inference/writers/tables.py`.
 """
 
 from typing import TYPE_CHECKING, Literal, NamedTuple

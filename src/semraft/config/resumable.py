@@ -1,10 +1,11 @@
 """The settings that may change when a run or a study is resumed."""
 
+import json
 from collections.abc import Mapping
 from typing import Any
 
 from semraft.config.architectures import architecture_of
-from semraft.config.run import RunConfig, changed
+from semraft.config.run import RunConfig, changed, flat, to_json
 from semraft.system.notices import option
 
 MICRO_BATCH = "optim.micro_batch"
@@ -74,3 +75,8 @@ def with_settings(config: RunConfig, settings: Mapping[str, Any]) -> RunConfig:
 def list_resumable_options() -> str:
     """List RESUMABLE_FIELDS for a message."""
     return ", ".join(map(option, RESUMABLE_FIELDS))
+
+
+def settings_of(config: RunConfig) -> dict[str, Any]:
+    """Return the fields of a configuration as JSON values under dotted names, such as `optim.batch`."""
+    return flat(json.loads(to_json(config)))

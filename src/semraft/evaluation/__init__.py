@@ -1,1 +1,1 @@
-"""Scoring one network on a dataset, for `semraft evaluate` and for the validation during training."""
+"""Scoring networks on a dataset, for `semraft evaluate` and for the validation during training."""

@@ -11,25 +11,23 @@ import torch
 from torch import nn
 from torch.utils.data import Subset
 
-from semraft.config import (
-    KernelChoice,
-)
+from semraft.config import KernelChoice
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.data.torch_data import is_augmented
 from semraft.evaluation import evaluate_command
 from semraft.evaluation.baselines import BASELINES
+from semraft.evaluation.compared_runs import compare_evaluations, expand_folders, warn_of_runs
 from semraft.evaluation.score_files import ScoreFiles
-from semraft.inference.settings import Finish, NamedStart
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.network import FlowNetwork
+from semraft.models.running.settings import Finish, NamedStart
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
 from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
 from semraft.storage.paths import PathName, expand_home, optional_path
-from semraft.studies.scoring import compare_evaluations, expand_folders, warn_of_runs
 from semraft.system.notices import warn
 
 type Method = nn.Module | PathName

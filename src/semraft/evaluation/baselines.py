@@ -6,9 +6,9 @@ from typing import Literal
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.evaluation.background import readable
 from semraft.evaluation.evaluate import Predict
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import FlowDataset, FlowSample
 
 BASELINES = ("zero", "constant", "farneback", "dis")

@@ -1,4 +1,4 @@
-"""Score a study or a folder of runs: `evaluation` scores the weights, and `results` compares the scores."""
+"""Score the weights of a study or a folder of runs, and let `results` compare the scores."""
 
 import math
 from collections.abc import Mapping

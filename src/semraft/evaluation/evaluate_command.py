@@ -17,16 +17,11 @@ from semraft.data.checks.requirements import refuse_doubtful_table, refuse_probl
 from semraft.data.datasets.turned_images import warn_of_stored_grid
 from semraft.data.input_files import input_files
 from semraft.data.merged_splits import merge_splits
+from semraft.data.objects.files.file_source import FileSource
 from semraft.evaluation.baselines import BASELINES, baseline
-from semraft.evaluation.comparison import equalize
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
-from semraft.evaluation.geometry import (
-    decoder_objects,
-    open_sample_objects,
-    score_other_method,
-    score_with_finish,
-)
+from semraft.evaluation.geometry import score_other_method, score_with_finish
 from semraft.evaluation.pair_choice import (
     held_out_rule,
     holds_out_of_both_splits,
@@ -36,13 +31,14 @@ from semraft.evaluation.pair_choice import (
 from semraft.evaluation.score_files import NO_FILES, ScoreFiles
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
-from semraft.inference.decoder_objects import names_decoder
-from semraft.inference.loading import load
-from semraft.inference.segmentation import require_decoder
-from semraft.inference.settings import Finish, NamedStart, Settings, require_one_of, resolve_settings
-from semraft.labels.files.file_source import FileSource
+from semraft.inference.network_objects import names_decoder
+from semraft.inference.samples import decoder_objects, open_sample_objects, predict_processed
+from semraft.loading import load
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
+from semraft.models.running.comparison import equalize
+from semraft.models.running.segmentation import require_decoder
+from semraft.models.running.settings import Finish, NamedStart, Settings, require_one_of, resolve_settings
 from semraft.sample import FlowDataset
 from semraft.storage.opened_files import recording_opened_files
 from semraft.storage.paths import expand_home
@@ -195,7 +191,7 @@ def score(
             continue
         network, used = networks[name], settings[name]
         network_objects = decoders.get(name, source)
-        predict = predictor_with(network, used, network_objects)
+        predict = predictor_with(network, used, partial(predict_processed, network, used, network_objects))
         evaluation = score_with_finish(scored, predict, used.finish, network_objects, car_shape)
         scenes = [row["scene"] for row in evaluation.per_sample]
         evaluations[name] = replace(

@@ -8,10 +8,10 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.config.formats import FORMATS
+from semraft.data.describe.kinds import FLOW_SUFFIXES
 from semraft.data.file_names import FrameNames, files_in
 from semraft.data.files import png
 from semraft.data.files.formats import read_flow
-from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
 from semraft.evaluation.scene_names import SceneNames
 from semraft.sample import FlowDataset, FlowSample, Pair, require_size

@@ -15,26 +15,24 @@ from semraft.data.labels.native_classes import convert_labels
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.batches import BATCH_PIXELS, BatchPredictor, accepts_batches
 from semraft.evaluation.evaluate import Evaluation, Scores, logged_metrics, pooled, score_pairs
-from semraft.evaluation.geometry import SampleObjects
 from semraft.evaluation.per_sample import pair_rows, write_per_sample
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
-from semraft.inference.pair import estimate_pair
-from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.segmentation import is_segmented_unchanged, segment_frame
-from semraft.inference.settings import (
-    Finish,
-    Settings,
-    Start,
-    TopPadding,
-    resolve_settings,
-)
 from semraft.models.network import FlowNetwork
+from semraft.models.running.network import (
+    HEAD_OUTPUTS,
+    HeadOutput,
+    PairInput,
+    run_batch,
+    select_pair,
+    to_estimate,
+)
+from semraft.models.running.segmentation import is_segmented_unchanged, segment_frame
+from semraft.models.running.settings import Settings, Start, TopPadding, resolve_settings
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.runs.pair_scores import write_pair_scores
 from semraft.runs.scores import deciding_score, score_of
-from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels, Prediction
+from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels, Prediction, required
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import append_line, atomic_write
 from semraft.storage.paths import portable_name
@@ -42,22 +40,24 @@ from semraft.storage.paths import portable_name
 PADDED_BELOW = ("kitti", "kitti-2012")
 """Datasets whose published results were computed with all of the padding below the image."""
 
+type Refine = Callable[[FlowSample, TopPadding, Collection[HeadOutput]], Estimate]
+"""A function that predicts a sample with post-processing. Training needs none, so it loads no estimator."""
+
 
 def network_predictor(
     model: FlowNetwork,
     num_updates: int,
     precision: Precision = "float32",
     start: Start = "zero",
-    finish: Finish = "none",
 ) -> BatchPredictor:
     """Return the predictor of a validation, which follows RAFT's protocol whatever the weights store."""
-    return predictor_with(model, resolve_settings(model, num_updates, precision, start, finish))
+    return predictor_with(model, resolve_settings(model, num_updates, precision, start, "none"))
 
 
-def predictor_with(
-    model: FlowNetwork, settings: Settings, objects: SampleObjects | None = None
-) -> BatchPredictor:
+def predictor_with(model: FlowNetwork, settings: Settings, refine: Refine | None = None) -> BatchPredictor:
     """Wrap a network as a predictor that returns its flow, its error per iteration and its heads' outputs.
+
+    `refine` predicts the samples if the settings post-process or reduce them.
 
     Without post-processing, only the last flow is copied from the device, where the other errors are summed.
     A decoder segments each frame alone, as `semraft predict` does. A still image gets zero flow.
@@ -90,7 +90,7 @@ def predictor_with(
         if outputs is None:
             return list(map(segment.estimate_still, samples))
         if is_processed:
-            estimates = [_predict_processed(model, sample, settings, outputs, objects) for sample in samples]
+            estimates = [required(refine)(sample, _top_padding(sample), outputs) for sample in samples]
         else:
             estimates = _predict_plain(model, samples, settings, outputs)
         return (
@@ -105,19 +105,6 @@ def predictor_with(
 
 def _top_padding(sample: FlowSample) -> TopPadding:
     return "none" if sample.dataset in PADDED_BELOW else "half"
-
-
-def _predict_processed(
-    model: FlowNetwork,
-    sample: FlowSample,
-    settings: Settings,
-    outputs: Collection[HeadOutput],
-    objects: SampleObjects | None,
-) -> Estimate:
-    instances = objects and objects.objects_of(sample)
-    pair = PairInputs(sample.image1, sample.image2, instances, (sample.labels1, sample.labels2))
-    request = Request("last" if settings.fast else "all", top_padding=_top_padding(sample), outputs=outputs)
-    return estimate_pair(model, pair, settings, request)
 
 
 def _predict_plain(

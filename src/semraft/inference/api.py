@@ -11,16 +11,9 @@ from torch import nn
 
 from semraft.config import Precision
 from semraft.config.data import IdTable
-from semraft.drive.optics.stated_lens import StatedLens
-from semraft.geometry.camera import Camera
-from semraft.inference.arguments import (
-    names_model,
-    require_pair,
-    to_initial_flow,
-    to_one_pair,
-    to_pinhole,
-    warn_if_rejected,
-)
+from semraft.config.label_models import ObjectOptions
+from semraft.data.objects.conversion import AnyObjects, to_instances, to_instances_per_pair
+from semraft.data.objects.masks.public_labels import KnownTable
 from semraft.inference.conversions import (
     AnyImage,
     FlowArray,
@@ -29,27 +22,29 @@ from semraft.inference.conversions import (
     to_images,
     to_tensor_like,
 )
-from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, naming_max_side
-from semraft.inference.pair import estimate_pair
-from semraft.inference.pair_inputs import Keep, PairInputs, Request
-from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
-from semraft.inference.settings import (
-    Finish,
-    Start,
-    TopPadding,
-    require_one_of,
-    resolve_settings,
+from semraft.inference.lens.stated_lens import StatedLens
+from semraft.inference.network_objects import open_network_objects
+from semraft.inference.pair.arguments import (
+    names_model,
+    require_pair,
+    to_initial_flow,
+    to_one_pair,
+    to_pinhole,
+    warn_if_rejected,
 )
-from semraft.labels import (
-    AnyObjects,
-    KnownTable,
-    ObjectOptions,
-    to_instances,
-    to_instances_per_pair,
-)
+from semraft.inference.pair.pair import estimate_pair
+from semraft.inference.pair.pair_inputs import Keep, PairInputs, Request
 from semraft.models.custom import as_network
+from semraft.models.running.network import HEAD_OUTPUTS, HeadOutput, naming_max_side
+from semraft.models.running.segmentation import (
+    class_probabilities,
+    require_decoder,
+    to_labels,
+    to_probabilities,
+)
+from semraft.models.running.settings import Finish, Start, TopPadding, require_one_of, resolve_settings
 from semraft.sample import Estimate
+from semraft.sample.geometry.camera import Camera
 from semraft.storage.paths import PathName
 
 

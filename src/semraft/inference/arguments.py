@@ -5,11 +5,11 @@ from typing import Any, Literal, TypedDict
 
 import numpy as np
 
-from semraft.drive.optics.stated_lens import to_camera, to_matrix
-from semraft.geometry.camera import Camera
-from semraft.inference.settings import NamedStart
+from semraft.inference.lens.stated_lens import to_camera, to_matrix
+from semraft.inference.stream.options import read_fixed_mask
+from semraft.models.running.settings import NamedStart
+from semraft.sample.geometry.camera import Camera
 from semraft.storage.paths import PathName
-from semraft.video.sequence.options import read_fixed_mask
 
 
 class CameraArguments(TypedDict, total=False):

@@ -10,25 +10,25 @@ import torch
 
 from semraft import runtime
 from semraft.config.label_models import ObjectOptions, warn_of_unused
+from semraft.data.cameras.camera_file import write_camera
+from semraft.data.cameras.frames import FrameShape, scale_camera
 from semraft.data.frames import WHOLE, Cut
-from semraft.drive.camera_parameters.height import with_known_scale, with_measured_height
-from semraft.drive.optics.camera_file import write_camera
-from semraft.drive.optics.frames import FrameShape, scale_camera
-from semraft.geometry.camera import Camera
-from semraft.labels import open_objects
+from semraft.inference.arguments import CameraArguments, read_arguments
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip, find_recordings
+from semraft.inference.lens.calibration.distortion_search import measure_distortion, settle_wide_lens
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.calibration.known_speed import apply_known_speed, check_known_speed, scale_of
+from semraft.inference.lens.calibration.lens_search import Effort, measure_lens
+from semraft.inference.lens.calibration.scale import measure_cars
+from semraft.inference.lens.calibration.stated import describe_unknown_scale, state_camera
+from semraft.inference.lens.measuring.height import with_known_scale, with_measured_height
+from semraft.inference.objects.sources import open_objects
+from semraft.sample.geometry.camera import Camera
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_inputs import FrameDigests
 from semraft.storage.paths import PathName, expand_home, is_same_path, user_path, user_paths
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.arguments import CameraArguments, read_arguments
-from semraft.video.sequence.calibration.distortion_search import measure_distortion, settle_wide_lens
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.known_speed import apply_known_speed, check_known_speed, scale_of
-from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
-from semraft.video.sequence.calibration.scale import measure_cars
-from semraft.video.sequence.calibration.stated import describe_unknown_scale, state_camera
-from semraft.video.sequence.jobs.clips import Clip, find_recordings
-from semraft.video.sequence.jobs.job_options import JobOptions
 
 EFFORT = Effort(scanned=20_000, turns=12)
 DETECTED_FRAMES = 40

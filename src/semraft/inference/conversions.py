@@ -9,10 +9,10 @@ import torch
 from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
-from semraft.geometry.sizes import reduced_size
 from semraft.ops.color import flow_to_color
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Flow, Image
+from semraft.sample.geometry.sizes import reduced_size
 from semraft.storage.npz import MAX_PIXELS, MAX_SIDE_PX
 from semraft.system.notices import option
 

@@ -6,14 +6,14 @@ from typing import Any, Literal
 
 from semraft.config.formats import DEFAULT_FORMATS, Format, formats_that_need
 from semraft.data.frames import WHOLE, Cut
-from semraft.inference.decoder_objects import names_decoder
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
-from semraft.inference.segmentation import has_occlusion_head, require_decoder
-from semraft.inference.settings import Purpose, Settings, require_one_of
+from semraft.data.frames.encoders import choose_codec
+from semraft.inference.network_objects import names_decoder
+from semraft.inference.stream.options import StreamOptions, require_positive
 from semraft.models.network import FlowNetwork
+from semraft.models.running.network import HEAD_OUTPUTS, HeadOutput
+from semraft.models.running.segmentation import has_occlusion_head, require_decoder
+from semraft.models.running.settings import Purpose, Settings, require_one_of
 from semraft.system.notices import option
-from semraft.video.sequence.options import StreamOptions, require_positive
-from semraft.video.sequence.writers.overlay import choose_codec
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)

@@ -7,8 +7,8 @@ import torch
 from semraft import runtime
 from semraft.config.label_models import DETECTOR, MASK_MODEL, class_names
 from semraft.inference.conversions import AnyImage, to_image_pairs
-from semraft.labels import Instances
-from semraft.labels.pretrained.labeler import shared_labeler
+from semraft.inference.objects.pretrained.labeler import shared_labeler
+from semraft.sample.instances import Instances
 
 
 def label(

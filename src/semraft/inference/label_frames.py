@@ -1,13 +1,28 @@
 """The implementation of `semraft label`, which writes label images for a folder of frames or a video."""
 
+from collections.abc import Sequence
+from pathlib import Path
+
+from semraft import runtime
+from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import Frames
+from semraft.data.frames.image_files import name_frames
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.labels.files.label_folders import INSTANCES_FOLDER
-from semraft.labels.pretrained.label_folder import LabelFolder, name_file
-from semraft.labels.pretrained.labeler import Labeler
+from semraft.data.objects.files.label_folders import INSTANCES_FOLDER
+from semraft.inference.objects.pretrained.label_folder import LabelFolder, LabelRequest, name_file
+from semraft.inference.objects.pretrained.labeler import Labeler
+from semraft.inference.requests import digest_frames, object_entries
+from semraft.storage.digests import digest
+from semraft.storage.hashes import digest_files
 from semraft.system.notices import option, warn
 from semraft.system.progress_bar import ProgressBar
+
+
+def load_labeler(options: ObjectOptions, device: str) -> Labeler:
+    """Load the models that the options name."""
+    where = runtime.choose_device(device)
+    return Labeler(options.model, options.mask_model, where, options.min_score, options.object_classes)
 
 
 def write_labels(labeler: Labeler, frames: Frames, folder: LabelFolder) -> int:
@@ -38,3 +53,22 @@ def write_labels(labeler: Labeler, frames: Frames, folder: LabelFolder) -> int:
     if count and not has_objects:
         warn(f"{labeler.description} found no object in any frame: try a lower {option('min_score')}")
     return count
+
+
+def open_label_folder(
+    out: Path, inputs: Sequence[Path], frames: Frames, options: ObjectOptions, overwrite: bool
+) -> LabelFolder:
+    """Open the output folder for `semraft label`, which has selected `frames` from its inputs."""
+    content = digest_frames(filter(Path.is_file, inputs))
+    request = LabelRequest(
+        input=digest(sorted(path.resolve() for path in inputs)),
+        settings=digest(object_entries("detect", options, None), content),
+    )
+    if frames.frames_per_s is not None:
+        return LabelFolder(out, request, dict.fromkeys(frames.names, content), request.input, overwrite)
+    named = name_frames(inputs[0], []) if inputs[0].is_dir() else dict(zip(inputs, frames.names, strict=True))
+    selected = set(frames.names)
+    sources = {name: digest_files([path]) for path, name in named.items() if name in selected}
+    folder = LabelFolder(out, request, sources, request.input, overwrite)
+    folder.protect(named)
+    return folder

@@ -12,30 +12,27 @@ from semraft.config.data import IdTable
 from semraft.config.formats import Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
-from semraft.inference.identity.networks import identify_network
-from semraft.inference.settings import Finish
+from semraft.inference.arguments import FlowArguments, read_arguments
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.advice import advise
+from semraft.inference.jobs.against import prepare_against
+from semraft.inference.jobs.meters import calibrate_by_known_speed, describe_other_cameras
+from semraft.inference.jobs.resume import remove_ended_journals, remove_workspace
+from semraft.inference.jobs.scheduling.dispatch import predict_all
+from semraft.inference.jobs.scheduling.meter import PairBar
+from semraft.inference.jobs.scheduling.recordings import Method, list_recordings, require_space_for_videos
+from semraft.inference.jobs.summary import JobResult as JobResult
+from semraft.inference.jobs.summary import warn_of_input
+from semraft.inference.writers.overlay import Overlay
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
-from semraft.results.report.drive_index import record_failure
+from semraft.models.running.identity import identify_network
+from semraft.models.running.settings import Finish
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_output_folder
+from semraft.storage.pages.drives import record_failure
 from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
 from semraft.system.notices import inform, join_some, option
-from semraft.video.sequence.arguments import FlowArguments, read_arguments
-from semraft.video.sequence.jobs.advice import advise
-from semraft.video.sequence.jobs.against import prepare_against
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.meters import calibrate_by_known_speed, describe_other_cameras
-from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
-from semraft.video.sequence.jobs.summary import JobResult, warn_of_input
-from semraft.video.sequence.scheduling.dispatch import predict_all
-from semraft.video.sequence.scheduling.meter import PairBar
-from semraft.video.sequence.scheduling.recordings import (
-    Method,
-    list_recordings,
-    require_space_for_videos,
-)
-from semraft.video.sequence.writers.overlay import Overlay
 
 
 class PredictedFiles(NamedTuple):

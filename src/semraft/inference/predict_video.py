@@ -9,25 +9,25 @@ from torch import nn
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePair
-from semraft.drive.description import find_moving_regions
-from semraft.drive.objects.instances import Instances
-from semraft.drive.step import StepResult
-from semraft.geometry.camera import Camera
-from semraft.inference.network import naming_max_side
-from semraft.inference.settings import Finish
+from semraft.inference.arguments import FlowArguments, read_arguments
+from semraft.inference.estimator.description import find_moving_regions
+from semraft.inference.estimator.step import StepResult
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.jobs.meters import calibrate_by_known_speed
+from semraft.inference.jobs.pipeline import Pipeline
+from semraft.inference.jobs.steps import StepsState, Task
+from semraft.inference.jobs.summary import warn_of_input
+from semraft.inference.lens.calibration.stated import describe_unknown_scale
+from semraft.inference.stream.result import ResultBuilder, StreamResult
 from semraft.models.custom import as_network
+from semraft.models.running.network import naming_max_side
+from semraft.models.running.settings import Finish
 from semraft.sample import Estimate
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.instances import Instances
 from semraft.storage.paths import PathName, absolute_path, expand_home, user_paths
 from semraft.system.notices import inform, join_some
-from semraft.video.sequence.arguments import FlowArguments, read_arguments
-from semraft.video.sequence.calibration.stated import describe_unknown_scale
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.meters import calibrate_by_known_speed
-from semraft.video.sequence.jobs.pipeline import Pipeline
-from semraft.video.sequence.jobs.steps import StepsState, Task
-from semraft.video.sequence.jobs.summary import warn_of_input
-from semraft.video.sequence.result import ResultBuilder, StreamResult
 
 
 def predict_video(

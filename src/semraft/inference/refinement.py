@@ -7,35 +7,23 @@ import torch
 from numpy.typing import ArrayLike
 
 from semraft.config.data import IdTable
-from semraft.drive.optics.stated_lens import StatedLens
-from semraft.geometry.camera import Camera
-from semraft.geometry.types import Scene, SceneOptions
-from semraft.inference.arguments import (
+from semraft.data.objects.conversion import AnyObjects, to_instances, to_instances_per_pair
+from semraft.data.objects.masks.public_labels import KnownTable
+from semraft.inference.conversions import AnyImage, FlowArray, to_flow_arrays, to_image_pairs, to_tensor_like
+from semraft.inference.lens.stated_lens import StatedLens
+from semraft.inference.pair.arguments import (
     require_pair,
     to_fixed_mask,
     to_one_pair,
     to_pinhole,
     warn_if_rejected,
 )
-from semraft.inference.conversions import (
-    AnyImage,
-    FlowArray,
-    to_flow_arrays,
-    to_image_pairs,
-    to_tensor_like,
-)
-from semraft.inference.pair import finish_pair
-from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.settings import (
-    settings_without_network,
-)
-from semraft.labels import (
-    AnyObjects,
-    KnownTable,
-    to_instances,
-    to_instances_per_pair,
-)
+from semraft.inference.pair.pair import finish_pair
+from semraft.inference.pair.pair_inputs import PairInputs, Request
+from semraft.models.running.settings import settings_without_network
 from semraft.sample import required
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.types import Scene, SceneOptions
 from semraft.storage.paths import PathName
 
 

@@ -6,18 +6,16 @@ missing entry means that an earlier release did not record it.
 
 import json
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from semraft.data.frames import Frames
-from semraft.data.frames.image_files import name_frames
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.networks import NetworkIdentity
-from semraft.labels import ObjectOptions, ObjectSource
-from semraft.labels.files.file_source import FileSource
-from semraft.labels.pretrained.label_folder import LabelFolder, LabelRequest
+from semraft.config.label_models import ObjectOptions
+from semraft.data.objects.files.file_source import FileSource
+from semraft.inference.objects.sources import ObjectSource
+from semraft.models.running.identity import NetworkIdentity
 from semraft.storage.checksums import file_checksum
+from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
 from semraft.storage.output_tree import OutputExists
 from semraft.storage.own_code import differing_files
@@ -90,22 +88,3 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
 def other_request(folder: Path, difference: str) -> ValueError:
     """Return the error for a folder that holds the results of another request."""
     return OutputExists(f"{folder} was started with {difference}: choose another {option('out')}")
-
-
-def open_label_folder(
-    out: Path, inputs: Sequence[Path], frames: Frames, options: ObjectOptions, overwrite: bool
-) -> LabelFolder:
-    """Open the output folder for `semraft label`, which has selected `frames` from its inputs."""
-    content = digest_frames(filter(Path.is_file, inputs))
-    request = LabelRequest(
-        input=digest(sorted(path.resolve() for path in inputs)),
-        settings=digest(object_entries("detect", options, None), content),
-    )
-    if frames.frames_per_s is not None:
-        return LabelFolder(out, request, dict.fromkeys(frames.names, content), request.input, overwrite)
-    named = name_frames(inputs[0], []) if inputs[0].is_dir() else dict(zip(inputs, frames.names, strict=True))
-    selected = set(frames.names)
-    sources = {name: digest_files([path]) for path, name in named.items() if name in selected}
-    folder = LabelFolder(out, request, sources, request.input, overwrite)
-    folder.protect(named)
-    return folder

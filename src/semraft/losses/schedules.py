@@ -13,9 +13,7 @@ from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.loss_warmup import MEASURED_STEPS, ramp_frac
 from semraft.distributed import mean_over_processes
 from semraft.losses.objective import Objective
-from semraft.losses.reduction import (
-    refinement_sum,
-)
+from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
 
 FOLLOWED_STEPS = 50

@@ -11,13 +11,7 @@ from semraft.config.loss_warmup import is_idle
 from semraft.distributed import mean_over_processes
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
-from semraft.losses.schedules import (
-    ShareMeasurement,
-    TermWeights,
-    is_measured,
-    measurement_of,
-    to_stored,
-)
+from semraft.losses.schedules import ShareMeasurement, TermWeights, is_measured, measurement_of, to_stored
 from semraft.losses.terms import TERMS
 
 type Gradients = Sequence[Tensor | None]

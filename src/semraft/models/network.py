@@ -38,8 +38,8 @@ class FlowNetwork(nn.Module):
             the flow may drift.
         has_validation_updates: Whether the weights stated that number, rather than leaving the default.
         validation_precision: Precision that the weights were validated in.
-        validation_start: Initial flow that the weights were validated with (`inference.Start`).
-        validation_finish: Post-processing that the weights were validated with (`inference.Finish`).
+        validation_start: Initial flow that the weights were validated with (`settings.Start`).
+        validation_finish: Post-processing that the weights were validated with (`settings.Finish`).
         source: The name or the file of the weights, or "" if semraft did not load them.
         untrained_heads: The heads that a run has added but has not trained, whose output is meaningless.
         initial_settings: In a run, the settings of the initial weights that its checkpoints keep. These are

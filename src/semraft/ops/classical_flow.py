@@ -5,9 +5,9 @@ from typing import Any, Literal
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import once_per_pair, to_gray
-from semraft.geometry.sizes import reduced_size, resize_flow, shrink
 from semraft.sample import Flow, Image
+from semraft.sample.geometry.derived import once_per_pair, to_gray
+from semraft.sample.geometry.sizes import reduced_size, resize_flow, shrink
 
 _SMOOTHNESS = 40.0
 """The weight of smoothness against brightness constancy in the variational refinement."""

@@ -9,8 +9,8 @@ import numpy as np
 import torch
 from jaxtyping import Float, Float32
 
-from semraft.geometry.types import Scene
 from semraft.sample.classes import ClassList
+from semraft.sample.geometry.types import Scene
 from semraft.sample.samples import Flow, Labels, Mask, map_fields, required
 from semraft.storage.pickles import accepts_old_pickles
 

@@ -8,12 +8,7 @@ from typing import Literal, NamedTuple
 
 from semraft.storage.atomic import is_device, open_shared
 from semraft.storage.checksums import content_checksum, is_text
-from semraft.storage.output_folder import (
-    AN_INPUT,
-    RECORD,
-    OutputFolder,
-    read_stamp,
-)
+from semraft.storage.output_folder import AN_INPUT, RECORD, OutputFolder, read_stamp
 from semraft.storage.output_inputs import FrameDigests, Sources
 from semraft.storage.output_places import (
     FILE_SUFFIXES,

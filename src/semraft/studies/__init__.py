@@ -1,6 +1,6 @@
 """Studies: several variants trained with several seeds under one protocol, locally or on a cluster.
 
-`experiments` defines the built-in studies.
+`built_in` defines the built-in studies.
 """
 
 from semraft.studies.study import Study

@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.config import load_config
-from semraft.config.resumable import protocol_changes
+from semraft.config.resumable import protocol_changes, settings_of
 from semraft.storage.output_tree import OutputExists
 from semraft.studies.job import Job
 from semraft.studies.precision import fixes_precision
-from semraft.studies.study import Study, settings_of
+from semraft.studies.study import Study
 from semraft.system.notices import option
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import load_config
+from semraft.config.resumable import settings_of
 from semraft.results.analysis.study_file import read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results
 from semraft.runs.study_layout import JOBS, RUNS, START, STUDY
@@ -17,7 +18,7 @@ from semraft.storage.output_places import require_unused
 from semraft.storage.output_tree import OutputExists
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
-from semraft.studies.study import OptionalReferences, Study, settings_of, with_seeds
+from semraft.studies.study import OptionalReferences, Study, with_seeds
 from semraft.studies.weights import weights_checksums
 from semraft.system.notices import option
 from semraft.training.records.release import release_of_study

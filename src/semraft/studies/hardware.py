@@ -84,7 +84,10 @@ def _fit_into_memory(
     study: Study, by_cores: int, cores: int, folder: Path | None
 ) -> tuple[int, dict[str, str]]:
     """Return how many of `by_cores` runs fit into the memory, and their threads. A limit is announced."""
-    from semraft.studies.run_memory import estimate_loader_bytes, estimate_run_bytes  # It imports torch.
+    from semraft.studies.run_memory import (
+        estimate_loader_bytes,  # It imports torch.
+        estimate_run_bytes,
+    )
 
     memory_bytes = usable_memory()
     run_bytes = estimate_run_bytes(study)

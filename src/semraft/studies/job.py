@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Literal, TypedDict
 
 from semraft.config import RunConfig, load_config
+from semraft.config.resumable import settings_of
 from semraft.runs.checkpoints import BEST, CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.device_log import DEVICE_LOG
 from semraft.runs.directory import CONFIG, INTERRUPTED, METRICS, PAIRS, clear_records, has_results
@@ -25,7 +26,6 @@ from semraft.runs.study_layout import JOBS, RUNS
 from semraft.storage.atomic import write_text
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
-from semraft.studies.study import settings_of
 from semraft.system.engine.worker import GRACE_S
 from semraft.system.files import remove_file, when_closed
 from semraft.system.locks import NO_LOCKS, lock_file, take_inheritable

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import LossConfig, RunConfig, changed, load_config, to_json
-from semraft.config.resumable import RESUMABLE_FIELDS, protocol_changes
+from semraft.config.resumable import RESUMABLE_FIELDS, protocol_changes, settings_of
 from semraft.plugins.records import require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
@@ -22,7 +22,7 @@ from semraft.studies.folder import started_runs, started_variants, store_study, 
 from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
-from semraft.studies.study import Study, settings_of
+from semraft.studies.study import Study
 from semraft.system.notices import option
 from semraft.training.records.resuming import find_latest_checkpoint
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import load_config
+from semraft.config.resumable import settings_of
 from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
@@ -18,17 +19,13 @@ from semraft.results.analysis.comparability import (
     without_fingerprints,
 )
 from semraft.results.analysis.earlier_run import schedule_before
-from semraft.results.analysis.inputs import (
-    data_differences,
-    describe_versions,
-    with_study_weights,
-)
+from semraft.results.analysis.inputs import data_differences, describe_versions, with_study_weights
 from semraft.results.analysis.runs import Run, load_without_pairs
 from semraft.results.analysis.study_file import WITHIN_STUDY
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
-from semraft.studies.study import Study, settings_of
+from semraft.studies.study import Study
 from semraft.system.notices import option
 
 SETTLED = ("precision", "model.batch_norm")

@@ -176,7 +176,10 @@ def _check_request(
     changes = require_same_weights(study, folder, _begun_jobs(study, folder), unfinished, copies)
     if unfinished:
         require_hardware(study, execution.ray, execution.launcher)
-    from semraft.studies.data_checks import check_data, require_roots  # It imports torch.
+    from semraft.studies.data_checks import (
+        check_data,  # It imports torch.
+        require_roots,
+    )
 
     if study.start:
         require_same_study(folder / START, study.start)

@@ -1,7 +1,6 @@
 """The definition of a study. `folder` stores it, and `runner` runs it."""
 
 import dataclasses
-import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -9,8 +8,8 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from semraft.config import RunConfig, changed, flat, to_json
-from semraft.config.resumable import NAMES, PLACES, differing_fields
+from semraft.config import RunConfig, changed
+from semraft.config.resumable import NAMES, PLACES, differing_fields, settings_of
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT
@@ -158,11 +157,6 @@ class Study:
                 for variant, table in tables.items()
             },
         }
-
-
-def settings_of(config: RunConfig) -> dict[str, Any]:
-    """Return the fields of a configuration as JSON values under dotted names, such as `optim.batch`."""
-    return flat(json.loads(to_json(config)))
 
 
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:

@@ -1,62 +1,47 @@
-"""The implementation of `semraft adapt`, which fine-tunes a network on drives without ground truth."""
+"""The implementation of `semraft adapt`, which fine-tunes a network on drives without ground truth.
+
+The result is a moving average that keeps 30 % of the initial weights.
+"""
 
 import math
 import os
-import shutil
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, Unpack
 
 import numpy as np
 import torch
 
-from semraft import api, runtime
+from semraft import runtime
 from semraft.config import RunConfig, changed, with_terms
-from semraft.config.label_models import ObjectOptions, warn_of_unused
+from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
-from semraft.inference.identity.requests import Request, require_same
-from semraft.inference.loading import load
-from semraft.labels.files.file_source import require_separate_labels
+from semraft.datasets import open_dataset
+from semraft.inference.arguments import CameraArguments, read_arguments
+from semraft.inference.drive_targets import (
+    MIN_PAIRS,
+    TARGETS,
+    choose_pairs,
+    open_clips,
+    prepare_targets,
+)
+from semraft.inference.job_options import JobOptions
+from semraft.loading import load
 from semraft.models.network import FlowNetwork
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.runs.find import resolve_checkpoint, spell_weights
-from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.storage import shipped
 from semraft.storage.output_places import require_output_folder
-from semraft.storage.output_tree import OutputExists, replace_if_asked
+from semraft.storage.output_tree import replace_if_asked
 from semraft.storage.paths import PathName, expand_home, user_path
-from semraft.storage.protected import RUN_ENTRIES, is_run
-from semraft.system.files import replace_file
+from semraft.storage.protected import RUN_ENTRIES
 from semraft.system.full_memory import naming_memory_remedies
-from semraft.system.notices import inform, option, warn
-from semraft.video.adaptation.frames import (
-    Drive,
-    choose_stretches,
-    copy_frames,
-    list_copies,
-)
-from semraft.video.adaptation.request import (
-    describe_objects,
-    describe_request,
-    read_request,
-    recorded_stretches,
-    require_same_objects,
-    require_same_refinement,
-    write_refinement,
-    write_request,
-)
-from semraft.video.adaptation.targets import MIN_PAIRS, TABLE, refine_frames, write_tables
-from semraft.video.sequence.arguments import CameraArguments, read_arguments
-from semraft.video.sequence.jobs.clips import Clip, find_videos, videos_below
-from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.system.notices import option, warn
+from semraft.training import api
 
-TARGETS = "targets"
-CPU_PAIRS = 600
-GPU_PAIRS = 4000
 MIN_GAIN = 0.1
 """Both scores must fall by this fraction. A network that lost accuracy on real scenes can keep either one."""
 
@@ -141,11 +126,11 @@ def adapt(
     )
     where = runtime.choose_training_device(device)
     weights = spell_weights(weights) or shipped.DEFAULT
-    clips = _open_clips(_as_list(drives), _as_list(objects), options)
+    clips = open_clips(_as_list(drives), _as_list(objects), options)
     network = load(weights, device=where)
 
     def adapt_in_folder() -> Adaptation:
-        _prepare(network, _choose_pairs(clips, run, pairs, options, where), run, options)
+        prepare_targets(network, choose_pairs(clips, run, pairs, options, where), run, options)
         if steps == 0:
             return Adaptation(run)
         config = _configure(network, run / TARGETS, where, steps)
@@ -165,123 +150,10 @@ def _as_list(paths: PathName | Sequence[PathName]) -> list[str]:
     ]
 
 
-def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> list[tuple[Clip, str]]:
-    """Open each video or folder of frames, and return it with the source of its objects."""
-    if len(objects) not in (0, 1, len(drives)):
-        raise ValueError(f"{option('objects')} has {len(objects)} entries: give one, or one for each drive")
-    warn_of_unused(options.object_options, *objects, is_tracked=True)
-    clips = []
-    for drive, source in zip(drives, (objects or [""]) * len(drives), strict=False):
-        clips += [(Clip([path], options), source) for path in _list_inputs(Path(drive), options.home)]
-    for source in dict.fromkeys(objects):
-        inputs = [clip.frames(()) for clip, used in clips if used == source and objects.count(source) == 1]
-        require_separate_labels(source, inputs, options.object_options)
-    if (count := sum(clip.frame_pairs.count for clip, _ in clips)) < MIN_PAIRS:
-        raise ValueError(
-            f"the drives have {count} pairs of consecutive frames, and at least {MIN_PAIRS} are needed to "
-            "train and to check the result: add videos or folders of frames"
-        )
-    return clips
-
-
-def _list_inputs(drive: Path, run: Path) -> list[Path]:
-    """Return the videos of a folder, or else the drive itself."""
-    if not run.resolve().is_relative_to(drive.resolve()):
-        return list(find_videos([drive])) or [drive]
-    # The frames that the run has copied must not turn its folder of videos into a folder of frames.
-    videos = videos_below(drive) if read_request(run / TARGETS) else list(find_videos([drive]))
-    if not videos:
-        raise ValueError(f"{option('out')} lies inside the drive {drive}: choose a folder beside it")
-    return videos
-
-
-def _choose_pairs(
-    clips: list[tuple[Clip, str]], run: Path, pairs: int | None, options: JobOptions, device: torch.device
-) -> list[Drive]:
-    """Choose the pairs of each input. By default a folder keeps its own, so that it serves on any device."""
-    recorded = read_request(run / TARGETS)
-    if pairs is None and recorded is not None and len(recorded["pairs"]) == len(clips):
-        stretches = recorded_stretches(recorded)
-    else:
-        default = CPU_PAIRS if device.type == "cpu" else GPU_PAIRS
-        stretches = choose_stretches([clip.frame_pairs for clip, _ in clips], pairs or default)
-    return [
-        Drive(clip, chosen, objects, options.object_options, device)
-        for (clip, objects), chosen in zip(clips, stretches, strict=True)
-    ]
-
-
-def _prepare(network: FlowNetwork, drives: list[Drive], run: Path, options: JobOptions) -> None:
-    """Make the targets, or what an interrupted call with the same request has left to do."""
-    root = run / TARGETS
-    request = describe_request(network, drives, options)
-    if (recorded := read_request(root)) is not None:
-        require_same(run, recorded, request)
-        require_same_objects(run, recorded, drives)
-    elif is_run(run):
-        raise OutputExists(f"{run} already holds a run: choose another {option('out')}")
-    elif any(path.name not in (LOCK, TARGETS) or any(path.glob("[!.]*")) for path in run.glob("[!.]*")):
-        raise ValueError(f"{run} is not empty: choose another {option('out')}")
-    else:
-        request["objects"] = describe_objects(drives)
-    if (root / TABLE).exists():
-        require_same_refinement(run, root, options)
-        return
-    created = [folder for folder in (run, *run.parents) if not folder.exists()]
-    is_own = False
-    try:
-        with lock_run(run):
-            is_own = read_request(root) is None
-            _make_targets(network, drives, root, request, options)
-    except ValueError:
-        if is_own:  # The record of a refused request would refuse the corrected one.
-            _remove_targets(run, created)
-        raise
-
-
-def _remove_targets(run: Path, created: list[Path]) -> None:
-    """Remove what `_make_targets` has written, and the folders that were created for it."""
-    shutil.rmtree(run / TARGETS, ignore_errors=True)
-    with suppress(OSError):
-        (run / LOCK).unlink()
-        for folder in created:
-            folder.rmdir()
-
-
-def _make_targets(
-    network: FlowNetwork, drives: list[Drive], root: Path, request: Request, options: JobOptions
-) -> None:
-    root.mkdir(exist_ok=True)
-    for number, drive in enumerate(drives):
-        if not (folder := root / f"{number:03d}").exists():
-            _copy_drive(drive, folder, request)
-    inform(f"making the targets in {root}")
-    folders = []
-    for number, drive in enumerate(drives):
-        for folder in list_copies(root / f"{number:03d}"):
-            refine_frames(network, drive, folder, options)
-            folders.append(folder)
-    # Until the tables are written, a wrong mask or camera can still be corrected.
-    write_refinement(root, options)
-    write_tables(root, folders)
-
-
-def _copy_drive(drive: Drive, folder: Path, request: Request) -> None:
-    """Copy a drive atomically, and record the request with the first one."""
-    for notice in filter(None, (drive.clip.frame_pairs.gaps, *drive.clip.frame_pairs.notices)):
-        warn(notice)
-    unfinished = folder.with_name(".copying")
-    shutil.rmtree(unfinished, ignore_errors=True)
-    unfinished.mkdir()
-    copy_frames(drive, unfinished)
-    write_request(folder.parent, request)
-    replace_file(unfinished, folder)
-
-
 def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: int | None) -> RunConfig:
     """Fit the recipe `files-adapt` to the device, the network and the size of the frames."""
     config = RECIPES["files-adapt"].config
-    dataset = api.open_dataset("files", root)
+    dataset = open_dataset("files", root)
     if device.type != "cpu":
         config = changed(
             config, optim={"steps": 3000, "batch": 4}, model={"recompute": "auto"}, num_updates=12

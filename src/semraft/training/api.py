@@ -8,15 +8,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from semraft.config import (
-    RunConfig,
-    changed,
-    load_config,
-    parse_term,
-)
+from semraft.config import RunConfig, changed, load_config, parse_term
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.recipes import RECIPES
-from semraft.config.resumable import RESUMABLE_FIELDS, differing_fields, with_settings
+from semraft.config.resumable import RESUMABLE_FIELDS, differing_fields, settings_of, with_settings
 from semraft.config.run import flat
 from semraft.config.values import plain_value
 from semraft.models.weights import resolve_arch
@@ -33,13 +28,12 @@ from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.paths import PathName, is_same_path, user_path
 from semraft.storage.protected import RUN_ENTRIES
 from semraft.storage.records import DamagedFile, validate_schema
-from semraft.studies.experiments.faults import altered_training
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.studies.study import settings_of
 from semraft.system import notices
 from semraft.system.quoting import shell_command
 from semraft.training import loop
 from semraft.training.failure import require_success
+from semraft.training.faults import altered_training
+from semraft.training.faults.altered_recipes import ALTERED_RECIPES
 from semraft.training.records.initial_weights import has_started_from
 from semraft.training.records.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 

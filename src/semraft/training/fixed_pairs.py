@@ -12,8 +12,8 @@ import torch
 
 from semraft.config import AugmentConfig, RunConfig
 from semraft.data.loader import training_sample
-from semraft.inference.network import PairInput, run_batch
 from semraft.models.network import FlowNetwork
+from semraft.models.running.network import PairInput, run_batch
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.sample import DamagedFile, FlowDataset, FlowSample
 from semraft.storage.user_code import PluginError

@@ -15,9 +15,9 @@ from semraft.config import RunConfig, load_config, to_json
 from semraft.config.loss_warmup import describe_idle_terms
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingStopped, by_all
+from semraft.evaluation.export.private_names import portable_history
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
-from semraft.export.private_names import portable_history
 from semraft.losses.terms import TERMS
 from semraft.models.training_history import history_of, history_of_run
 from semraft.ops.class_lists import class_records, has_other_ids
@@ -67,12 +67,7 @@ from semraft.training.recovery import keep_start
 from semraft.training.required_roles import roles_of_run
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
-from semraft.training.state import (
-    TrainingState,
-    initial_state,
-    resolve_config,
-    resumed_model,
-)
+from semraft.training.state import TrainingState, initial_state, resolve_config, resumed_model
 
 
 @contextmanager

@@ -10,15 +10,15 @@ import torch
 from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
-from semraft import runtime
 from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
-from semraft.export.private_names import portable_plugin, portable_tensors
+from semraft.evaluation.export.private_names import portable_plugin, portable_tensors
 from semraft.losses.schedules import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.heads import is_of_head
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, copy_network
+from semraft.models.running.precision import choose_precision
 from semraft.models.tensor_files import read_tensors
 from semraft.models.training_history import HISTORY
 from semraft.models.weights import (
@@ -256,7 +256,7 @@ def resolve_config(config: RunConfig, device: torch.device) -> RunConfig:
     Raises:
         ValueError: The device does not support the precision, or the weights cannot be read.
     """
-    precision = runtime.choose_precision(config.precision, device)
+    precision = choose_precision(config.precision, device)
     return replace(config, precision=precision, model=resolve_arch(settle_batch_norm(config.model)))
 
 

@@ -11,14 +11,14 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.export.conversion import convert_weights
-from semraft.labels.pretrained import labeler
+from semraft.evaluation.export.conversion import convert_weights
+from semraft.inference.objects.pretrained import labeler
 from semraft.models.weights import build_model
 from semraft.storage.output_folder import RECORD
 from tests.unit.data.frames.clips import frame
+from tests.unit.inference.jobs.drives import write_folder
+from tests.unit.inference.jobs.jobs import contents
 from tests.unit.results.analysis.fake_runs import make_config, make_run
-from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.jobs import contents
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 

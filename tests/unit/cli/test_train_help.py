@@ -9,7 +9,7 @@ from semraft.cli.options import run_config
 from semraft.cli.train_help import USUAL, options_of
 from semraft.config import RunConfig
 from semraft.config.recipes import RECIPES
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.training.faults.altered_recipes import ALTERED_RECIPES
 
 
 def listed(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[str]:

@@ -9,7 +9,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.data.files.pictures import write_image
-from semraft.video.sequence.jobs.job import Job
+from semraft.inference.jobs.job import Job
 
 pytestmark = pytest.mark.extended
 

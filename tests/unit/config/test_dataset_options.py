@@ -7,7 +7,7 @@ from semraft.cli.main import run
 from semraft.config import DataConfig, changed
 from semraft.config.dataset_options import resolve_datasets, warn_of_unused_options
 from semraft.config.recipes import RECIPES
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 
 ON_KITTI = changed(RECIPES["world-base"].config, data={"train": "kitti", "validation": ("kitti", "sintel")})
 

@@ -19,7 +19,7 @@ from semraft.config import (
     with_terms,
 )
 from semraft.config.recipes import RECIPES
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.training.faults.altered_recipes import ALTERED_RECIPES
 
 INF, NAN = float("inf"), float("nan")
 

@@ -12,14 +12,7 @@ from semraft.data.files.pictures import write_image
 from semraft.plugins.records import require_parts
 from semraft.sample import FlowSample, Window, WrongSize
 from semraft.training.run_data import training_data
-from tests.unit.data.fake_trees import (
-    HEIGHT,
-    WIDTH,
-    color_image,
-    write_kitti,
-    write_tree,
-    write_viper,
-)
+from tests.unit.data.fake_trees import HEIGHT, WIDTH, color_image, write_kitti, write_tree, write_viper
 
 
 def test_names() -> None:

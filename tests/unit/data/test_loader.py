@@ -23,24 +23,12 @@ from torch.utils.data._utils.pin_memory import pin_memory
 from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.config.per_dataset import parse_mixture, parse_roots
 from semraft.data import loader_processes, open_dataset
-from semraft.data.loader import (
-    _batches_on_device,
-    _Steps,
-    training_batches,
-    training_sample,
-)
+from semraft.data.loader import _batches_on_device, _Steps, training_batches, training_sample
 from semraft.data.loader_processes import load_items
 from semraft.data.mixture import BLOCK, block_shares, sample_address
 from semraft.data.sample_cache import keep_in_memory
 from semraft.data.subsets import limit_pairs, validation_draw
-from semraft.sample import (
-    OPTIONAL_FIELDS,
-    DamagedFile,
-    FlowSample,
-    Pair,
-    WrongSize,
-    unreadable_is_damaged,
-)
+from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowSample, Pair, WrongSize, unreadable_is_damaged
 from semraft.system import IS_WINDOWS
 from tests.helpers import collate, global_numpy, make_sample
 from tests.systems import native

@@ -17,13 +17,7 @@ from semraft.data.checks import alignment
 from semraft.data.checks.alignment_errors import measure
 from semraft.data.checks.check import Report, as_text, check_dataset
 from semraft.data.files.formats import read_flow, write_flow
-from semraft.data.files.pictures import (
-    read_ids,
-    read_image,
-    write_ids,
-    write_image,
-    write_palette,
-)
+from semraft.data.files.pictures import read_ids, read_image, write_ids, write_image, write_palette
 from semraft.data.labels.taxonomy import VIPER_PALETTE
 from semraft.data.synthetic.world.export import synthesize
 from tests.helpers import REAL_DATA, needs_real_data

@@ -11,7 +11,7 @@ from semraft.config import ModelConfig
 from semraft.evaluation import validate
 from semraft.evaluation.batches import accepts_batches, split_into_batches
 from semraft.evaluation.evaluate import evaluate
-from semraft.inference.network import run_batch
+from semraft.models.running.network import run_batch
 from semraft.models.weights import build_model
 from semraft.sample import DamagedFile
 from semraft.training.monitor.gradient_stats import ActivationRanges

@@ -14,7 +14,6 @@ import pytest
 
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
-from semraft.drive.scene.correspondence.dense import opencv_flow
 from semraft.evaluation.baselines import BASELINES, baseline, best_constant
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.per_sample import write_per_sample
@@ -22,6 +21,7 @@ from semraft.evaluation.score_table import table
 from semraft.evaluation.strata import derive_occlusion, sample_masks
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.ops.classes import CLASSES, THINGS
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import DamagedFile, FlowSample, Pair, WrongSize
 from tests.helpers import REAL_DATA, make_sample, needs_real_data
 from tests.patience import PATIENCE_S

@@ -21,11 +21,11 @@ from semraft.data.held_out import part_of_split
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
 from semraft.evaluation.evaluate_command import score
-from semraft.evaluation.geometry import open_sample_objects
 from semraft.evaluation.score_files import ScoreFiles
 from semraft.evaluation.score_table import table
 from semraft.evaluation.validate import network_predictor
-from semraft.labels.sources import objects_of_sample
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.samples import open_sample_objects
 from semraft.sample import DamagedFile
 from semraft.training.state import initial_state
 
@@ -213,7 +213,7 @@ def test_python_has_the_options_and_the_results_of_the_command(tmp_path):
 @pytest.mark.extended
 @pytest.mark.parametrize(("finish", "used"), [("as-validated", "none"), ("rigid", "rigid")])
 def test_equal_weights_get_equal_scores_whatever_settings_they_store(finish, used, monkeypatch):
-    monkeypatch.setattr("semraft.inference.settings.NETWORK_PIXELS", 64 * 96)
+    monkeypatch.setattr("semraft.models.running.settings.NETWORK_PIXELS", 64 * 96)
     included = semraft.load()
     included.validation_updates = 2
     both = {"included": included, "run": semraft.load(included.state_dict())}

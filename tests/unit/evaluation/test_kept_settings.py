@@ -6,8 +6,8 @@ import pytest
 
 import semraft
 from semraft.cli import main
-from semraft.evaluation.comparison import equalize
-from semraft.inference.settings import Settings
+from semraft.models.running.comparison import equalize
+from semraft.models.running.settings import Settings
 from semraft.runs.scores import read_scores
 
 SIZE = 64, 96

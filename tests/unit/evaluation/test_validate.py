@@ -1,6 +1,7 @@
 """Validation during training passes the frames in order and scores the right flow."""
 
 import dataclasses
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -9,7 +10,9 @@ import torch
 
 from semraft import inference, predict, raft_tiny
 from semraft.evaluation.evaluate import evaluate
-from semraft.evaluation.validate import keep_pair, network_predictor
+from semraft.evaluation.validate import keep_pair, network_predictor, predictor_with
+from semraft.inference.samples import predict_processed
+from semraft.models.running.settings import Finish, resolve_settings
 from semraft.results.analysis.runs import load_pair
 from semraft.sample import Estimate, FlowSample
 from tests.helpers import make_sample
@@ -33,9 +36,7 @@ def test_the_network_gets_frame_1_first_and_red_first(rng: np.random.Generator, 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(("updates", "finish"), [(3, "none"), (8, "fused")])
-def test_a_network_is_scored_as_its_flows_are(
-    rng: np.random.Generator, updates: int, finish: inference.Finish
-) -> None:
+def test_a_network_is_scored_as_its_flows_are(rng: np.random.Generator, updates: int, finish: Finish) -> None:
     samples = [make_sample(rng, 68, 75) for _ in range(2)]
     dataset = make_dataset(samples)
     model = raft_tiny().eval()
@@ -43,7 +44,8 @@ def test_a_network_is_scored_as_its_flows_are(
     def all_flows(sample: FlowSample) -> Estimate:
         return inference.estimate(model, sample.image1, sample.image2, updates, finish=finish)
 
-    scored = network_predictor(model, updates, finish=finish)
+    settings = resolve_settings(model, updates, "float32", "zero", finish)
+    scored = predictor_with(model, settings, partial(predict_processed, model, settings, None))
     found, expected = evaluate(scored, dataset), evaluate(all_flows, dataset)
     assert found.metrics == pytest.approx(expected.metrics, rel=1e-6, nan_ok=True)
     assert [row.keys() for row in found.per_sample] == [row.keys() for row in expected.per_sample]

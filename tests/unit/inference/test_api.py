@@ -11,10 +11,11 @@ import torch
 
 import semraft
 from semraft.config import ModelConfig
-from semraft.export.conversion import convert_weights
-from semraft.inference import api, network
-from semraft.inference.classical import fuse_with_classical
+from semraft.evaluation.export.conversion import convert_weights
+from semraft.inference import api
+from semraft.inference.pair.classical import fuse_with_classical
 from semraft.models.raft import RAFT
+from semraft.models.running import network
 from semraft.models.weights import build_model
 from semraft.sample import DamagedFile
 

@@ -7,9 +7,9 @@ import torch
 import semraft
 from semraft.inference import api
 from semraft.inference.conversions import to_flow_arrays, to_images
-from semraft.labels import sources
+from semraft.inference.objects import sources
 from tests.unit.data.frames.clips import frame
-from tests.unit.video.sequence.jobs import Shift
+from tests.unit.inference.jobs.jobs import Shift
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 

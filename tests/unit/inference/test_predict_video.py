@@ -14,14 +14,14 @@ import semraft
 from semraft.data.frames import decoding
 from semraft.data.frames.reading import single_frames
 from semraft.data.frames.video import open_video
+from semraft.inference.jobs.steps import Steps
 from semraft.storage.table_rows import read_table
 from semraft.system.thread_limits import one_blas_thread, one_opencv_thread
-from semraft.video.sequence.jobs.steps import Steps
 from tests.torch_state import with_threads
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
-from tests.unit.video.sequence.drives import drive_frames, write_folder
-from tests.unit.video.sequence.jobs import Shift
+from tests.unit.inference.jobs.drives import drive_frames, write_folder
+from tests.unit.inference.jobs.jobs import Shift
 
 OPTIONS = {"fast": True, "field_of_view": 70, "camera_height": 1.5}
 

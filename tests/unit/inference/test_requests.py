@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from semraft.inference.identity.requests import EDITS, find_changes, require_same
+from semraft.inference.requests import EDITS, find_changes, require_same
 
 EDITED = {EDITS: {"models/update.py": "a"}}
 

@@ -14,12 +14,7 @@ from torch import Tensor, nn
 
 from semraft.config import LossConfig, TermConfig
 from semraft.losses import gradient_surgery as module
-from semraft.losses.gradient_surgery import (
-    batch_gradients,
-    combine,
-    constrain,
-    term_gradients,
-)
+from semraft.losses.gradient_surgery import batch_gradients, combine, constrain, term_gradients
 from semraft.losses.objective import Objective
 from semraft.sample import required
 

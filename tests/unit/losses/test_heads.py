@@ -6,13 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from semraft.losses import (
-    occlusion,
-    segmentation,
-    temporal_consistency,
-    transform_consistency,
-    zero_forcing,
-)
+from semraft.losses import occlusion, segmentation, temporal_consistency, transform_consistency, zero_forcing
 from tests.unit.losses.tiny import (
     BATCH,
     GAMMA,

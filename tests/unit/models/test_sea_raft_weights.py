@@ -14,7 +14,7 @@ from torch import Tensor
 
 import semraft
 from semraft.cli import main
-from semraft.export.conversion import convert_weights, in_layout
+from semraft.evaluation.export.conversion import convert_weights, in_layout
 from semraft.models.layouts import expected_shapes
 from semraft.models.weights import load_state
 

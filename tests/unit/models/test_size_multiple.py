@@ -6,7 +6,7 @@ import pytest
 import torch
 
 import semraft
-from semraft.export.network_export import export_network
+from semraft.evaluation.export.network_export import export_network
 from semraft.models.custom import as_network
 from tests.unit.plugins.made import plugin_of
 from tests.unit.plugins.networks import TINY, Pyramid, WithBatchNorm

@@ -6,7 +6,7 @@ import torch
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.layouts import build_empty_model
 from semraft.ops.kernels.backends import autocast
-from semraft.studies.experiments.faults.half_softmax import upsample_with_half_softmax, upsampling_with
+from semraft.training.faults.half_softmax import upsample_with_half_softmax, upsampling_with
 
 FAST_PX = 300.0
 

@@ -5,8 +5,8 @@ import pytest
 import torch
 
 import semraft
-from semraft.geometry import sizes
-from semraft.video.sequence.writers.contact_sheet import untrusted
+from semraft.inference.writers.contact_sheet import untrusted
+from semraft.sample.geometry import sizes
 from tests.helpers import needs_tracing
 
 

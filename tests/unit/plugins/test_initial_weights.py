@@ -12,7 +12,7 @@ from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
 from semraft.studies.begun_variants import has_begun_at_random
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.study import override
 from tests.unit.training.tiny_run import CONFIG
 

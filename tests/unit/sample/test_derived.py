@@ -6,8 +6,8 @@ import weakref
 import numpy as np
 import pytest
 
-from semraft.geometry.derived import enable_cache, to_gray
-from semraft.geometry.sizes import resize, shrink
+from semraft.sample.geometry.derived import enable_cache, to_gray
+from semraft.sample.geometry.sizes import resize, shrink
 
 
 @pytest.mark.extended

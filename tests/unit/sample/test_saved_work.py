@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.drive import views
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.correspondence import matching
-from semraft.geometry import types
-from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
+from semraft.inference.estimator import views
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.correspondence import matching
+from semraft.sample.geometry import types
+from tests.unit.inference.jobs.drives import SIZE, drive_pairs, turning_pairs
 
 
 @pytest.mark.extended
@@ -23,7 +23,9 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
     monkeypatch.setattr(matching, "normalize_contrast", lambda *given: calls.append(1) or normalize(*given))
 
     # A frame is converted again if the gain changes.
-    monkeypatch.setattr("semraft.drive.scene.picture.quality.measure_levels", lambda _: Levels(0, 110, 110))
+    monkeypatch.setattr(
+        "semraft.inference.estimator.scene.picture.quality.measure_levels", lambda _: Levels(0, 110, 110)
+    )
 
     def last_flow():
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)

@@ -10,16 +10,16 @@ from typing import Any
 import numpy as np
 import pytest
 
+from semraft.data.describe import description as described
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.taxonomy import VIPER_CLASSES
-from semraft.describe import description as described
-from semraft.export.submission import write_archive
+from semraft.evaluation.export.submission import write_archive
+from semraft.inference.writers.overlay import Overlay
 from semraft.storage import atomic
 from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
 from semraft.system import IS_WINDOWS
-from semraft.video.sequence.writers.overlay import Overlay
 from tests.systems import limit_files
 
 FLOW = np.arange(40 * 60 * 2, dtype=np.float32).reshape(40, 60, 2)

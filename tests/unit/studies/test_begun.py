@@ -14,7 +14,7 @@ from semraft.runs.directory import clear_records
 from semraft.runs.lock import lock_run
 from semraft.runs.study_layout import START
 from semraft.studies import runner
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.job import run_job
 from semraft.studies.study import override
 from semraft.system.locks import take_inheritable

@@ -22,7 +22,7 @@ from semraft.config import changed
 from semraft.runs.times import write_times
 from semraft.studies import job as job_module
 from semraft.studies import progress, runner
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.job import is_done, is_running, training_command
 from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study

@@ -10,7 +10,7 @@ import torch
 
 from semraft.config import changed
 from semraft.studies import hardware, run_memory
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.plan import jobs_of
 from semraft.studies.run_memory import estimate_run_bytes
 from semraft.studies.study import override

@@ -13,7 +13,7 @@ from semraft.config.recipes import RECIPES
 from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.runs import load_run
 from semraft.runs.study_layout import START
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, check_comparable, started_jobs
 from tests.unit.studies.fake_study import prints

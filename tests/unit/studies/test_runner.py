@@ -19,7 +19,7 @@ from semraft.config import changed, with_terms
 from semraft.runs.directory import INTERRUPTED
 from semraft.runs.study_layout import START
 from semraft.studies import hardware, runner
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.lock import lock_study

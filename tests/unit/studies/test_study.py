@@ -11,7 +11,7 @@ from semraft.config.recipes import RECIPES
 from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
 from semraft.results.analysis.study_file import read_study
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.runner import prepare
 from semraft.studies.study import Study, load_study, override

@@ -70,7 +70,7 @@ def test_other_errors_pass(error):
         ("demo", "models.raft.make_lookup", "--device cpu"),
         (TRAIN, "models.raft.make_lookup", "--optim.micro-batch 1"),
         (TRAIN, "training.step.update_weights", "--device cpu"),
-        (f"{TRAIN} --data.validation-pairs 1", "inference.network.shared_features", "--data.validation"),
+        (f"{TRAIN} --data.validation-pairs 1", "models.running.network.shared_features", "--data.validation"),
         (f"{TRAIN} --model.correlation all-pairs", "training.session.validate", "--model.correlation auto"),
         (f"{TRAIN} --kernels plain", "training.session.validate", "--kernels auto"),
     ],

@@ -9,9 +9,9 @@ import torch
 
 import semraft
 from semraft import runtime
+from semraft.inference.jobs.scheduling.workers import choose_workers
 from semraft.system import limits
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.scheduling.workers import choose_workers
 
 GB = 2**30
 NO_LIMIT_V1 = "9223372036854771712"

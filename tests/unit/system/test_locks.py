@@ -7,13 +7,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from semraft.inference.jobs.resume import JobKey, Workspace
 from semraft.runs.lock import lock_run
 from semraft.storage import atomic
 from semraft.storage.output_folder import RECORD, OutputFolder
 from semraft.studies.job import Job, is_running
 from semraft.system import IS_WINDOWS, locks
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.jobs.resume import JobKey, Workspace
 
 
 def refuse_locks(monkeypatch, code):

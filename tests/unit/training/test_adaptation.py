@@ -16,21 +16,22 @@ from semraft.config import changed, load_config
 from semraft.config.formats import FORMATS
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES, Recipe, retaining_start
+from semraft.data.cameras.camera_file import write_camera
 from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, write_ids
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
-from semraft.drive.optics.camera_file import write_camera
+from semraft.inference import drive_targets
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.stream.feed import Feed
+from semraft.inference.targets import frames, targets
 from semraft.storage.spreadsheet import format_csv
-from semraft.video.adaptation import adapt as module
-from semraft.video.adaptation import frames, targets
-from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.training import adaptation as module
 from tests.documented import accepted_parameters
 from tests.unit.data.frames.clips import frame as panned_frame
 from tests.unit.data.frames.clips import write_clip
-from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
+from tests.unit.inference.jobs.drives import SIZE, drive_frames, drive_pairs, write_folder
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
@@ -255,9 +256,9 @@ def test_no_camera_trains_on_a_held_out_moment(tmp_path, jobs, as_one_input):
 @pytest.mark.extended
 def test_the_targets_keep_their_pairs_on_a_device_with_another_default(tmp_path, jobs, monkeypatch):
     drive, out = write_numbered(tmp_path / "drive", range(60)), tmp_path / "run"
-    monkeypatch.setattr(module, "CPU_PAIRS", 20)
+    monkeypatch.setattr(drive_targets, "CPU_PAIRS", 20)
     semraft.adapt(drive, out, steps=0)
-    monkeypatch.setattr(module, "CPU_PAIRS", module.GPU_PAIRS)
+    monkeypatch.setattr(drive_targets, "CPU_PAIRS", drive_targets.GPU_PAIRS)
     semraft.adapt(drive, out, steps=0)
     assert (len(jobs), len(rows_of(out))) == (1, 49)  # One pair separates the splits.
     with pytest.raises(ValueError, match="other pairs"):

@@ -13,10 +13,10 @@ from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.data.still_motion import move_still
 from semraft.distributed import OutOfTime
-from semraft.export.conversion import convert_weights
-from semraft.inference.settings import resolve_settings
+from semraft.evaluation.export.conversion import convert_weights
 from semraft.models import hub
 from semraft.models.raft import RAFT
+from semraft.models.running.settings import resolve_settings
 from semraft.models.weights import build_model, inference_settings
 from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.head_training import head_warnings, record_frame_height
@@ -26,7 +26,7 @@ from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
 from tests.e2e.commands import lines, weights
 from tests.helpers import collate, make_sample
-from tests.unit.drive.scene.street import street
+from tests.unit.inference.estimator.scene.street import street
 from tests.unit.training.head_configs import ALONE, CPU, with_only
 
 

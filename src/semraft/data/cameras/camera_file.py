@@ -9,20 +9,16 @@ from typing import Any, get_args
 import numpy as np
 import yaml
 
-from semraft.drive.optics.camera_entries import (
+from semraft.data.cameras.camera_entries import (
     COEFFICIENT_NAMES,
     MATRIX_NAMES,
     find_entries,
     normalize_name,
     read_numbers,
 )
-from semraft.drive.optics.camera_syntax import (
-    parse_document,
-    read_text,
-    reject_unsupported_format,
-)
-from semraft.drive.optics.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_stated_size
-from semraft.geometry.camera import (
+from semraft.data.cameras.camera_syntax import parse_document, read_text, reject_unsupported_format
+from semraft.data.cameras.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_stated_size
+from semraft.sample.geometry.camera import (
     ASSUMED_DISTORTION,
     MAX_SCALE_STD,
     STATED,
@@ -33,8 +29,8 @@ from semraft.geometry.camera import (
     scale_distortion,
     scale_focal_length,
 )
-from semraft.geometry.lens import HEIGHT_RANGE_M
-from semraft.geometry.sizes import scaling
+from semraft.sample.geometry.lens import HEIGHT_RANGE_M
+from semraft.sample.geometry.sizes import scaling
 from semraft.storage.atomic import write_text
 from semraft.system.notices import inform, option, warn
 

@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 
 import yaml
 
-from semraft.drive.optics.camera_entries import find_entry_name
+from semraft.data.cameras.camera_entries import find_entry_name
 from semraft.storage.npz import ANY_SHAPE, npz_keys, read_npz
 from semraft.storage.records import DamagedFile
 from semraft.storage.spreadsheet import decode_text

@@ -5,11 +5,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Camera
-from semraft.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
-from semraft.geometry.sizes import scaling
 from semraft.sample import Image, required
+from semraft.sample.geometry.bars import find_picture
+from semraft.sample.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Camera
+from semraft.sample.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
+from semraft.sample.geometry.sizes import scaling
 from semraft.system.notices import warn
 
 PHONE_DEG = 68.0

@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from semraft.config.formats import IMAGES
+from semraft.data.describe.kinds import PICTURES_OF
+from semraft.data.describe.splits import split_of_file, split_of_folder
 from semraft.data.file_names import words
 from semraft.data.files.locate import fold_name
 from semraft.data.frames.folders import LABEL_WORDS
-from semraft.describe.kinds import PICTURES_OF
-from semraft.describe.splits import split_of_file, split_of_folder
-from semraft.labels.detections import DetectionFile
-from semraft.labels.masks.labelme import shows_other_image
+from semraft.data.objects.detections import DetectionFile
+from semraft.data.objects.masks.labelme import shows_other_image
 from semraft.sample import spread
 
 MAX_NEIGHBORS = 50

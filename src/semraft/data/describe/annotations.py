@@ -10,17 +10,17 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.describe.annotated_images import AnnotatedImages
+from semraft.data.describe.class_rows import number_classes
+from semraft.data.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
+from semraft.data.describe.splits import split_of_file, split_of_folder
+from semraft.data.describe.unread_formats import describe_unread
 from semraft.data.files.orientation import upright_size
 from semraft.data.files.pictures import read_grid
 from semraft.data.labels.label_sizes import has_same_aspect
-from semraft.describe.annotated_images import AnnotatedImages
-from semraft.describe.class_rows import number_classes
-from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
-from semraft.describe.splits import split_of_file, split_of_folder
-from semraft.describe.unread_formats import describe_unread
-from semraft.labels.boxes.json_files import read_json_file
-from semraft.labels.detections import Detection, DetectionFile, exact_region
-from semraft.labels.masks.labelme import draw_shapes, extract_image
+from semraft.data.objects.boxes.json_files import read_json_file
+from semraft.data.objects.detections import Detection, DetectionFile, exact_region
+from semraft.data.objects.masks.labelme import draw_shapes, extract_image
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels
 from semraft.sample.classes import MAX_CLASSES
 from semraft.system.notices import join_some

@@ -12,7 +12,7 @@ from semraft.data.labels.label_counts import LabelCounts
 from semraft.data.labels.label_images import ClassGuess
 from semraft.data.labels.public_classes import CAMVID_32_CLASSES
 from semraft.data.labels.synonyms import common_class
-from semraft.labels.name_lists import ListedClass, NameList
+from semraft.data.objects.name_lists import ListedClass, NameList
 from semraft.ops.class_lists import BLACK, MAX_NAMED, require_capacity
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, SourceClass

@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
+from semraft.data.describe.label_set import LabelSet, with_progress
 from semraft.data.files.locate import protect_path
 from semraft.data.files.pictures import encode_palette
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.converted import CONVERTED, SOURCES, record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
-from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text

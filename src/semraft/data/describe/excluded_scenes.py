@@ -4,8 +4,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from semraft.data.describe.kinds import PICTURES_OF, Kind, is_named_as_mask
 from semraft.data.file_names import name_marks, words
-from semraft.describe.kinds import PICTURES_OF, Kind, is_named_as_mask
 
 
 class ExcludedScenes:

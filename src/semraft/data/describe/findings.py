@@ -4,22 +4,17 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from semraft.data.describe.description import Guess
+from semraft.data.describe.excluded_scenes import find_borrowed
+from semraft.data.describe.held_out import LEFT_OUT
+from semraft.data.describe.label_set import LabelSet, note_on
+from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, Pairs
+from semraft.data.describe.roles import Roles
+from semraft.data.describe.series import Series
+from semraft.data.describe.stated import Stated
 from semraft.data.file_names import group_name
 from semraft.data.labels.converted import CONVERTED, EMBEDDED
 from semraft.data.labels.label_images import Sure
-from semraft.describe.description import Guess
-from semraft.describe.excluded_scenes import find_borrowed
-from semraft.describe.held_out import LEFT_OUT
-from semraft.describe.label_set import LabelSet, note_on
-from semraft.describe.pairing import (
-    MAX_ERROR_RATIO,
-    NEXT,
-    Fit,
-    Pairs,
-)
-from semraft.describe.roles import Roles
-from semraft.describe.series import Series
-from semraft.describe.stated import Stated
 from semraft.system.notices import join_some
 
 

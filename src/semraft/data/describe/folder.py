@@ -3,11 +3,9 @@
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from semraft.data.file_names import files_in, group_name
-from semraft.data.files.pictures import used_bits
-from semraft.describe.annotations import read_annotations
-from semraft.describe.description import Description
-from semraft.describe.findings import (
+from semraft.data.describe.annotations import read_annotations
+from semraft.data.describe.description import Description
+from semraft.data.describe.findings import (
     describe_left_out,
     describe_unusable,
     describe_unused,
@@ -18,32 +16,28 @@ from semraft.describe.findings import (
     guesses_of_roles,
     guesses_of_stills,
 )
-from semraft.describe.held_out import assign_splits
-from semraft.describe.label_set import LabelSet
-from semraft.describe.labels import choose_labels
-from semraft.describe.masks import choose_masks
-from semraft.describe.pairing import (
-    Fit,
-    Pairs,
-    families_of,
-    frames_of,
-    pair_up,
-)
-from semraft.describe.probes import (
+from semraft.data.describe.held_out import assign_splits
+from semraft.data.describe.label_set import LabelSet
+from semraft.data.describe.labels import choose_labels
+from semraft.data.describe.masks import choose_masks
+from semraft.data.describe.pairing import Fit, Pairs, families_of, frames_of, pair_up
+from semraft.data.describe.probes import (
     choose_crop,
     describe_size_mismatch,
     find_low_contrast,
     is_sparse,
     sample_frames,
 )
-from semraft.describe.roles import Roles, assign_roles
-from semraft.describe.rows import table_rows
-from semraft.describe.scenes import group_scenes
-from semraft.describe.series import Series, classify
-from semraft.describe.splits import is_split_list, stated_splits
-from semraft.describe.stated import Role, Stated
-from semraft.describe.stills import is_video, separate_stills
-from semraft.labels.masks.labelme import embedded_folder
+from semraft.data.describe.roles import Roles, assign_roles
+from semraft.data.describe.rows import table_rows
+from semraft.data.describe.scenes import group_scenes
+from semraft.data.describe.series import Series, classify
+from semraft.data.describe.splits import is_split_list, stated_splits
+from semraft.data.describe.stated import Role, Stated
+from semraft.data.describe.stills import is_video, separate_stills
+from semraft.data.file_names import files_in, group_name
+from semraft.data.files.pictures import used_bits
+from semraft.data.objects.masks.labelme import embedded_folder
 
 
 def describe(folder: Path, stated: Stated | None = None, out: Path | None = None) -> Description:

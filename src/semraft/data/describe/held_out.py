@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from semraft.data.checks.leaks import find_leaks
-from semraft.describe.pairing import Candidate
+from semraft.data.describe.pairing import Candidate
 
 HELD_OUT_FRAC = 0.2
 """Fraction of the pairs that are used for validation if no folder is named after a split."""

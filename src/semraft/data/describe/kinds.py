@@ -12,6 +12,8 @@ from typing import Literal, NamedTuple
 import numpy as np
 from jaxtyping import Bool, Float32, Int64, Integer
 
+from semraft.data.describe.stated import Role
+from semraft.data.describe.unread_formats import ANY_EXPORT, describe_unread
 from semraft.data.files.arrays import ARRAY_SUFFIXES, read_mask_file, validity_key
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.formats import KUBRIC_FLOW, Encoding, is_kubric_flow, read_flow
@@ -20,8 +22,6 @@ from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC
 from semraft.data.labels.label_images import count_colors, is_panoptic
 from semraft.data.labels.predicted_labels import stated_classes
-from semraft.describe.stated import Role
-from semraft.describe.unread_formats import ANY_EXPORT, describe_unread
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile

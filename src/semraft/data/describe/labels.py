@@ -3,11 +3,11 @@
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from semraft.describe.annotations import Annotations, annotated_labels
-from semraft.describe.label_set import LabelSet
-from semraft.describe.masks import name_classes
-from semraft.describe.stated import Stated
-from semraft.labels.name_lists import find_lists
+from semraft.data.describe.annotations import Annotations, annotated_labels
+from semraft.data.describe.label_set import LabelSet
+from semraft.data.describe.masks import name_classes
+from semraft.data.describe.stated import Stated
+from semraft.data.objects.name_lists import find_lists
 
 
 def choose_labels(

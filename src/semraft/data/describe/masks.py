@@ -8,12 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.data.file_names import added_to_name, series_name
-from semraft.data.files.pictures import holds_ids, is_grayscale
-from semraft.data.labels.label_counts import count_labels
-from semraft.data.labels.label_images import ClassGuess, classes_of_counts, identify_classes
-from semraft.data.labels.taxonomy import read_source_ids
-from semraft.describe.class_rows import (
+from semraft.data.describe.class_rows import (
     Value,
     complete_classes,
     count_values,
@@ -21,11 +16,16 @@ from semraft.describe.class_rows import (
     number_classes,
     unlisted_values,
 )
-from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
-from semraft.describe.pairing import Family
-from semraft.describe.roles import LABELS_LOOKED_AT, eligible, is_flow_mask
-from semraft.describe.stated import Stated
-from semraft.labels.name_lists import NameList, find_lists, read_name_list
+from semraft.data.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
+from semraft.data.describe.pairing import Family
+from semraft.data.describe.roles import LABELS_LOOKED_AT, eligible, is_flow_mask
+from semraft.data.describe.stated import Stated
+from semraft.data.file_names import added_to_name, series_name
+from semraft.data.files.pictures import holds_ids, is_grayscale
+from semraft.data.labels.label_counts import count_labels
+from semraft.data.labels.label_images import ClassGuess, classes_of_counts, identify_classes
+from semraft.data.labels.taxonomy import read_source_ids
+from semraft.data.objects.name_lists import NameList, find_lists, read_name_list
 from semraft.ops.class_lists import BLACK
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels, OwnTable, spread
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
+from semraft.data.describe.kinds import Kind
 from semraft.data.file_names import name_marks, numbers, spelled_folders, words
-from semraft.describe.kinds import Kind
 
 type Owners = dict[Path, list[Path]]
 """The frames that each ground-truth file may belong to."""

@@ -20,15 +20,15 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
+from semraft.data.describe.excluded_scenes import ExcludedScenes
+from semraft.data.describe.kinds import Kind
+from semraft.data.describe.other_scenes import role_words, within_scenes
 from semraft.data.file_names import FrameNames, numbers, series_name, words
 from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
 from semraft.data.frames.sequences import in_order
-from semraft.describe.excluded_scenes import ExcludedScenes
-from semraft.describe.kinds import Kind
-from semraft.describe.other_scenes import role_words, within_scenes
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile, spread

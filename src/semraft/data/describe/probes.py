@@ -6,14 +6,11 @@ from pathlib import Path
 
 import numpy as np
 
+from semraft.data.describe.description import Guess
+from semraft.data.describe.pairing import Family, Fit
+from semraft.data.describe.series import LOOKED_AT
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import narrow_range, read_full_depth
-from semraft.describe.description import Guess
-from semraft.describe.pairing import (
-    Family,
-    Fit,
-)
-from semraft.describe.series import LOOKED_AT
 from semraft.sample import DamagedFile, spread
 
 FRAMES_LOOKED_AT = 8

@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.describe.kinds import marks_leaving_pixels
+from semraft.data.describe.pairing import Family, Fit
+from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.arrays import read_mask_file
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
 from semraft.data.labels.label_counts import count_labels
 from semraft.data.labels.label_images import Sure
-from semraft.describe.kinds import marks_leaving_pixels
-from semraft.describe.pairing import Family, Fit
-from semraft.describe.stated import Role, Stated
 from semraft.sample import DamagedFile, spread
 
 LABELS_LOOKED_AT = 12

@@ -5,14 +5,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from semraft.data.datasets.pair_table import OF_PAIRS
-from semraft.describe.held_out import LEFT_OUT
-from semraft.describe.label_set import LabelSet
-from semraft.describe.pairing import (
-    Fit,
-    Pairs,
-)
-from semraft.describe.roles import Roles
-from semraft.describe.stated import Role
+from semraft.data.describe.held_out import LEFT_OUT
+from semraft.data.describe.label_set import LabelSet
+from semraft.data.describe.pairing import Fit, Pairs
+from semraft.data.describe.roles import Roles
+from semraft.data.describe.stated import Role
 from semraft.storage.paths import with_slashes
 
 

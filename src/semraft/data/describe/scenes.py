@@ -16,7 +16,7 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
 from semraft.data.checks.overlap import MIN_CORRELATION, appearance, flow_varies
-from semraft.describe.pairing import Candidate, Fit, Pairs
+from semraft.data.describe.pairing import Candidate, Fit, Pairs
 from semraft.sample import DamagedFile
 from semraft.storage.hashes import file_sha256
 

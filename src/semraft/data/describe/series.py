@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
+from semraft.data.describe.annotations import Annotations
+from semraft.data.describe.kinds import Kind, is_named_as_mask, kind_of, name_hint
+from semraft.data.describe.stated import Role, Stated
 from semraft.data.file_names import collection_names, series_name
 from semraft.data.frames.folders import find_outputs
 from semraft.data.labels.predicted_labels import stated_classes
-from semraft.describe.annotations import Annotations
-from semraft.describe.kinds import Kind, is_named_as_mask, kind_of, name_hint
-from semraft.describe.stated import Role, Stated
-from semraft.labels.name_lists import FILE_NAMES
+from semraft.data.objects.name_lists import FILE_NAMES
 from semraft.sample import spread
 
 LOOKED_AT = 3

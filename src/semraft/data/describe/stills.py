@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.describe.held_out import joins_splits
+from semraft.data.describe.label_set import LabelSet
+from semraft.data.describe.pairing import Candidate, Pairs, frames_of, read_frame
 from semraft.data.file_names import numbers, series_name
 from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, MIN_MATCHED_FRAC, shared_fraction
 from semraft.data.frames.sequences import in_order
-from semraft.describe.held_out import joins_splits
-from semraft.describe.label_set import LabelSet
-from semraft.describe.pairing import Candidate, Pairs, frames_of, read_frame
 from semraft.sample import DamagedFile, spread
 
 LOOKED_AT = 8

@@ -6,10 +6,10 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, UInt8
 
-from semraft.geometry.sizes import reduced_size, resize, resize_mask
-from semraft.geometry.types import Region
 from semraft.ops.warp import match_positions
 from semraft.sample import Image
+from semraft.sample.geometry.sizes import reduced_size, resize, resize_mask
+from semraft.sample.geometry.types import Region
 
 THUMBNAIL_PIXELS = 128 * 96
 """Frames are compared at about this many pixels."""

@@ -27,12 +27,7 @@ from semraft.data.labels.label_tables import (
     recognize_table,
 )
 from semraft.data.labels.public_classes import CAMVID_32_CLASSES, CAMVID_GROUPS
-from semraft.data.labels.taxonomy import (
-    COMMON_CLASSES,
-    LABEL_TABLES,
-    TABLE_NAMES,
-    stuff_ids,
-)
+from semraft.data.labels.taxonomy import COMMON_CLASSES, LABEL_TABLES, TABLE_NAMES, stuff_ids
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, DamagedFile, LabelTable, OwnTable, SourceClass

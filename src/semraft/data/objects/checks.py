@@ -16,13 +16,14 @@ from semraft.data.labels.label_tables import (
     recognize_table,
 )
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.labels.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
-from semraft.labels.doubts import doubt, way_to_state
-from semraft.labels.instances import Instances, Size, number_values
-from semraft.labels.masks.levels import has_blended_corners, is_interpolated
-from semraft.labels.own_vehicle import MAX_COVERED_FRAC
+from semraft.data.objects.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
+from semraft.data.objects.doubts import doubt, way_to_state
+from semraft.data.objects.ids import number_values
+from semraft.data.objects.masks.levels import has_blended_corners, is_interpolated
+from semraft.data.objects.own_vehicle import MAX_COVERED_FRAC
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL
+from semraft.sample.instances import Instances, Size
 from semraft.system.notices import option, warn
 
 MAX_SPECK_PX = 2

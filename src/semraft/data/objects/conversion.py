@@ -15,9 +15,9 @@ from torch import Tensor
 from semraft.config.data import IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect
-from semraft.labels.boxes.units import check_units
-from semraft.labels.checks import check_loss, check_traffic, paint_checked, resize_checked
-from semraft.labels.detections import (
+from semraft.data.objects.boxes.units import check_units
+from semraft.data.objects.checks import check_loss, check_traffic, paint_checked, resize_checked
+from semraft.data.objects.detections import (
     MIN_SCORE,
     Detection,
     box_around,
@@ -26,20 +26,20 @@ from semraft.labels.detections import (
     mask_detection,
     require_ordered,
 )
-from semraft.labels.doubts import is_settled
-from semraft.labels.files.file_source import FileSource
-from semraft.labels.files.matching import InputFrames
-from semraft.labels.instances import Instances, Size
-from semraft.labels.masks.class_scores import (
+from semraft.data.objects.doubts import is_settled
+from semraft.data.objects.files.file_source import FileSource
+from semraft.data.objects.files.matching import InputFrames
+from semraft.data.objects.masks.class_scores import (
     MAX_COLOR_CHANNELS,
     as_stack,
     cut_masks,
     without_batch_axes,
 )
-from semraft.labels.masks.encodings import decode_array
-from semraft.labels.masks.public_labels import KnownTable
-from semraft.labels.masks.stacks import decode_scores
-from semraft.labels.own_vehicle import without_windshield
+from semraft.data.objects.masks.encodings import decode_array
+from semraft.data.objects.masks.public_labels import KnownTable
+from semraft.data.objects.masks.stacks import decode_scores
+from semraft.data.objects.own_vehicle import without_windshield
+from semraft.sample.instances import Instances, Size
 from semraft.storage.paths import user_path
 from semraft.system.notices import warn
 

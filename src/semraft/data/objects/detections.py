@@ -8,8 +8,8 @@ import numpy as np
 
 from semraft.data.labels.label_sizes import require_same_aspect, resize_labels
 from semraft.data.labels.synonyms import is_car, is_scenery
-from semraft.labels.instances import Instances, Size, box_overlaps
 from semraft.sample import Mask
+from semraft.sample.instances import Instances, Size, box_overlaps
 
 MIN_SCORE = 0.25
 """The default minimum score of a user's detections. Files for benchmarks list candidates down to 0.001."""

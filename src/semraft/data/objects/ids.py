@@ -5,18 +5,7 @@ from dataclasses import replace
 import numpy as np
 from jaxtyping import Int32
 
-from semraft.drive.objects.instances import Instances, Size, box_overlaps, match_greedily, number_parts
-
-__all__ = [
-    "Instances",
-    "Size",
-    "as_regions",
-    "box_overlaps",
-    "match_greedily",
-    "number_parts",
-    "number_values",
-    "split_into_parts",
-]
+from semraft.sample.instances import Instances, number_parts
 
 
 def as_regions(objects: Instances) -> Instances:

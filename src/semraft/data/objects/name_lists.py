@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.data.labels.class_table import color_text, read_color, read_id
-from semraft.labels.class_names import read_class_names
+from semraft.data.objects.class_names import read_class_names
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL
 from semraft.storage.table_rows import Row, find_header, read_lines, rows_below

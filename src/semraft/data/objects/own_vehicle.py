@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from semraft.data.labels.synonyms import VEHICLES, common_class
-from semraft.labels.instances import Instances, Size
 from semraft.sample import Mask
+from semraft.sample.instances import Instances, Size
 from semraft.system.notices import warn
 
 MAX_FIXED_FRAC = 0.5

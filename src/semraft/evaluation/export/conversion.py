@@ -13,13 +13,13 @@ from jaxtyping import Float32, UInt8
 from torch import Tensor
 
 from semraft.config.tensor_names import Layout
-from semraft.export.private_names import portable_history, portable_plugin, portable_tensors
-from semraft.inference.loading import load
-from semraft.inference.network import PairInput, run_batch
+from semraft.evaluation.export.private_names import portable_history, portable_plugin, portable_tensors
+from semraft.loading import load
 from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network
+from semraft.models.running.network import PairInput, run_batch
 from semraft.models.training_history import HISTORY, history_of
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES

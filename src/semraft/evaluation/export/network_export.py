@@ -13,7 +13,7 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor, nn
 
-from semraft.export.conversion import made_pair
+from semraft.evaluation.export.conversion import made_pair
 from semraft.models.encoder import STRIDE
 from semraft.models.heads import given_by
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, size_multiple_of

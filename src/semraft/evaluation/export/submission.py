@@ -9,10 +9,11 @@ from typing import Literal
 
 import numpy as np
 
-from semraft.config.label_models import warn_of_untracked, warn_of_unused
+from semraft.config.label_models import ObjectOptions, warn_of_untracked, warn_of_unused
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image
-from semraft.export.benchmark_files import (
+from semraft.data.objects.files.matching import InputFrames
+from semraft.evaluation.export.benchmark_files import (
     KITTI_PAIRS,
     SINTEL_FILES,
     Benchmark,
@@ -21,7 +22,7 @@ from semraft.export.benchmark_files import (
     identify_benchmark,
     wanted_files,
 )
-from semraft.export.submission_record import (
+from semraft.evaluation.export.submission_record import (
     RECORD,
     digest_pairs,
     method_entries,
@@ -29,17 +30,16 @@ from semraft.export.submission_record import (
     write_record,
 )
 from semraft.inference.api import predict
-from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.networks import identify_network
-from semraft.inference.identity.requests import network_entries, object_entries
-from semraft.inference.network import carried_forward
-from semraft.inference.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
-from semraft.labels import InputFrames, ObjectOptions
+from semraft.inference.network_objects import open_network_objects
+from semraft.inference.requests import network_entries, object_entries
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork
+from semraft.models.running.identity import identify_network
+from semraft.models.running.network import carried_forward
+from semraft.models.running.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
 from semraft.sample import Flow
 from semraft.storage.atomic import write_bytes
+from semraft.storage.digests import digest
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_output_folder

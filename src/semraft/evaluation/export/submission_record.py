@@ -5,19 +5,13 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
-from semraft.export.benchmark_files import Wanted
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.requests import (
-    USER_PARTS,
-    Request,
-    digest_frames,
-    other_request,
-    require_same,
-)
+from semraft.evaluation.export.benchmark_files import Wanted
+from semraft.inference.requests import USER_PARTS, Request, digest_frames, other_request, require_same
 from semraft.inference.revision import METHOD_REVISION
-from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
+from semraft.models.running.settings import Settings
 from semraft.storage.atomic import write_text
+from semraft.storage.digests import digest
 from semraft.storage.output_places import require_empty_folder
 from semraft.storage.records import DamagedFile, parse_json
 

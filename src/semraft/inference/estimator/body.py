@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.geometry.matrix import Matrix
+from semraft.sample.geometry.matrix import Matrix
 
 type Vector = Float[np.ndarray, " 3"]
 

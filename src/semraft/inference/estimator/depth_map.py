@@ -12,10 +12,8 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.hints import RoadMotion
-from semraft.drive.objects.instances import Instances, connected_parts
-from semraft.drive.objects.reading import Reading
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.scene.correspondence.matching import (
     Map,
     Positions,
     Region,
@@ -24,13 +22,15 @@ from semraft.drive.scene.correspondence.matching import (
     local_mean,
     transform,
 )
-from semraft.drive.scene.ego_motion.consistency import MOVING_PX
-from semraft.drive.scene.foreground.boxes import rate_boxes
-from semraft.drive.scene.foreground.objects import object_masks
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
-from semraft.geometry.types import CameraMotion, Scene, SceneOptions
+from semraft.inference.estimator.scene.ego_motion.consistency import MOVING_PX
+from semraft.inference.estimator.scene.foreground.boxes import rate_boxes
+from semraft.inference.estimator.scene.foreground.objects import object_masks
+from semraft.inference.estimator.tracking.reading import Reading
 from semraft.sample import Image, required
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
+from semraft.sample.geometry.types import CameraMotion, Scene, SceneOptions
+from semraft.sample.instances import Instances, connected_parts
 
 GRID_PIXELS = 120_000
 """The measurements are checked on a grid of at most this size."""

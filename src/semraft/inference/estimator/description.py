@@ -2,16 +2,16 @@
 
 from dataclasses import replace
 
-from semraft.drive.known_scale import measured_motions
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.motions import ObjectMotion, describe_objects
-from semraft.drive.objects.tracker import Tracker, moving_regions
-from semraft.drive.objects.tracks import ObjectTracks, follow_objects
-from semraft.drive.observation import Observation
-from semraft.drive.state import Discovered, State
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.known_scale import measured_motions
+from semraft.inference.estimator.observation import Observation
+from semraft.inference.estimator.state import Discovered, State
+from semraft.inference.estimator.tracking.motions import ObjectMotion, describe_objects
+from semraft.inference.estimator.tracking.tracker import Tracker, moving_regions
+from semraft.inference.estimator.tracking.tracks import ObjectTracks, follow_objects
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Estimate
+from semraft.sample.geometry.types import Scene
+from semraft.sample.instances import Instances
 
 GUESS_PIXELS = 60_000
 """The flow only tells where the search for a moving region starts, so it is rectified on this coarse grid."""

@@ -6,12 +6,12 @@ from dataclasses import dataclass, replace
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.body import Body
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.objects.instances import Instances
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import resize_mask, scaling
-from semraft.geometry.types import CameraMotion, Region
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import resize_mask, scaling
+from semraft.sample.geometry.types import CameraMotion, Region
+from semraft.sample.instances import Instances
 
 
 @dataclass(frozen=True, slots=True)

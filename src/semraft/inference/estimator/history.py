@@ -6,19 +6,18 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.camera.depth import KnownDepth, use_known_depth
-from semraft.drive.depth_map import DepthSources
-from semraft.drive.imaging.levels import standardize
-from semraft.drive.observation import Observation
-from semraft.drive.scene.cars.car_state import KnownCar
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matching import Box
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.drive.state import Memory
-from semraft.drive.views import Views
-from semraft.geometry.sizes import resize_mask
-from semraft.geometry.types import Region, Scene
+from semraft.inference.estimator.camera.depth import KnownDepth, use_known_depth
+from semraft.inference.estimator.depth_map import DepthSources
+from semraft.inference.estimator.imaging.levels import standardize
+from semraft.inference.estimator.observation import Observation
+from semraft.inference.estimator.scene.cars.car_state import KnownCar
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.state import Memory
+from semraft.inference.estimator.views import Views
 from semraft.sample import Flow, required
+from semraft.sample.geometry.bars import Box, find_picture
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.geometry.types import Region, Scene
 
 
 class Corrected(NamedTuple):

@@ -5,10 +5,10 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.objects.instances import Instances
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.geometry.types import SceneOptions
+from semraft.inference.lens.pinhole import Pinhole
 from semraft.sample import Estimate
+from semraft.sample.geometry.types import SceneOptions
+from semraft.sample.instances import Instances
 
 DRIVE_PIXELS = 960 * 540
 """The `max_pixels` of a drive. 1080p and 4K are whole multiples of it, and are reduced quickly."""

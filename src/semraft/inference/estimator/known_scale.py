@@ -6,10 +6,10 @@ result passes through these functions on its way to a user.
 
 from dataclasses import replace
 
-from semraft.drive.camera.state import STD_ALLOWANCE_M_S, Step
-from semraft.drive.camera.travel import Travel
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.geometry.camera import MAX_SCALE_STD, Camera
+from semraft.inference.estimator.camera.state import STD_ALLOWANCE_M_S, Step
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.sample.geometry.camera import MAX_SCALE_STD, Camera
 
 
 def measured_travel(step: Step) -> Travel:

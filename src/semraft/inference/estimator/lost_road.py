@@ -7,22 +7,27 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.camera.fixed_parts import outline_hood
-from semraft.drive.hints import RoadMotion
-from semraft.drive.imaging.levels import standardize
-from semraft.drive.road_evidence import is_road_refuted
-from semraft.drive.scene.choice.overrides import find_still_strip
-from semraft.drive.scene.choice.proposals import MatchedPair, match_pair
-from semraft.drive.scene.correspondence.corners import MIN_SIDE_PX, WORKING_PIXELS
-from semraft.drive.scene.correspondence.matching import MATCHED_COST, Positions, Region, length
-from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
-from semraft.drive.scene.ego_motion.known_road import NEAR_FRAC
-from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.ego_motion.road import static_matches
-from semraft.drive.scene.ego_motion.two_view import MIN_FLOWING_PX, TwoView, from_known_road, is_only_noise
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.inference.estimator.camera.fixed_parts import outline_hood
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.imaging.levels import standardize
+from semraft.inference.estimator.road_evidence import is_road_refuted
+from semraft.inference.estimator.scene.choice.overrides import find_still_strip
+from semraft.inference.estimator.scene.choice.proposals import MatchedPair, match_pair
+from semraft.inference.estimator.scene.correspondence.corners import MIN_SIDE_PX, WORKING_PIXELS
+from semraft.inference.estimator.scene.correspondence.matching import MATCHED_COST, Positions, Region, length
+from semraft.inference.estimator.scene.cropping import Picture, crop_picture, sharing_work
+from semraft.inference.estimator.scene.ego_motion.known_road import NEAR_FRAC
+from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
+from semraft.inference.estimator.scene.ego_motion.road import static_matches
+from semraft.inference.estimator.scene.ego_motion.two_view import (
+    MIN_FLOWING_PX,
+    TwoView,
+    from_known_road,
+    is_only_noise,
+)
 from semraft.sample import required
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import reduced_size, resize_mask, scaling, shrink
 
 MIN_LOST_FRAC = 0.6
 """The matches have lost the road if they lag on this fraction of its near part. Copied texture halves it."""

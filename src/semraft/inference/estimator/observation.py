@@ -10,24 +10,24 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.lenses import convert_state, restore_step
-from semraft.drive.camera.state import MAX_ROAD_STD_FRAC, DriveState, Step
-from semraft.drive.carrying.schedule import Schedule
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.inputs import DrivePair, FrameLabels
-from semraft.drive.objects.facts import CameraFacts, Outlook
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.reading import Reading
-from semraft.drive.objects.tracks import ObjectTracks, follow_objects
-from semraft.drive.optics.pinhole import Pinhole, measure_pinhole
-from semraft.drive.scene.cropping import precompute
-from semraft.drive.scene.picture.quality import measure_apart, measure_picture
-from semraft.drive.state import Observer
-from semraft.geometry.derived import enable_cache
-from semraft.geometry.sizes import limit_side, shrink
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.lenses import convert_state, restore_step
+from semraft.inference.estimator.camera.state import MAX_ROAD_STD_FRAC, DriveState, Step
+from semraft.inference.estimator.carrying.schedule import Schedule
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.inputs import DrivePair, FrameLabels
+from semraft.inference.estimator.scene.cropping import precompute
+from semraft.inference.estimator.scene.picture.quality import measure_apart, measure_picture
+from semraft.inference.estimator.state import Observer
+from semraft.inference.estimator.tracking.facts import CameraFacts, Outlook
+from semraft.inference.estimator.tracking.reading import Reading
+from semraft.inference.estimator.tracking.tracks import ObjectTracks, follow_objects
+from semraft.inference.lens.pinhole import Pinhole, measure_pinhole
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
 from semraft.sample import required
+from semraft.sample.geometry.derived import enable_cache
+from semraft.sample.geometry.sizes import limit_side, shrink
+from semraft.sample.instances import Instances
 
 FIRST_PAIRS = 3
 COMPARED_EVERY = 7

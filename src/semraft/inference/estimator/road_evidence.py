@@ -6,9 +6,9 @@ fixed camera suggests such a road, and any texture does by chance. Only the imag
 
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import MatchedPair
-from semraft.drive.scene.correspondence.matches import can_distinguish
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.choice.proposals import MatchedPair
+from semraft.inference.estimator.scene.correspondence.matches import can_distinguish
+from semraft.inference.estimator.scene.correspondence.matching import (
     CLEAR_GAIN,
     MATCHED_COST,
     Positions,
@@ -16,11 +16,16 @@ from semraft.drive.scene.correspondence.matching import (
     dilate,
     length,
 )
-from semraft.drive.scene.cropping import Picture
-from semraft.drive.scene.ego_motion.known_road import NEAR_FRAC
-from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.ego_motion.stationary import TEXT_FRAC, is_background_stationary
-from semraft.drive.scene.ego_motion.two_view import MIN_FLOWING_PX, TwoView, estimate_two_view, find_street
+from semraft.inference.estimator.scene.cropping import Picture
+from semraft.inference.estimator.scene.ego_motion.known_road import NEAR_FRAC
+from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
+from semraft.inference.estimator.scene.ego_motion.stationary import TEXT_FRAC, is_background_stationary
+from semraft.inference.estimator.scene.ego_motion.two_view import (
+    MIN_FLOWING_PX,
+    TwoView,
+    estimate_two_view,
+    find_street,
+)
 from semraft.sample import required
 
 APART_PX = 2.0

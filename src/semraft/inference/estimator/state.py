@@ -5,15 +5,15 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from semraft.drive.camera.depth import KnownDepth
-from semraft.drive.camera.state import DriveState
-from semraft.drive.carrying.schedule import Schedule
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.objects.tracker import FIRST_DISCOVERED_ID, Tracker
-from semraft.drive.objects.tracks import ObjectTracks
-from semraft.drive.scene.cars.car_state import KnownCar
-from semraft.drive.scene.traffic.seeds import KnownObject
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.camera.depth import KnownDepth
+from semraft.inference.estimator.camera.state import DriveState
+from semraft.inference.estimator.carrying.schedule import Schedule
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.cars.car_state import KnownCar
+from semraft.inference.estimator.scene.traffic.seeds import KnownObject
+from semraft.inference.estimator.tracking.tracker import FIRST_DISCOVERED_ID, Tracker
+from semraft.inference.estimator.tracking.tracks import ObjectTracks
+from semraft.sample.geometry.types import Scene
 
 type Traffic = tuple[KnownObject, ...]
 

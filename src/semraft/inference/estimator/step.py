@@ -20,11 +20,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.camera.agreement import adopt_travel
-from semraft.drive.carrying.stage import carry_scene, carry_traffic
-from semraft.drive.depth_map import keep_measured_depth
-from semraft.drive.description import describe_motions, find_moving_regions
-from semraft.drive.history import (
+from semraft.inference.estimator.camera.agreement import adopt_travel
+from semraft.inference.estimator.carrying.stage import carry_scene, carry_traffic
+from semraft.inference.estimator.depth_map import keep_measured_depth
+from semraft.inference.estimator.description import describe_motions, find_moving_regions
+from semraft.inference.estimator.history import (
     Corrected,
     apply_known_depth,
     collect_depth_sources,
@@ -33,12 +33,9 @@ from semraft.drive.history import (
     recall_confirmed,
     remember,
 )
-from semraft.drive.inputs import NO_INPUT_FLOW, DrivePair, FrameLabels, InputFlow
-from semraft.drive.lost_road import adopt_likely_road
-from semraft.drive.objects.facts import Outlook
-from semraft.drive.objects.marks import confirm_moving, mark_tracked, restore_outlines
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.drive.observation import (
+from semraft.inference.estimator.inputs import NO_INPUT_FLOW, DrivePair, FrameLabels, InputFlow
+from semraft.inference.estimator.lost_road import adopt_likely_road
+from semraft.inference.estimator.observation import (
     Observation,
     find_pinhole,
     follow_camera,
@@ -46,11 +43,11 @@ from semraft.drive.observation import (
     follow_levels,
     follow_schedule,
 )
-from semraft.drive.scene.bare_road import replace_lost_road, restore_bare_road
-from semraft.drive.scene.cropping import sharing_work
-from semraft.drive.scene.draft import Draft, Proposed, build_scene
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.drive.scene.stages import (
+from semraft.inference.estimator.scene.bare_road import replace_lost_road, restore_bare_road
+from semraft.inference.estimator.scene.cropping import sharing_work
+from semraft.inference.estimator.scene.draft import Draft, Proposed, build_scene
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.inference.estimator.scene.stages import (
     mark_moving,
     match_picture,
     propose_flows,
@@ -58,12 +55,15 @@ from semraft.drive.scene.stages import (
     select_flow,
     shape_near_cars,
 )
-from semraft.drive.scene.traffic.stage import add_traffic
-from semraft.drive.state import Link, Memory, Observer, State, Traffic
-from semraft.drive.views import Views, build_views
-from semraft.geometry.sizes import resize_mask
-from semraft.geometry.types import Scene, SceneOptions
+from semraft.inference.estimator.scene.traffic.stage import add_traffic
+from semraft.inference.estimator.state import Link, Memory, Observer, State, Traffic
+from semraft.inference.estimator.tracking.facts import Outlook
+from semraft.inference.estimator.tracking.marks import confirm_moving, mark_tracked, restore_outlines
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.estimator.views import Views, build_views
 from semraft.sample import Estimate, Flow
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.geometry.types import Scene, SceneOptions
 
 type FlowSource = Callable[[Views], Iterable[InputFlow]]
 """Yields the input flows of a pair, from the cheapest to the best. They usually come from a network."""

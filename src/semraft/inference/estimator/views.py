@@ -5,18 +5,18 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from semraft.drive.hints import Hints, split_objects
-from semraft.drive.inputs import InputFlow
-from semraft.drive.objects.marks import useful_labels
-from semraft.drive.observation import Observation
-from semraft.drive.optics.restoring import restore_estimate
-from semraft.drive.scene.foreground.carried_labels import carry_labels
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.drive.scene.picture.bars import mark_bars, mark_black_corners
-from semraft.drive.scene.picture.quality import denoise_pair
-from semraft.geometry.sizes import interpolate, limit_side, resize_flow, resize_mask
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.hints import Hints, split_objects
+from semraft.inference.estimator.inputs import InputFlow
+from semraft.inference.estimator.observation import Observation
+from semraft.inference.estimator.scene.foreground.carried_labels import carry_labels
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.inference.estimator.scene.picture.quality import denoise_pair
+from semraft.inference.estimator.tracking.marks import useful_labels
+from semraft.inference.lens.restoring import restore_estimate
 from semraft.sample import Estimate, Flow, Image, Mask, required
+from semraft.sample.geometry.bars import mark_bars, mark_black_corners
+from semraft.sample.geometry.sizes import interpolate, limit_side, resize_flow, resize_mask
+from semraft.sample.geometry.types import Scene
 
 MAX_SMALL_STEP_S = 1 / 16
 """Slower footage, such as KITTI's 10 frames per second, needs the full search for its large motions."""

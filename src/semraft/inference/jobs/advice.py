@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 
 from semraft.config.label_models import warn_of_unused
-from semraft.inference.settings import Settings
-from semraft.labels import InputFrames
-from semraft.labels.files.file_source import require_separate_labels
+from semraft.data.objects.files.file_source import require_separate_labels
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.lengths import read_length
+from semraft.inference.jobs.scheduling.recordings import Recording
+from semraft.models.running.settings import Settings
 from semraft.system.notices import inform, option
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.lengths import read_length
-from semraft.video.sequence.scheduling.recordings import Recording
 
 TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
 """The formats that are incomplete if moving vehicles are missed."""

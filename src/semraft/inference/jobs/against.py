@@ -5,20 +5,20 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.evaluation.comparison import equalize
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.networks import identify_network
-from semraft.inference.identity.requests import Request
-from semraft.inference.network import HeadOutput
-from semraft.inference.segmentation import has_decoder, require_decoder
-from semraft.inference.settings import Settings
+from semraft.inference.job_options import JobOptions
+from semraft.inference.requests import Request
+from semraft.inference.writers.class_comparison import compare_classes
+from semraft.inference.writers.comparison import Comparison
 from semraft.models.network import FlowNetwork
+from semraft.models.running.comparison import equalize
+from semraft.models.running.identity import identify_network
+from semraft.models.running.network import HeadOutput
+from semraft.models.running.segmentation import has_decoder, require_decoder
+from semraft.models.running.settings import Settings
 from semraft.sample import Estimate
 from semraft.storage import shipped
+from semraft.storage.digests import digest
 from semraft.system.notices import option
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.writers.class_comparison import compare_classes
-from semraft.video.sequence.writers.comparison import Comparison
 
 
 class Against(NamedTuple):

@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.data.frames.sequences import mask_numbers
-from semraft.video.sequence.clip_names import DATE, WORD, ClipName, parse_clip_name
-from semraft.video.sequence.lengths import read_length
+from semraft.inference.jobs.clip_names import DATE, WORD, ClipName, parse_clip_name
+from semraft.inference.jobs.lengths import read_length
 
 GOPRO = re.compile(r"G(?:OPR|[HXP]\d\d)(\d{4})")
 """GoPro's names, whose last number identifies the recording."""

@@ -30,19 +30,19 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import in_order
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.data.frames.video import open_video
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.geometry.sizes import reduced_size, shrink
-from semraft.inference.identity.digests import digest
-from semraft.labels import InputFrames
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.chapters import group_chapters
+from semraft.inference.jobs.clip_names import parse_clip_name
+from semraft.inference.writers.flow_picture import choose_scale
+from semraft.inference.writers.overlay import is_overlay
+from semraft.ops.classical_flow import opencv_flow
+from semraft.sample.geometry.sizes import reduced_size, shrink
+from semraft.storage.digests import digest
 from semraft.storage.hashes import hash_file, join_hashes
 from semraft.storage.output_inputs import FrameDigests, mark
 from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.chapters import group_chapters
-from semraft.video.sequence.clip_names import parse_clip_name
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.writers.flow_picture import choose_scale
-from semraft.video.sequence.writers.overlay import is_overlay
 
 SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""

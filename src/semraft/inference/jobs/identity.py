@@ -8,20 +8,20 @@ from typing import Any, NamedTuple
 import torch
 
 import semraft
-from semraft.drive.camera_parameters.kitti import find_kitti_camera
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.identity.requests import EDITS, USER_PARTS, Request, as_stored
+from semraft.data.objects.files.file_source import FileSource
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.lens.measuring.kitti import find_kitti_camera
+from semraft.inference.objects.sources import ObjectSource
+from semraft.inference.requests import EDITS, USER_PARTS, Request, as_stored
 from semraft.inference.revision import METHOD_REVISION
-from semraft.inference.settings import Settings
-from semraft.labels import ObjectSource
-from semraft.labels.files.file_source import FileSource
+from semraft.inference.stream.options import StreamOptions
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.running.identity import NetworkIdentity
+from semraft.models.running.settings import Settings
+from semraft.storage.digests import digest
 from semraft.storage.own_code import differing_files
 from semraft.system.notices import inform
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import StreamOptions
 
 type Description = dict[str, Any]
 """The content of a job's file of settings."""

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import pairs_at
-from semraft.video.sequence.jobs.clips import Clip
+from semraft.inference.jobs.clips import Clip
 
 
 class InputWatch:

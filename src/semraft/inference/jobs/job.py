@@ -8,29 +8,18 @@ from itertools import chain, islice
 from pathlib import Path
 
 from semraft.data.frames import FramePair
-from semraft.drive.description import find_moving_regions
-from semraft.drive.known_scale import measured_travel
-from semraft.geometry.camera import Camera
-from semraft.geometry.sizes import reduced_size
-from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.segmentation import has_decoder, has_occlusion_head
-from semraft.inference.settings import Settings
-from semraft.labels.files.file_source import FileSource
-from semraft.models.custom import require_warm_start
-from semraft.models.network import FlowNetwork, evaluation_mode
-from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
-from semraft.system.notices import inform, option
-from semraft.video.sequence.calibration.stated import describe_assumed
-from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.jobs.against import Against
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.identity import describe_job, report_change
-from semraft.video.sequence.jobs.input_watch import InputWatch
-from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.meters import report_unknown_scale
-from semraft.video.sequence.jobs.pipeline import Pipeline
-from semraft.video.sequence.jobs.publisher import (
+from semraft.data.objects.files.file_source import FileSource
+from semraft.inference.estimator.description import find_moving_regions
+from semraft.inference.estimator.known_scale import measured_travel
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.against import Against
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.jobs.identity import describe_job, report_change
+from semraft.inference.jobs.input_watch import InputWatch
+from semraft.inference.jobs.job_folder import JobFolder, find_lost
+from semraft.inference.jobs.meters import report_unknown_scale
+from semraft.inference.jobs.pipeline import Pipeline
+from semraft.inference.jobs.publisher import (
     Publisher,
     Solved,
     create_overlay,
@@ -38,14 +27,25 @@ from semraft.video.sequence.jobs.publisher import (
     name_tables,
     open_overlay_file,
 )
-from semraft.video.sequence.jobs.redraw import can_redraw, find_stale_drawing, redraw
-from semraft.video.sequence.jobs.resume import Progress, Workspace
-from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
-from semraft.video.sequence.jobs.summary import JobResult, describe_settings
-from semraft.video.sequence.scheduling.meter import Meter
-from semraft.video.sequence.writers.flow_picture import find_outlines
-from semraft.video.sequence.writers.outputs import PairOutput, write_files
-from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
+from semraft.inference.jobs.redraw import can_redraw, find_stale_drawing, redraw
+from semraft.inference.jobs.resume import Progress, Workspace
+from semraft.inference.jobs.scheduling.meter import Meter
+from semraft.inference.jobs.steps import Observed, Steps, StepsState, Task
+from semraft.inference.jobs.summary import JobResult, describe_settings
+from semraft.inference.lens.calibration.stated import describe_assumed
+from semraft.inference.stream.feed import Feed
+from semraft.inference.writers.flow_picture import find_outlines
+from semraft.inference.writers.outputs import PairOutput, write_files
+from semraft.inference.writers.overlay_layout import TWO_DECODERS, Layout, Panel
+from semraft.models.custom import require_warm_start
+from semraft.models.network import FlowNetwork, evaluation_mode
+from semraft.models.running.identity import NetworkIdentity
+from semraft.models.running.segmentation import has_decoder, has_occlusion_head
+from semraft.models.running.settings import Settings
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.sizes import reduced_size
+from semraft.system.notices import inform, option
 
 
 class Job:

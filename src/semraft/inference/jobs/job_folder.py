@@ -7,7 +7,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from semraft.data.frames import Cut
-from semraft.results.report.drive_log import ROW
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.identity import JobKey
+from semraft.inference.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Workspace
+from semraft.inference.writers.drive_log import ROW
+from semraft.inference.writers.logbook import LOG
 from semraft.storage.atomic import open_shared
 from semraft.storage.checksums import content_checksum, is_text
 from semraft.storage.output_folder import (
@@ -24,10 +28,6 @@ from semraft.storage.output_inputs import FrameDigests
 from semraft.system.files import move_file, remove_file
 from semraft.system.locks import is_held
 from semraft.system.notices import inform, option
-from semraft.video.sequence.jobs.identity import JobKey
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Workspace
-from semraft.video.sequence.writers.logbook import LOG
 
 NO_JOB = "--"
 """The empty key, for the files of single images and those that belong to no job."""

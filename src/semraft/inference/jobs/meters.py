@@ -4,14 +4,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from semraft.geometry.camera import Camera
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.lens.calibration.automatic import find_camera
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.calibration.known_speed import apply_known_speed, check_known_speed
+from semraft.inference.lens.calibration.stated import describe_unknown_scale
+from semraft.sample.geometry.camera import Camera
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.calibration.automatic import find_camera
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.known_speed import apply_known_speed, check_known_speed
-from semraft.video.sequence.calibration.stated import describe_unknown_scale
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
 
 ONLY_METERS = frozenset({"depth", "trajectory"})
 """The formats that are empty without a scale."""

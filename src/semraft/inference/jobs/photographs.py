@@ -13,21 +13,21 @@ from semraft.data.frames import WHOLE, FramePairs, Frames
 from semraft.data.frames.image_files import ImageReader, folder_pairs, name_files, name_frames
 from semraft.data.frames.reading import is_video
 from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, is_scene_change, shared_fraction
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.identity import JobKey
+from semraft.inference.jobs.job_folder import JobFolder
+from semraft.inference.jobs.summary import JobResult
 from semraft.inference.revision import METHOD_REVISION
-from semraft.inference.segmentation import has_decoder, segment_frame
-from semraft.inference.settings import Settings
+from semraft.inference.writers.outputs import write_classes
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork
+from semraft.models.running.segmentation import has_decoder, segment_frame
+from semraft.models.running.settings import Settings
 from semraft.sample import DamagedFile, spread
 from semraft.storage.hashes import digest_files
 from semraft.storage.output_inputs import FrameDigests, WrittenFile
 from semraft.system.notices import inform, logger, option
 from semraft.system.progress_bar import ProgressBar
-from semraft.video.sequence.jobs.identity import JobKey
-from semraft.video.sequence.jobs.job_folder import JobFolder
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.summary import JobResult
-from semraft.video.sequence.writers.outputs import write_classes
 
 COMPARED_PAIRS = 9
 """Number of a folder's pairs, spread evenly, that decide whether its images are unrelated."""

@@ -6,28 +6,28 @@ from contextlib import closing
 
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
-from semraft.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
-from semraft.geometry.camera import Camera
-from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.settings import Settings
-from semraft.labels.sources import ModelSource, ObjectSource
-from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
-from semraft.sample import required
-from semraft.system.notices import inform
-from semraft.video.sequence.calibration.automatic import find_camera
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.steps import Observed, Steps, StepsState, Task
-from semraft.video.sequence.scheduling.workers import (
+from semraft.inference.estimator.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.jobs.scheduling.workers import (
     WAITING_CARRIED_TASKS,
     WAITING_DETECTED_TASKS,
     WAITING_TASKS,
     choose_workers,
     map_in_order,
 )
+from semraft.inference.jobs.steps import Observed, Steps, StepsState, Task
+from semraft.inference.lens.calibration.automatic import find_camera
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.network_objects import open_network_objects
+from semraft.inference.objects.sources import ModelSource, ObjectSource
+from semraft.inference.stream.feed import Feed
+from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.running.settings import Settings
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
+from semraft.sample import required
+from semraft.sample.geometry.camera import Camera
+from semraft.system.notices import inform
 
 
 class Pipeline:

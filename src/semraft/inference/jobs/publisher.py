@@ -9,37 +9,38 @@ import msgspec
 import numpy as np
 
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
+from semraft.data.cameras.camera_file import write_camera
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
-from semraft.drive.optics.camera_file import write_camera
-from semraft.geometry.camera import Camera
-from semraft.labels import Instances, ObjectSource
-from semraft.results.report.drive_log import ROW
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.jobs.growing_table import GrowingTable
+from semraft.inference.jobs.identity import Description
+from semraft.inference.jobs.job_folder import JobFolder
+from semraft.inference.jobs.resume import MARKS, PROGRESS, Progress, Workspace, write_description
+from semraft.inference.jobs.steps import Steps, Task
+from semraft.inference.jobs.summary import describe_incomplete_pairs, list_outcomes
+from semraft.inference.lens.calibration.automatic import is_calibrated
+from semraft.inference.lens.calibration.stated import describe_unknown_scale
+from semraft.inference.objects.sources import ObjectSource
+from semraft.inference.writers.captions import Captions, caption_pair
+from semraft.inference.writers.class_comparison import ClassCounts
+from semraft.inference.writers.comparison import Comparison
+from semraft.inference.writers.drive_log import ROW
+from semraft.inference.writers.flow_picture import Marks, Outlines
+from semraft.inference.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
+from semraft.inference.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
+from semraft.inference.writers.tables import TABLES, PairFacts
+from semraft.inference.writers.trajectory import Waypoint, extend_path
 from semraft.sample import Estimate
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.instances import Instances
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
 from semraft.storage.output_file import OutputFile
 from semraft.storage.paths import is_same_path
 from semraft.system.files import when_closed
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.calibration.automatic import is_calibrated
-from semraft.video.sequence.calibration.stated import describe_unknown_scale
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.growing_table import GrowingTable
-from semraft.video.sequence.jobs.identity import Description
-from semraft.video.sequence.jobs.job_folder import JobFolder
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import MARKS, PROGRESS, Progress, Workspace, write_description
-from semraft.video.sequence.jobs.steps import Steps, Task
-from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
-from semraft.video.sequence.writers.captions import Captions, caption_pair
-from semraft.video.sequence.writers.class_comparison import ClassCounts
-from semraft.video.sequence.writers.comparison import Comparison
-from semraft.video.sequence.writers.flow_picture import Marks, Outlines
-from semraft.video.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
-from semraft.video.sequence.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
-from semraft.video.sequence.writers.tables import TABLES, PairFacts
-from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 
 FOLDER_FRAMES_PER_S = 10.0
 """The rate of the overlay of a folder whose frame rate is not given."""

@@ -13,16 +13,16 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
 from semraft.data.files.pictures import read_ids
 from semraft.data.frames import FramePair
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.jobs.resume import MARKS, SETTINGS, Progress, Workspace
+from semraft.inference.writers.flow_picture import Marks
+from semraft.inference.writers.outputs import PairOutput, write_files
+from semraft.inference.writers.overlay import part_path, times_path
+from semraft.inference.writers.overlay_layout import Layout
 from semraft.sample import ClassList, Estimate, required
 from semraft.storage.hashes import digest_files
 from semraft.system.files import remove_file
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.publisher import Publisher
-from semraft.video.sequence.jobs.resume import MARKS, SETTINGS, Progress, Workspace
-from semraft.video.sequence.writers.flow_picture import Marks
-from semraft.video.sequence.writers.outputs import PairOutput, write_files
-from semraft.video.sequence.writers.overlay import part_path, times_path
-from semraft.video.sequence.writers.overlay_layout import Layout
 
 
 def find_stale_drawing(progress: Progress, workspace: Workspace, options: JobOptions) -> str:

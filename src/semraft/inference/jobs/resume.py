@@ -11,18 +11,18 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from semraft.inference.identity.digests import from_array
+from semraft.inference.jobs.identity import Description, JobKey
+from semraft.inference.jobs.steps import StepsState
+from semraft.inference.writers.class_comparison import ClassCounts
+from semraft.inference.writers.logbook import Logbook
+from semraft.inference.writers.overlay import OverlayState
+from semraft.inference.writers.tables import MeanSpeed
+from semraft.inference.writers.trajectory import Waypoint
 from semraft.storage.atomic import write_bytes, write_text
+from semraft.storage.digests import from_array
 from semraft.system.files import remove_file
 from semraft.system.locks import NO_LOCKS, is_held, lock_file
 from semraft.system.notices import inform
-from semraft.video.sequence.jobs.identity import Description, JobKey
-from semraft.video.sequence.jobs.steps import StepsState
-from semraft.video.sequence.writers.class_comparison import ClassCounts
-from semraft.video.sequence.writers.logbook import Logbook
-from semraft.video.sequence.writers.overlay import OverlayState
-from semraft.video.sequence.writers.tables import MeanSpeed
-from semraft.video.sequence.writers.trajectory import Waypoint
 
 JOBS = ".semraft-jobs"
 """The folder that has a subfolder for each job, in the output folder or next to the overlay."""

@@ -1,4 +1,4 @@
-"""The parts of `drive.step.step` for several pairs at once.
+"""The parts of `estimator.step.step` for several pairs at once.
 
 `observe`, `track` and `conclude` each see the pairs in order. `solve` does most of the work in any thread,
 and waits for the preceding pair only where a stage needs its part of the state.
@@ -9,15 +9,15 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from semraft.data.frames import FramePair
-from semraft.drive.description import describe_motions
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.drive.objects.tracks import ObjectTracks
-from semraft.drive.observation import Observation, follow_labels, warm_up
-from semraft.drive.state import Link, Observer, State
-from semraft.drive.step import estimate_flow, observe
+from semraft.inference.estimator.description import describe_motions
+from semraft.inference.estimator.observation import Observation, follow_labels, warm_up
+from semraft.inference.estimator.state import Link, Observer, State
+from semraft.inference.estimator.step import estimate_flow, observe
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.estimator.tracking.tracks import ObjectTracks
+from semraft.inference.stream.feed import FedPair, Feed, FeedState
 from semraft.sample import Estimate
-from semraft.video.sequence.feed.feed import FedPair, Feed, FeedState
+from semraft.sample.instances import Instances
 
 
 @dataclass(frozen=True)

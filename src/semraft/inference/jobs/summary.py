@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 from semraft.data.frames import FramePairs
 from semraft.data.frames.reading import describe_scene_changes
-from semraft.inference.settings import Settings
+from semraft.inference.jobs.resume import Progress
+from semraft.inference.writers.class_comparison import ClassCounts
+from semraft.inference.writers.overlay import Overlay
+from semraft.inference.writers.tables import MeanSpeed, PairFacts
+from semraft.inference.writers.trajectory import GUESSES
+from semraft.models.running.settings import Settings
 from semraft.system.notices import option, warn
-from semraft.video.sequence.jobs.resume import Progress
-from semraft.video.sequence.writers.class_comparison import ClassCounts
-from semraft.video.sequence.writers.overlay import Overlay
-from semraft.video.sequence.writers.tables import MeanSpeed, PairFacts
-from semraft.video.sequence.writers.trajectory import GUESSES
 
 
 class JobResult(NamedTuple):

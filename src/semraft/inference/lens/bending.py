@@ -10,12 +10,12 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.optics.edges import Edges, find_edges
-from semraft.drive.scene.ego_motion.robust import geman_mcclure_weight
-from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
-from semraft.geometry.camera import Camera, Certainty
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.ego_motion.robust import geman_mcclure_weight
+from semraft.inference.estimator.scene.picture.quality import denoise_pair, measure_picture
+from semraft.inference.lens.edges import Edges, find_edges
 from semraft.sample import Image, Mask, required
+from semraft.sample.geometry.camera import Camera, Certainty
 
 CORNER_ANGLES = np.radians(78) * np.sqrt(np.linspace(1e-9, 1, 33))
 """The candidates, by the angle at which an equidistant lens sees the corners. The first is straight."""

@@ -9,11 +9,11 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.imaging.levels import Levels, standardize
-from semraft.drive.optics.edges_numba import BORDER_PX, trace_arcs
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, scaling, shrink
+from semraft.inference.estimator.imaging.levels import Levels, standardize
+from semraft.inference.lens.edges_numba import BORDER_PX, trace_arcs
 from semraft.sample import Image, Mask
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import reduced_size, scaling, shrink
 
 MAX_PIXELS = 600_000
 MIN_LENGTH_PX = 30

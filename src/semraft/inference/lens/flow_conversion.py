@@ -8,8 +8,8 @@ import torch
 from jaxtyping import Float32
 from torch.nn import functional as F
 
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, reduced_size, scaling
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import interpolate, reduced_size, scaling
 
 type Field = Float32[np.ndarray, "_ _ 2"]
 """A position or a flow for each pixel."""

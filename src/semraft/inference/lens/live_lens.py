@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.optics.bending import Evidence, examine_pair, with_bending
-from semraft.geometry.camera import Camera
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.lens.bending import Evidence, examine_pair, with_bending
 from semraft.sample import Image, Mask
+from semraft.sample.geometry.camera import Camera
 
 FIRST_PAIRS = 4
 LATER_STEP = 8

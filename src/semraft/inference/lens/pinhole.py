@@ -5,18 +5,18 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.objects.instances import Instances
-from semraft.drive.optics.bending import examine_pair, with_bending
-from semraft.drive.optics.flow_conversion import Field
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
-from semraft.geometry.camera import Camera
-from semraft.geometry.derived import enable_cache
-from semraft.geometry.sizes import scale_vectors
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.picture.quality import denoise_pair, measure_picture
+from semraft.inference.lens.bending import examine_pair, with_bending
+from semraft.inference.lens.flow_conversion import Field
+from semraft.inference.lens.rectification import Rectifier
 from semraft.sample import Image, Mask, required
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.derived import enable_cache
+from semraft.sample.geometry.sizes import scale_vectors
+from semraft.sample.geometry.types import CameraMotion
+from semraft.sample.instances import Instances
 
 
 class Pinhole:

@@ -7,13 +7,13 @@ from functools import cached_property
 import cv2
 import numpy as np
 
-from semraft.drive.hints import Hints
-from semraft.drive.optics.flow_conversion import Field, FlowConverter, sample_at
-from semraft.geometry.camera import Camera, has_only_distortion
-from semraft.geometry.derived import once_per_frame
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, resize_mask, scaling
-from semraft.geometry.types import CameraMotion, Region, Scene
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.lens.flow_conversion import Field, FlowConverter, sample_at
+from semraft.sample.geometry.camera import Camera, has_only_distortion
+from semraft.sample.geometry.derived import once_per_frame
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import interpolate, resize_mask, scaling
+from semraft.sample.geometry.types import CameraMotion, Region, Scene
 
 MAX_TANGENTS = (1.8, 1.0)
 """The pinhole ends at 61 degrees along the frame's longer side and at 45 along its shorter side."""

@@ -6,11 +6,18 @@ from typing import Any
 import cv2
 import numpy as np
 
-from semraft.drive.optics.flow_conversion import Field
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scale_vectors, scaling, shrink
+from semraft.inference.lens.flow_conversion import Field
+from semraft.inference.lens.rectification import Rectifier
+from semraft.ops.classical_flow import opencv_flow
 from semraft.sample import Estimate, Image, Mask
+from semraft.sample.geometry.sizes import (
+    interpolate,
+    reduced_size,
+    resize_mask,
+    scale_vectors,
+    scaling,
+    shrink,
+)
 
 BORDER_PIXELS = 60_000
 """The frame's border beyond the pinhole gets the flow of DIS at this size."""

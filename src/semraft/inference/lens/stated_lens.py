@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from semraft.drive.optics.camera_entries import normalize_name
-from semraft.drive.optics.camera_file import COEFFICIENTS, MODELS, read_camera
-from semraft.drive.optics.frames import (
+from semraft.data.cameras.camera_entries import normalize_name
+from semraft.data.cameras.camera_file import COEFFICIENTS, MODELS, read_camera
+from semraft.data.cameras.frames import (
     FrameShape,
     as_fisheye,
     assume_camera,
@@ -15,10 +15,10 @@ from semraft.drive.optics.frames import (
     require_centered,
     scale_camera,
 )
-from semraft.geometry.camera import ASSUMED_DISTORTION, Camera, Certainty
-from semraft.geometry.lens import HEIGHT_RANGE_M
-from semraft.geometry.matrix import Matrix
 from semraft.sample import required
+from semraft.sample.geometry.camera import ASSUMED_DISTORTION, Camera, Certainty
+from semraft.sample.geometry.lens import HEIGHT_RANGE_M
+from semraft.sample.geometry.matrix import Matrix
 from semraft.storage.paths import user_path
 from semraft.system.notices import option
 

@@ -1,27 +1,20 @@
 """The people and vehicles in the classes of a network's decoder, as objects for the scene geometry."""
 
-from pathlib import Path
-
 import numpy as np
 
+from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.synonyms import VEHICLES, common_class
-from semraft.geometry.sizes import resize_mask
-from semraft.inference.segmentation import (
-    ClassScores,
-    class_probabilities,
-    has_decoder,
-    require_decoder,
-    to_labels,
-)
-from semraft.inference.settings import Settings
-from semraft.labels import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
-from semraft.labels.files.matching import FrameKey
-from semraft.labels.instances import as_regions, split_into_parts
-from semraft.labels.own_vehicle import without_own_vehicle
-from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.data.objects.files.matching import FrameKey
+from semraft.data.objects.ids import as_regions, split_into_parts
+from semraft.data.objects.own_vehicle import without_own_vehicle
+from semraft.models.network import FlowNetwork
+from semraft.models.running.segmentation import ClassScores, class_probabilities, require_decoder, to_labels
+from semraft.models.running.settings import Settings
 from semraft.ops.class_lists import common_lookup, find_class, quote_names
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import ClassList, Image, Mask
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.instances import Instances
 from semraft.system.notices import option
 
 MIN_AREA_FRAC = 0.0005
@@ -120,22 +113,3 @@ def _parse_class(name: str, classes: ClassList) -> list[int]:
         f"{option('object_classes')} {name}: the decoder has no such objects; choose from "
         f"{', '.join(entry.name for entry in things.values())}"
     )
-
-
-def names_decoder(objects: str, *networks: FlowNetwork) -> bool:
-    """Return whether a value of `--objects` means the decoder. Without one, it may name a folder."""
-    return objects == "decoder" and (any(map(has_decoder, networks)) or not Path(objects).exists())
-
-
-def open_network_objects(
-    network: FlowNetwork,
-    settings: Settings,
-    objects: str,
-    frames: InputFrames | None,
-    options: ObjectOptions,
-    in_drive: bool = False,
-) -> ObjectSource:
-    """Open "decoder", or any source of `open_objects` on the network's device."""
-    if names_decoder(objects, network):
-        return DecoderSource(network, settings, options)
-    return open_objects(objects, frames, options, reference_tensor(network).device, in_drive)

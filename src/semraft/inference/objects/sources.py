@@ -9,15 +9,21 @@ from jaxtyping import Int32
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.synonyms import name_objects
-from semraft.labels.detections import Detection
-from semraft.labels.files.file_source import FileSource
-from semraft.labels.files.matching import FrameKey, InputFrames
-from semraft.labels.instances import Instances, number_values
-from semraft.labels.own_vehicle import is_own_vehicle, without_own_vehicle
-from semraft.labels.pretrained.fovea import place_fovea
-from semraft.labels.pretrained.labeler import Labeler, instances_of_classes, shared_labeler, without_overlaps
-from semraft.runtime import choose_precision
+from semraft.data.objects.detections import Detection
+from semraft.data.objects.files.file_source import FileSource
+from semraft.data.objects.files.matching import FrameKey, InputFrames
+from semraft.data.objects.ids import number_values
+from semraft.data.objects.own_vehicle import is_own_vehicle, without_own_vehicle
+from semraft.inference.objects.pretrained.fovea import place_fovea
+from semraft.inference.objects.pretrained.labeler import (
+    Labeler,
+    instances_of_classes,
+    shared_labeler,
+    without_overlaps,
+)
+from semraft.models.running.precision import choose_precision
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
+from semraft.sample.instances import Instances
 from semraft.storage.paths import user_path
 from semraft.system.engine.imports import fast_imports
 from semraft.system.notices import inform, option, warn

@@ -11,15 +11,15 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.labels.synonyms import VEHICLES, common_class, is_car
-from semraft.drive.objects.facts import Outlook
-from semraft.drive.objects.tracker import Tracker
-from semraft.labels.detections import Detection, mask_detection, paint
-from semraft.labels.files.matching import FrameKey
-from semraft.labels.instances import Instances, box_overlaps, match_greedily
-from semraft.labels.pretrained.box_masks import masks_in_tiles
-from semraft.labels.pretrained.loading import Pretrained
-from semraft.labels.sources import ModelSource, ObjectSource
+from semraft.data.objects.detections import Detection, mask_detection, paint
+from semraft.data.objects.files.matching import FrameKey
+from semraft.inference.estimator.tracking.facts import Outlook
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.objects.pretrained.box_masks import masks_in_tiles
+from semraft.inference.objects.pretrained.loading import Pretrained
+from semraft.inference.objects.sources import ModelSource, ObjectSource
 from semraft.sample import Image
+from semraft.sample.instances import Instances, box_overlaps, match_greedily
 
 MAX_INTERVAL_S = 0.6
 """The time after which a key frame is due in any case."""

@@ -4,20 +4,14 @@ import numpy as np
 import torch
 from numpy.typing import ArrayLike
 
-from semraft.drive.optics.frames import FrameShape
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.drive.optics.stated_lens import StatedLens
-from semraft.geometry.types import Scene
-from semraft.inference.conversions import (
-    AnyImage,
-    to_flow_arrays,
-    to_image_pairs,
-)
-from semraft.labels import (
-    AnyObjects,
-)
+from semraft.data.cameras.frames import FrameShape
+from semraft.data.objects.conversion import AnyObjects
+from semraft.inference.conversions import AnyImage, to_flow_arrays, to_image_pairs
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.inference.lens.stated_lens import StatedLens
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.sample import Image, Mask
+from semraft.sample.geometry.types import Scene
 from semraft.system.notices import warn
 
 ASPECT_TOLERANCE = 0.05

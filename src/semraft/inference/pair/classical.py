@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Shaped, UInt8
 
-from semraft.drive.scene.correspondence.dense import opencv_flow, refine_variationally
 from semraft.ops.bounds import in_frame
+from semraft.ops.classical_flow import opencv_flow, refine_variationally
 from semraft.ops.warp import match_positions
 from semraft.sample import Flow, Image
 

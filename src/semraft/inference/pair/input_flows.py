@@ -5,17 +5,17 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.inputs import InputFlow
-from semraft.drive.views import Views, resize_estimate
-from semraft.geometry.sizes import limit_side, resize, resize_mask, shrink
-from semraft.inference.classical import fuse_with_classical
-from semraft.inference.network import EARLY_UPDATES
-from semraft.inference.network_passes import run_network, run_short_pass
-from semraft.inference.pair_inputs import ClassMaps, PairInputs, Request
-from semraft.inference.segmentation import has_occlusion_head
-from semraft.inference.settings import Settings
+from semraft.inference.estimator.inputs import InputFlow
+from semraft.inference.estimator.views import Views, resize_estimate
+from semraft.inference.pair.classical import fuse_with_classical
+from semraft.inference.pair.network_passes import run_network, run_short_pass
+from semraft.inference.pair.pair_inputs import ClassMaps, PairInputs, Request
 from semraft.models.network import FlowNetwork
+from semraft.models.running.network import EARLY_UPDATES
+from semraft.models.running.segmentation import has_occlusion_head
+from semraft.models.running.settings import Settings
 from semraft.sample import Estimate, Flow
+from semraft.sample.geometry.sizes import limit_side, resize, resize_mask, shrink
 
 
 def predict_input_flows(

@@ -5,30 +5,24 @@ from typing import Any
 
 import numpy as np
 
-from semraft.drive.inputs import DRIVE_PIXELS
-from semraft.drive.scene.correspondence.dense import search_roughly
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.drive.views import resize_estimate
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
-from semraft.inference.network import (
-    EARLY_UPDATES,
-    PairInput,
-    network_turn,
-    run_batch,
-    to_estimate,
-)
-from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.settings import (
+from semraft.inference.estimator.inputs import DRIVE_PIXELS
+from semraft.inference.estimator.views import resize_estimate
+from semraft.inference.pair.pair_inputs import PairInputs, Request
+from semraft.models.heads import given_by
+from semraft.models.network import FlowNetwork
+from semraft.models.running.network import EARLY_UPDATES, PairInput, network_turn, run_batch, to_estimate
+from semraft.models.running.settings import (
     SHORT_PASS_PIXELS,
     SHORT_PASS_UPDATES,
     SMALL_STEP_PIXELS,
     SMALL_STEP_UPDATES,
     Settings,
 )
-from semraft.models.heads import given_by
-from semraft.models.network import FlowNetwork
+from semraft.ops.classical_flow import search_roughly
 from semraft.sample import Estimate
+from semraft.sample.geometry.bars import find_picture
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
 
 
 def run_short_pass(

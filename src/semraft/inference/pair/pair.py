@@ -5,20 +5,20 @@ from functools import partial
 
 import numpy as np
 
+from semraft.data.cameras.frames import FrameShape, assume_camera, camera_with_angle
 from semraft.data.frames import FramePair
-from semraft.drive.inputs import DrivePair, FrameLabels, InputFlow
-from semraft.drive.optics.frames import FrameShape, assume_camera, camera_with_angle
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.drive.state import State
-from semraft.drive.step import FlowSource, StepResult, step
-from semraft.geometry.derived import cache_of
-from semraft.inference.input_flows import fuse, predict_input_flows, predict_plainly
-from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
-from semraft.inference.settings import Settings
+from semraft.inference.estimator.inputs import DrivePair, FrameLabels, InputFlow
+from semraft.inference.estimator.state import State
+from semraft.inference.estimator.step import FlowSource, StepResult, step
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.inference.pair.input_flows import fuse, predict_input_flows, predict_plainly
+from semraft.inference.pair.pair_inputs import PairInputs, Request
 from semraft.models.network import FlowNetwork
+from semraft.models.running.segmentation import has_decoder, is_segmented_unchanged, segment_frame
+from semraft.models.running.settings import Settings
 from semraft.sample import Estimate, Image
+from semraft.sample.geometry.bars import find_picture
+from semraft.sample.geometry.derived import cache_of
 
 
 def estimate_pair(

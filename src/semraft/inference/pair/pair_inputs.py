@@ -3,16 +3,11 @@
 from collections.abc import Collection
 from typing import Literal, NamedTuple
 
-from semraft.geometry.types import SceneOptions
-from semraft.inference.network import (
-    HEAD_OUTPUTS,
-    HeadOutput,
-)
-from semraft.inference.settings import (
-    TopPadding,
-)
-from semraft.labels.instances import Instances
+from semraft.models.running.network import HEAD_OUTPUTS, HeadOutput
+from semraft.models.running.settings import TopPadding
 from semraft.sample import Flow, Image, Labels, Mask
+from semraft.sample.geometry.types import SceneOptions
+from semraft.sample.instances import Instances
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""

@@ -1,1 +1,1 @@
-"""What streams and jobs feed to the estimator: the camera, the times, the labels and the network's flow."""
+"""A stream of frames, and what it feeds to the estimator: the camera, the times, the labels and the flow."""

@@ -8,12 +8,12 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, shrink
-from semraft.inference.segmentation import ClassScores, class_probabilities, to_labels
-from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
+from semraft.models.running.segmentation import ClassScores, class_probabilities, to_labels
+from semraft.models.running.settings import Settings
 from semraft.ops.warp import match_positions
 from semraft.sample import Estimate, Flow, Image
+from semraft.sample.geometry.sizes import reduced_size, resize, resize_flow, shrink
 
 MEMORY = 0.85
 """The weight of a frame relative to the next frame, where the flow matches their colors exactly."""

@@ -7,34 +7,34 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.cameras.frames import FrameShape, scale_camera
 from semraft.data.frames import FramePair
-from semraft.drive.inputs import DrivePair
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.tracker import Tracker
-from semraft.drive.observation import Observation
-from semraft.drive.optics.bending import describe_distortion, is_distortion_unknown
-from semraft.drive.optics.frames import FrameShape, scale_camera
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.drive.state import Observer
-from semraft.drive.step import FlowSource, LabelSource
-from semraft.geometry.camera import Camera
-from semraft.geometry.types import SceneOptions
-from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.input_flows import predict_input_flows
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
-from semraft.inference.pair_inputs import Request
-from semraft.inference.segmentation import has_decoder, has_occlusion_head
-from semraft.inference.settings import Settings
-from semraft.labels import ObjectSource
-from semraft.labels.traffic import KeyFrames
+from semraft.inference.estimator.inputs import DrivePair
+from semraft.inference.estimator.observation import Observation
+from semraft.inference.estimator.state import Observer
+from semraft.inference.estimator.step import FlowSource, LabelSource
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.lens.bending import describe_distortion, is_distortion_unknown
+from semraft.inference.lens.calibration.stated import state_camera
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.inference.objects.decoder_objects import DecoderSource
+from semraft.inference.objects.sources import ObjectSource
+from semraft.inference.objects.traffic import KeyFrames
+from semraft.inference.pair.input_flows import predict_input_flows
+from semraft.inference.pair.pair_inputs import Request
+from semraft.inference.stream.classes import ClassFollower, ClassTask, FrameClasses
+from semraft.inference.stream.labels import LabelFollower
+from semraft.inference.stream.options import StreamOptions
+from semraft.inference.stream.speed_notice import SpeedNotice
 from semraft.models.network import FlowNetwork
+from semraft.models.running.network import HEAD_OUTPUTS, HeadOutput, carried_forward
+from semraft.models.running.segmentation import has_decoder, has_occlusion_head
+from semraft.models.running.settings import Settings
 from semraft.sample import Estimate, Image, required
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.types import SceneOptions
+from semraft.sample.instances import Instances
 from semraft.system.notices import inform
-from semraft.video.sequence.calibration.stated import state_camera
-from semraft.video.sequence.feed.classes import ClassFollower, ClassTask, FrameClasses
-from semraft.video.sequence.feed.labels import LabelFollower
-from semraft.video.sequence.feed.speed_notice import SpeedNotice
-from semraft.video.sequence.options import StreamOptions
 
 
 @dataclass(frozen=True)

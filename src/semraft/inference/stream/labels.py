@@ -3,15 +3,16 @@
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.inputs import FrameLabels
-from semraft.drive.objects.facts import Outlook
-from semraft.drive.observation import Observation
-from semraft.inference.decoder_objects import DecoderSource
-from semraft.labels import Instances, ObjectSource, Tracker
-from semraft.labels.files.file_source import FileSource
-from semraft.labels.sources import ModelSource
-from semraft.labels.traffic import BUDGET, FAST_BUDGET, KeyFrames, follow_source, follow_traffic
-from semraft.video.sequence.feed.classes import ClassTask
+from semraft.data.objects.files.file_source import FileSource
+from semraft.inference.estimator.inputs import FrameLabels
+from semraft.inference.estimator.observation import Observation
+from semraft.inference.estimator.tracking.facts import Outlook
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.objects.decoder_objects import DecoderSource
+from semraft.inference.objects.sources import ModelSource, ObjectSource
+from semraft.inference.objects.traffic import BUDGET, FAST_BUDGET, KeyFrames, follow_source, follow_traffic
+from semraft.inference.stream.classes import ClassTask
+from semraft.sample.instances import Instances
 
 
 class LabelFollower:

@@ -11,21 +11,21 @@ from typing import Literal
 import numpy as np
 from PIL import Image, ImageOps
 
+from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_full_depth
-from semraft.drive.inputs import DRIVE_PIXELS
-from semraft.drive.optics.stated_lens import StatedLens, require_range
-from semraft.geometry.camera import Camera
-from semraft.geometry.lens import HEIGHT_RANGE_M
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import resize_mask
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
-from semraft.inference.settings import Finish, NamedStart, Purpose, Settings, resolve_settings
-from semraft.labels import ObjectOptions
+from semraft.inference.estimator.inputs import DRIVE_PIXELS
+from semraft.inference.lens.stated_lens import StatedLens, require_range
+from semraft.inference.writers.flow_picture import COLOR_PIXELS
 from semraft.models.network import FlowNetwork
+from semraft.models.running.network import HEAD_OUTPUTS, HeadOutput
+from semraft.models.running.settings import Finish, NamedStart, Purpose, Settings, resolve_settings
 from semraft.sample import Mask
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.lens import HEIGHT_RANGE_M
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import resize_mask
 from semraft.storage.paths import user_path
 from semraft.system.notices import option, warn
-from semraft.video.sequence.writers.flow_picture import COLOR_PIXELS
 
 MAX_FIXED_FRAC = 0.6
 """A mask that covers more of the frame is probably inverted."""

@@ -6,19 +6,19 @@ from functools import cached_property
 
 import numpy as np
 
-from semraft.drive.camera.travel import metric_depth
-from semraft.drive.known_scale import measured_travel
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.drive.step import StepResult
-from semraft.geometry.types import Scene
 from semraft.inference.conversions import FlowArray
+from semraft.inference.estimator.camera.travel import metric_depth
+from semraft.inference.estimator.known_scale import measured_travel
+from semraft.inference.estimator.step import StepResult
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.stream.options import require_positive
+from semraft.inference.writers.captions import caption_objects, caption_speed, draw_captions
+from semraft.inference.writers.flow_picture import choose_scale, draw_planes, find_outlines
+from semraft.inference.writers.tables import REPEATED
 from semraft.sample import Image
+from semraft.sample.geometry.types import Scene
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.notices import warn
-from semraft.video.sequence.options import require_positive
-from semraft.video.sequence.writers.captions import caption_objects, caption_speed, draw_captions
-from semraft.video.sequence.writers.flow_picture import choose_scale, draw_planes, find_outlines
-from semraft.video.sequence.writers.tables import REPEATED
 
 
 @accepts_old_pickles

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
-from semraft.drive.camera.mounting import REMEDIES
-from semraft.drive.camera.road import MIN_FORWARD_COSINE
-from semraft.drive.camera.state import Step
-from semraft.drive.imaging.levels import Levels
+from semraft.inference.estimator.camera.mounting import REMEDIES
+from semraft.inference.estimator.camera.road import MIN_FORWARD_COSINE
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.imaging.levels import Levels
 from semraft.system.notices import warn
 
 NOISY = "the frames are too noisy to follow the road: lower the camera's gain, or expose it longer"

@@ -10,29 +10,31 @@ import numpy as np
 from torch import nn
 
 from semraft.config.data import IdTable
-from semraft.config.label_models import warn_of_unused
+from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.data.frames import FramePair
-from semraft.drive.inputs import DrivePair
-from semraft.drive.observation import change_lens, follow_levels
-from semraft.drive.optics.bending import describe_distortion
-from semraft.drive.optics.live_lens import LiveLens
-from semraft.drive.state import State
-from semraft.drive.step import StepResult, step
-from semraft.geometry.camera import Camera
+from semraft.data.objects.conversion import AnyObjects, to_instances
+from semraft.data.objects.masks.public_labels import KnownTable
+from semraft.inference.arguments import FlowArguments, read_arguments
 from semraft.inference.conversions import AnyImage, to_images
-from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.network import naming_max_side
-from semraft.inference.settings import Finish
-from semraft.labels import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
+from semraft.inference.estimator.inputs import DrivePair
+from semraft.inference.estimator.observation import change_lens, follow_levels
+from semraft.inference.estimator.state import State
+from semraft.inference.estimator.step import StepResult, step
+from semraft.inference.lens.bending import describe_distortion
+from semraft.inference.lens.calibration.stated import describe_missing_distances, describe_unknown_scale
+from semraft.inference.lens.live_lens import LiveLens
+from semraft.inference.network_objects import open_network_objects
+from semraft.inference.stream.clock import Clock, to_stamp
+from semraft.inference.stream.feed import Feed
+from semraft.inference.stream.options import StreamOptions
+from semraft.inference.stream.result import ResultBuilder, StreamResult
 from semraft.models.custom import as_network
+from semraft.models.running.network import naming_max_side
+from semraft.models.running.settings import Finish
 from semraft.sample import Image
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.instances import Instances
 from semraft.system.notices import inform, warn
-from semraft.video.sequence.arguments import FlowArguments, read_arguments
-from semraft.video.sequence.calibration.stated import describe_missing_distances, describe_unknown_scale
-from semraft.video.sequence.feed.clock import Clock, to_stamp
-from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.result import ResultBuilder, StreamResult
 
 
 class _Frame(NamedTuple):

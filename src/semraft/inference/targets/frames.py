@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 import torch
 
+from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
@@ -20,16 +21,18 @@ from semraft.data.frames.sequences import numbered_pairs
 from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.synonyms import common_class
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.labels import Instances, ObjectOptions, ObjectSource, Tracker, open_objects
-from semraft.labels.traffic import follow_source
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.objects.sources import ObjectSource, open_objects
+from semraft.inference.objects.traffic import follow_source
+from semraft.inference.targets.held_out import Moment, Span
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, spread
+from semraft.sample.instances import Instances
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, validate_schema
 from semraft.system.notices import warn
 from semraft.system.progress_bar import ProgressBar
-from semraft.video.adaptation.held_out import Moment, Span
-from semraft.video.sequence.jobs.clips import Clip
 
 MAX_SIDE_PX = 1280
 """Larger frames are reduced, so that a training crop shows enough of the scene."""

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.networks import identify_network
-from semraft.inference.identity.requests import (
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.identity import digest_calibration, stated_options
+from semraft.inference.requests import (
     Request,
     as_stored,
     digest_frames,
@@ -18,13 +18,13 @@ from semraft.inference.identity.requests import (
     require_same,
     stated_object_options,
 )
+from semraft.inference.targets.frames import Drive, Stretch
 from semraft.models.network import FlowNetwork
+from semraft.models.running.identity import identify_network
 from semraft.storage.atomic import write_text
+from semraft.storage.digests import digest
 from semraft.storage.records import DamagedFile, read_json
 from semraft.system.notices import inform
-from semraft.video.adaptation.frames import Drive, Stretch
-from semraft.video.sequence.jobs.identity import digest_calibration, stated_options
-from semraft.video.sequence.jobs.job_options import JobOptions
 
 REQUEST = "request.json"
 """The file that records what the copied frames and labels depend on, and the initial weights."""

@@ -18,6 +18,11 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids
 from semraft.data.frames import WHOLE
 from semraft.data.labels.class_table import write_classes
+from semraft.inference.job_options import JobOptions
+from semraft.inference.lens.calibration.automatic import find_camera
+from semraft.inference.predict_files import run_jobs
+from semraft.inference.targets.frames import Drive, first_original, read_moments
+from semraft.inference.targets.held_out import Moment, choose_held_out
 from semraft.models.network import FlowNetwork
 from semraft.ops.classes import BACKGROUND, CLASSES, THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass, spread
@@ -25,11 +30,6 @@ from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import inform
-from semraft.video.adaptation.frames import Drive, first_original, read_moments
-from semraft.video.adaptation.held_out import Moment, choose_held_out
-from semraft.video.sequence.calibration.automatic import find_camera
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.predict_files import run_jobs
 
 TABLE = "pairs.csv"
 _FORMATS = ("kitti", "confidence", "pairs")

@@ -7,9 +7,9 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.video.sequence.writers.planes import Planes, Rectangle
-from semraft.video.sequence.writers.tables import PairFacts
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.writers.planes import Planes, Rectangle
+from semraft.inference.writers.tables import PairFacts
 
 SHORT_TIME_S = 4.0
 """A longer time to collision is not shown."""

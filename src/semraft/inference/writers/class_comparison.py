@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import cv2
 
-from semraft.geometry.derived import to_gray
+from semraft.inference.writers.panels import draw_classes, tint
 from semraft.ops.class_lists import (
     COMMON_LIST,
     Lookup,
@@ -15,7 +15,7 @@ from semraft.ops.class_lists import (
     with_distinct_colors,
 )
 from semraft.sample import IGNORE_LABEL, ClassList, Estimate, Image, Labels, Mask, required
-from semraft.video.sequence.writers.panels import draw_classes, tint
+from semraft.sample.geometry.derived import to_gray
 
 DIFFERENT_COLOR = (255, 255, 0)
 UNMATCHED_COLOR = (0, 90, 255)

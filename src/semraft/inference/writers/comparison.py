@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.inference.writers.class_comparison import ClassComparison
 from semraft.ops.class_lists import COMMON_LIST, missing_from
 from semraft.sample import ClassList, Estimate, Flow
-from semraft.video.sequence.writers.class_comparison import ClassComparison
 
 
 class Comparison(NamedTuple):

@@ -6,14 +6,9 @@ import torch
 from jaxtyping import Integer, UInt8
 
 from semraft.data.frames import FramePair
-from semraft.ops.class_lists import COMMON_LIST
-from semraft.ops.color import color_wheel_legend, flow_to_color
-from semraft.ops.occlusion import forward_backward, out_of_frame
-from semraft.ops.warp import snap_to_border
-from semraft.sample import Estimate, Flow, Mask, required
-from semraft.video.sequence.writers.comparison import Comparison
-from semraft.video.sequence.writers.lettering import LINE_PX
-from semraft.video.sequence.writers.panels import (
+from semraft.inference.writers.comparison import Comparison
+from semraft.inference.writers.lettering import LINE_PX
+from semraft.inference.writers.panels import (
     OCCLUDED_COLOR,
     arrange,
     draw_class_legend,
@@ -22,6 +17,11 @@ from semraft.video.sequence.writers.panels import (
     draw_title,
     tint,
 )
+from semraft.ops.class_lists import COMMON_LIST
+from semraft.ops.color import color_wheel_legend, flow_to_color
+from semraft.ops.occlusion import forward_backward, out_of_frame
+from semraft.ops.warp import snap_to_border
+from semraft.sample import Estimate, Flow, Mask, required
 
 SHEET_WIDTH_PX = 960
 """The largest width of one panel of a sheet."""

@@ -62,8 +62,3 @@ class Encounter:
     def farness(self) -> tuple[float, float, int]:
         """The key that sorts the closest first: by the distance, or else the time, or else the size."""
         return self.distance_m or math.inf, self.time_to_collision_s or math.inf, -self.height_px
-
-
-def printable(name: str) -> str:
-    """Replace the bytes of a file's name that are not valid UTF-8."""
-    return name.encode(errors="replace").decode()

@@ -10,12 +10,13 @@ import msgspec
 import numpy as np
 from jaxtyping import Float64
 
-from semraft.results.report.drive_index import DriveSummary
-from semraft.results.report.drive_log import CAUSES, MOTIONS, Encounter, printable
-from semraft.results.report.figures import Chart, Curve, Mark, format_clock
-from semraft.results.report.page import write_html
-from semraft.video.sequence.writers.drive_map import draw_map
+from semraft.inference.writers.drive_log import CAUSES, MOTIONS, Encounter
+from semraft.inference.writers.drive_map import draw_map
+from semraft.storage.pages.charts import Chart, Curve, Mark, format_clock
+from semraft.storage.pages.drives import DriveSummary
+from semraft.storage.pages.page import printable, write_html
 
+TEMPLATE = Path(__file__).with_name("drive.html.jinja")
 KM_H_PER_M_S = 3.6
 MAX_POINTS = 2400
 """The speed of a longer drive is averaged in windows. An hour then has a point every 1.5 s."""
@@ -94,7 +95,7 @@ def write_drive_page(
         "turn_std": facts.turn_std,
         "objects": printable(facts.objects),
     }
-    write_html(path, "drive.html.jinja", values, ["drive.css"])
+    write_html(path, TEMPLATE, values, ["drive.css"])
 
 
 def _find_runs(is_true: np.ndarray) -> np.ndarray:

@@ -7,13 +7,13 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.objects.tracker import MIN_REGION_FRAC
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size
+from semraft.inference.estimator.tracking.tracker import MIN_REGION_FRAC
+from semraft.inference.writers.captions import LEGEND_PARTS, Caption, Captions, draw_captions
+from semraft.inference.writers.planes import GRAY, Planes
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, draw_captions
-from semraft.video.sequence.writers.planes import GRAY, Planes
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import interpolate, reduced_size
 
 FLOW_FRAC = 0.6
 """The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""

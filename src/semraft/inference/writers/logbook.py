@@ -9,17 +9,18 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePairs
-from semraft.drive.camera.mounting import REMEDIES, Fault
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.geometry.camera import Camera
-from semraft.geometry.sizes import interpolate, limit_side, resize, resize_mask
-from semraft.results.report.drive_log import CAUSES, MOTIONS, ROW, Encounter, printable
+from semraft.inference.estimator.camera.mounting import REMEDIES, Fault
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.lens.calibration.stated import describe_missing_distances, describe_unknown_scale
+from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter
+from semraft.inference.writers.drive_page import PageFacts, write_drive_page
+from semraft.inference.writers.flow_picture import choose_scale, draw_flow
+from semraft.inference.writers.tables import PairFacts
+from semraft.inference.writers.trajectory import Waypoint
 from semraft.sample import Image
-from semraft.video.sequence.calibration.stated import describe_missing_distances, describe_unknown_scale
-from semraft.video.sequence.writers.drive_page import PageFacts, write_drive_page
-from semraft.video.sequence.writers.flow_picture import choose_scale, draw_flow
-from semraft.video.sequence.writers.tables import PairFacts
-from semraft.video.sequence.writers.trajectory import Waypoint
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.sizes import interpolate, limit_side, resize, resize_mask
+from semraft.storage.pages.page import printable
 
 LOG = "log"
 """The file of the rows in a job's workspace."""

@@ -16,20 +16,15 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.frames import FramePair
 from semraft.data.labels.predicted_labels import write_labels
-from semraft.drive.camera.travel import Travel, metric_depth
+from semraft.inference.estimator.camera.travel import Travel, metric_depth
+from semraft.inference.writers.comparison import Comparison
+from semraft.inference.writers.contact_sheet import contact_sheet, draw_comparison, draw_head_rows, untrusted
+from semraft.inference.writers.panels import draw_class_overlay
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.sample import ClassList, Estimate, Flow, Image, Labels, Mask
 from semraft.storage.atomic import atomic_write
 from semraft.system.notices import warn
-from semraft.video.sequence.writers.comparison import Comparison
-from semraft.video.sequence.writers.contact_sheet import (
-    contact_sheet,
-    draw_comparison,
-    draw_head_rows,
-    untrusted,
-)
-from semraft.video.sequence.writers.panels import draw_class_overlay
 
 MARGIN_FRAC = 0.005
 """COLMAP's masks also cover this fraction of the width around an object, where features mix both motions."""

@@ -14,31 +14,16 @@ import av
 import numpy as np
 from av.container import OutputContainer
 
+from semraft.data.frames.encoders import _H264, ENCODER_OPTIONS, choose_codec
 from semraft.data.frames.video import open_container
-from semraft.geometry.sizes import resize
+from semraft.inference.writers.captions import draw_captions
+from semraft.inference.writers.flow_picture import Marks, draw_planes
+from semraft.inference.writers.planes import Planes, Rectangle
 from semraft.sample import Flow, Image
+from semraft.sample.geometry.sizes import resize
 from semraft.storage.atomic import atomic_path, write_text
 from semraft.system.notices import warn
-from semraft.video.sequence.writers.captions import draw_captions
-from semraft.video.sequence.writers.flow_picture import Marks, draw_planes
-from semraft.video.sequence.writers.planes import Planes, Rectangle
 
-_H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
-CODECS = {".mp4": (*_H264, "libvpx-vp9")[0], ".avi": "mjpeg", ".webm": "libvpx-vp9"}
-"""FFmpeg's encoder for each extension. Every player opens H.264, but not every build of PyAV encodes it."""
-ENCODER_OPTIONS = {
-    # Three tools make the files of the fastest preset half as large, in a quarter more time.
-    # With two threads, a frame is encoded while the job goes on.
-    "libx264": {
-        "crf": "22",
-        "preset": "ultrafast",
-        "x264-params": "stitchable=1:cabac=1:deblock=1:subme=1:threads=2:sliced-threads=0",
-    },
-    "libopenh264": {"rc_mode": "off", "qmin": "22", "qmax": "22"},
-    "libvpx-vp9": {"crf": "24", "b": "0", "deadline": "realtime", "cpu-used": "7", "lag-in-frames": "0"},
-    "mjpeg": {"qmin": "3", "qmax": "3"},
-}
-"""Options for fast encoding at a constant quality. No frames are reordered, so that parts can be joined."""
 BT601 = 6
 """FFmpeg's number for the BT.601 color matrix (AVCOL_SPC_SMPTE170M)."""
 COMMENT = "semraft overlay"
@@ -266,15 +251,6 @@ def times_path(part: Path) -> Path:
 def part_path(folder: Path, number: int, overlay: Path) -> Path:
     """Return the file of one part of an overlay."""
     return folder / f"part_{number:06d}{overlay.suffix}"
-
-
-def choose_codec(path: Path) -> str:
-    """Return the encoder for a file's extension, or raise a ValueError if there is none."""
-    if (codec := CODECS.get(path.suffix.lower())) is None:
-        raise ValueError(f"{path}: the extension selects the format and must be one of {', '.join(CODECS)}")
-    if codec not in av.codecs_available:
-        raise ValueError(f"{path}: this build of PyAV has no {codec} encoder. Write an .avi file")
-    return codec
 
 
 def is_overlay(path: Path) -> bool:

@@ -5,12 +5,10 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
-from semraft.ops.classes import CLASSES
-from semraft.sample import ClassList, Estimate, Image, Labels, required
-from semraft.video.sequence.writers.comparison import Comparison
-from semraft.video.sequence.writers.flow_picture import Outlines, draw_flow, draw_planes
-from semraft.video.sequence.writers.overlay import Drawing
-from semraft.video.sequence.writers.panels import (
+from semraft.inference.writers.comparison import Comparison
+from semraft.inference.writers.flow_picture import Outlines, draw_flow, draw_planes
+from semraft.inference.writers.overlay import Drawing
+from semraft.inference.writers.panels import (
     OCCLUDED_COLOR,
     arrange,
     draw_class_legend,
@@ -19,7 +17,9 @@ from semraft.video.sequence.writers.panels import (
     draw_title,
     tint,
 )
-from semraft.video.sequence.writers.planes import Planes
+from semraft.inference.writers.planes import Planes
+from semraft.ops.classes import CLASSES
+from semraft.sample import ClassList, Estimate, Image, Labels, required
 
 Panel = Literal[
     "flow", "against", "difference", "class difference", "labels", "against labels", "occlusion", "frame"

@@ -6,13 +6,13 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import to_gray
+from semraft.inference.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
 from semraft.metrics import display_name
 from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.classes import Color
 from semraft.sample import ClassList, Image, Labels, Mask, required
+from semraft.sample.geometry.derived import to_gray
 from semraft.system.notices import warn
-from semraft.video.sequence.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
 
 CLASS_FRAC = 0.65
 """The opacity of the classes' colors over the gray frame."""

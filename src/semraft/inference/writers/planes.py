@@ -7,9 +7,9 @@ import av
 import cv2
 import numpy as np
 
-from semraft.geometry.sizes import interpolate, resize
 from semraft.ops.classes import Color
 from semraft.sample import Image
+from semraft.sample.geometry.sizes import interpolate, resize
 
 type Rectangle = tuple[int, int, int, int]
 """The left, top, right and bottom edge."""

@@ -7,12 +7,12 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.camera.state import Step
-from semraft.drive.camera.travel import Travel
-from semraft.drive.known_scale import measured_travel
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.geometry.camera import MAX_SCALE_STD, Camera
-from semraft.geometry.types import CameraMotion, Scene
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.known_scale import measured_travel
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.sample.geometry.camera import MAX_SCALE_STD, Camera
+from semraft.sample.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
 
 type Row = Sequence[str | float | None]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 import cv2
 import numpy as np
 
-from semraft.video.sequence.writers.tables import PairFacts
+from semraft.inference.writers.tables import PairFacts
 
 GUESSES = {
     "bridged": "the distance is not known, so the path continues at the last known speed",

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
+from semraft.models.running.settings import Settings
 from semraft.system.notices import option
 
 PLAIN_SETTINGS = {"start": "zero", "finish": "none", "precision": "float32", "network_pixels": None}

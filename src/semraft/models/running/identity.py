@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import torch
 
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.custom import unwrap_module
 from semraft.models.heads import HEAD_PREFIXES
 from semraft.models.network import FlowNetwork
+from semraft.models.running.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
+from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
 from semraft.storage.own_code import OF_NETWORKS, find_edits
 

@@ -11,18 +11,18 @@ from jaxtyping import Float, Float32, Shaped
 from torch.nn import functional as F
 
 from semraft.config import Precision
-from semraft.geometry.sizes import resize, resize_mask
-from semraft.inference.settings import Start, TopPadding, resolve_start
-from semraft.inference.shared_features import shared_features
 from semraft.models.custom import unwrap_module
 from semraft.models.encoder import STRIDE
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.running.settings import Start, TopPadding, resolve_start
+from semraft.models.running.shared_features import shared_features
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.backends import NETWORK_TURN, autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
+from semraft.sample.geometry.sizes import resize, resize_mask
 from semraft.sample.samples import map_fields
 from semraft.system.full_memory import naming_memory_remedies
 from semraft.system.notices import option
@@ -47,7 +47,7 @@ class PairInput(NamedTuple):
     labels1: Labels | None = None
     labels2: Labels | None = None
 
-    def resized(self, size: tuple[int, int]) -> PairInput:
+    def resized(self, size: tuple[int, int]) -> "PairInput":
         """Return the pair at another height and width."""
         labels = (
             None if label_map is None else resize_mask(label_map, size)

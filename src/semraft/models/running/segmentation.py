@@ -6,16 +6,16 @@ import torch
 from jaxtyping import Float32
 from torch.nn import functional as F
 
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.geometry.sizes import interpolate, limit_side, reduced_size, shrink
-from semraft.inference.network import padding_of, predicting
-from semraft.inference.settings import Settings
 from semraft.models.custom import unwrap_module
 from semraft.models.heads import given_by
 from semraft.models.inputs import size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.running.network import padding_of, predicting
+from semraft.models.running.settings import Settings
 from semraft.sample import IGNORE_LABEL, Image, Labels
+from semraft.sample.geometry.bars import find_picture
+from semraft.sample.geometry.sizes import interpolate, limit_side, reduced_size, shrink
 from semraft.system.notices import option
 
 type ClassScores = Float32[np.ndarray, "_ _ _"]

@@ -6,11 +6,11 @@ from typing import Any, Literal, get_args
 import numpy as np
 from jaxtyping import Float32
 
-from semraft import runtime
 from semraft.config import Precision
-from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.running.identity import has_included_weights
+from semraft.models.running.precision import choose_precision
 from semraft.models.weights import allows_short_pass
 from semraft.system.notices import option
 
@@ -158,10 +158,10 @@ def precision_of(model: FlowNetwork, name: str) -> Precision:
     device = reference_tensor(model).device
     if name == "as-validated":
         stored = model.validation_precision
-        native = runtime.choose_precision("auto", device)
+        native = choose_precision("auto", device)
         is_fast = device.type != "cpu" if stored == "float16" else stored == native
         name = stored if is_fast else "float32"
-    return runtime.choose_precision(name, device)
+    return choose_precision(name, device)
 
 
 def require_one_of(option: str, value: str, kind: Any) -> None:

@@ -10,11 +10,11 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from semraft.geometry.derived import cache_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, list_modules
 from semraft.ops.kernels.plain_layers import has_hooks
 from semraft.sample import Image
+from semraft.sample.geometry.derived import cache_of
 
 
 @dataclass

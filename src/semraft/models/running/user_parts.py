@@ -17,8 +17,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from semraft.inference.identity.digests import digest
 from semraft.models.tensor_files import digest_of
+from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
 
 LIBRARIES = ("semraft", "torch")

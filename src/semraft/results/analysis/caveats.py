@@ -12,18 +12,11 @@ from semraft.results.analysis.answer import group_left_out
 from semraft.results.analysis.conclusion import counted, list_words, name_variants
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
-from semraft.results.analysis.inputs import (
-    data_differences,
-    describe_versions,
-)
+from semraft.results.analysis.inputs import data_differences, describe_versions
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.run_outcomes import is_broken
-from semraft.results.analysis.runs import (
-    Run,
-    broken_losses,
-    describe_dead_terms,
-)
+from semraft.results.analysis.runs import Run, broken_losses, describe_dead_terms
 from semraft.results.analysis.variants import covers_same_pixels, quoted, variants
 from semraft.runs.data_records import validation_record
 from semraft.runs.schema import warnings_of

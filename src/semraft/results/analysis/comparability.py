@@ -9,10 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.config.resumable import protocol_changes
-from semraft.results.analysis.inputs import (
-    data_differences,
-    have_comparable_batches,
-)
+from semraft.results.analysis.inputs import data_differences, have_comparable_batches
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import Counted, comparable, differences
 

@@ -12,10 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.results.analysis.conclusion import judged, with_unit
-from semraft.results.analysis.inputs import (
-    validation_difference,
-    with_study_weights,
-)
+from semraft.results.analysis.inputs import validation_difference, with_study_weights
 from semraft.results.analysis.joint_tests import answer_metrics, find_joint_tests
 from semraft.results.analysis.means import mean_metrics
 from semraft.results.analysis.paired_effects import compare_variant

@@ -7,12 +7,7 @@ import numpy as np
 
 from semraft.results.analysis import statistics
 from semraft.results.analysis.idle_terms import find_idle_terms
-from semraft.results.analysis.records import (
-    Effect,
-    Ends,
-    OverScenes,
-    WithoutScene,
-)
+from semraft.results.analysis.records import Effect, Ends, OverScenes, WithoutScene
 from semraft.results.analysis.run_outcomes import describe_backing, find_broken_by
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.scenes import scene_sums

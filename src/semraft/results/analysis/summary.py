@@ -27,14 +27,8 @@ from semraft.results.analysis.comparability import (
 from semraft.results.analysis.conclusion import METRIC, judged
 from semraft.results.analysis.further_tests import compare_pairs
 from semraft.results.analysis.idle_terms import warmups_of
-from semraft.results.analysis.initial import (
-    compare_with_initial,
-    direction,
-)
-from semraft.results.analysis.inputs import (
-    describe_versions,
-    validation_difference,
-)
+from semraft.results.analysis.initial import compare_with_initial, direction
+from semraft.results.analysis.inputs import describe_versions, validation_difference
 from semraft.results.analysis.introduction import default_question, describe_setup
 from semraft.results.analysis.joint_tests import JointTest, find_joint_tests
 from semraft.results.analysis.label_claims import (
@@ -47,18 +41,9 @@ from semraft.results.analysis.means import mark_best, mean_metrics
 from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, InitialScores, Result, Summary, ValidationSet
-from semraft.results.analysis.runs import (
-    Run,
-    complete_objects,
-    describe_dead_terms,
-    is_finished,
-)
+from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms, is_finished
 from semraft.results.analysis.steps import compare_each_step
-from semraft.results.analysis.study_file import (
-    DEFAULT_METRIC,
-    SPLIT_TITLES,
-    read_study,
-)
+from semraft.results.analysis.study_file import DEFAULT_METRIC, SPLIT_TITLES, read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection, begun_runs, select_runs
 from semraft.results.analysis.variants import Counted, comparable, variants

@@ -10,12 +10,7 @@ from semraft.config.loss_warmup import describe_untested_terms
 from semraft.plugins.records import plugin_options_of
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.experiments import Experiments, read_experiments
-from semraft.results.diagnosis.record import (
-    Record,
-    evidence_of,
-    read_record,
-    until_step,
-)
+from semraft.results.diagnosis.record import Record, evidence_of, read_record, until_step
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.stretch import find_stretch

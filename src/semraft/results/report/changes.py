@@ -6,13 +6,7 @@ from typing import NamedTuple, cast
 from semraft.results.analysis.answer import Entry, table_rows
 from semraft.results.analysis.conclusion import MAX_LISTED, describe_change
 from semraft.results.analysis.joint_tests import answer_metrics
-from semraft.results.analysis.records import (
-    Change,
-    Comparison,
-    JointDecision,
-    Result,
-    Summary,
-)
+from semraft.results.analysis.records import Change, Comparison, JointDecision, Result, Summary
 from semraft.results.analysis.variants import quoted
 from semraft.system.notices import option
 

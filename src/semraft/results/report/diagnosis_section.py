@@ -18,22 +18,17 @@ from semraft.results.diagnosis.record import Record, Series, lines_with_truth, r
 from semraft.results.diagnosis.run_diff import MIN_LINES, Comparison
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.validation_symptoms import main_metric
-from semraft.results.report.figures import (
-    Chart,
-    Curve,
-    Mark,
-    iteration_charts,
-    losses_by_iteration,
-    make_chart,
-)
-from semraft.results.report.page import write_html
+from semraft.results.report.figures import iteration_charts, losses_by_iteration, make_chart
 from semraft.results.report.text_layout import align, wrap
 from semraft.runs.directory import METRICS
 from semraft.runs.outcome import explain
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
+from semraft.storage.pages.charts import Chart, Curve, Mark
+from semraft.storage.pages.page import write_html
 from semraft.system.quoting import shell_command
 
+TEMPLATE = Path(__file__).with_name("diagnosis.html.jinja")
 OWN, THIRD = 0, 2
 """Color indices of this run and of the first additional curve. Index 1 is the run it is compared with."""
 LENGTHS, ERRORS = ("length_px", "true_length_px"), ("epe_px", "first_epe_px")
@@ -193,7 +188,7 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
         "charts": list(charts(diagnosis)),
         "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
     }
-    write_html(out, "diagnosis.html.jinja", values, extra=("diagnosis.css",))
+    write_html(out, TEMPLATE, values, extra=("diagnosis.css",))
 
 
 def _experiment_chart(experiments: Experiments) -> Chart | None:

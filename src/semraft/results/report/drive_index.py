@@ -12,34 +12,16 @@ from urllib.parse import quote
 import msgspec
 
 from semraft.config.formats import FORMATS
-from semraft.results.report.drive_log import printable
-from semraft.results.report.figures import format_clock
-from semraft.results.report.page import read_head, render_html
-from semraft.storage.output_folder import OutputFolder
+from semraft.storage.pages.charts import format_clock
+from semraft.storage.pages.drives import DriveSummary
+from semraft.storage.pages.page import printable, read_head, render_html
 
+TEMPLATE = Path(__file__).with_name("drive_index.html.jinja")
 PAGE_ENDING = FORMATS["report"].ending
 TABLES = {kind.ending: name for name, kind in FORMATS.items() if kind.is_table and name != "report"}
 """The format of a drive's table, by the ending of its file."""
-FAILURE = "failure"
-"""The kind of the lines in a folder's record that hold why a video has no page."""
 SPARK_WIDTH = 120
 SPARK_HEIGHT = 24
-
-
-class DriveSummary(msgspec.Struct, frozen=True):
-    """The figures of a drive. None means that a value is not known. Later fields need a default."""
-
-    name: str
-    pairs: int
-    duration_s: float | None
-    distance_m: float | None
-    """The length of the steps that were measured."""
-    mean_km_h: float | None
-    top_km_h: float | None
-    no_speed_frac: float
-    closest_m: float | None
-    speeds_km_h: list[int | None]
-    """A few speeds from the start to the end."""
 
 
 class _Entry(NamedTuple):
@@ -71,21 +53,6 @@ def find_tables(page: Path) -> dict[Path, str]:
     name = page.name.removesuffix(PAGE_ENDING)
     tables = {page.with_name(name + ending): kind for ending, kind in TABLES.items()}
     return {table: kind for table, kind in tables.items() if name != page.name and table.is_file()}
-
-
-def record_failure(out: Path, name: str, problem: str) -> None:
-    """Record why a video has failed. An empty `problem` withdraws an earlier one."""
-    file = f"{name}.{FAILURE}"
-    folder = OutputFolder(out, wanted=[file])
-    if problem or file in folder.lines:
-        out.mkdir(parents=True, exist_ok=True)
-        folder.add({"file": file, "kind": FAILURE, "problem": printable(problem)})
-
-
-def read_failures(out: Path) -> list[str]:
-    """Return the reason for each video whose latest job in a folder has failed."""
-    lines = OutputFolder(out, wanted=[FAILURE]).lines.values()
-    return sorted(problem for line in lines if (problem := line.get("problem")))
 
 
 def address_of(path: Path) -> str:
@@ -134,7 +101,7 @@ def render_index(
         "clock": format_clock,
         "spark_size": (SPARK_WIDTH, SPARK_HEIGHT),
     }
-    return printable(render_html("drive_index.html.jinja", values, ["drive.css", "gallery.css"]))
+    return printable(render_html(TEMPLATE, values, ["drive.css", "gallery.css"]))
 
 
 def natural_order(path: Path) -> list[str | int]:

@@ -13,10 +13,10 @@ import numpy as np
 from semraft.config.formats import FORMATS
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.results.report.drive_index import TABLES, address_of, natural_order
-from semraft.results.report.drive_log import printable
-from semraft.results.report.page import render_html
 from semraft.results.report.pair_pictures import data_uri
+from semraft.storage.pages.page import printable, render_html
 
+TEMPLATE = Path(__file__).with_name("gallery.html.jinja")
 PICTURES = {".png": "image/png", ".jpg": "image/jpeg", ".jpeg": "image/jpeg"}
 VIDEOS = {".mp4": "video/mp4", ".webm": "video/webm"}
 MEDIA_TYPES = PICTURES | VIDEOS
@@ -74,7 +74,7 @@ def gallery_page(
         "kinds": {kind: entries[shown] for kind, entries in kinds.items()},
         "wheel": data_uri(color_wheel_legend(64), "flat"),
     }
-    return printable(render_html("gallery.html.jinja", values, ["gallery.css"]))
+    return printable(render_html(TEMPLATE, values, ["gallery.css"]))
 
 
 def draw_flow(path: Path) -> tuple[bytes, str]:

@@ -11,8 +11,9 @@ from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.diagnose import experiments_command
-from semraft.results.report.figures import INITIAL_COLOR, Mark
-from semraft.results.report.page import DIAGNOSIS
+from semraft.results.report.figures import INITIAL_COLOR
+from semraft.storage.pages.charts import Mark
+from semraft.storage.pages.page import DIAGNOSIS
 
 STYLES = {"sound": "well", "recovered": "well", "unfinished": ""}
 """The CSS class of each outcome that is not `ill`."""

@@ -8,13 +8,13 @@ from semraft.results.analysis.conclusion import MAX_LISTED, list_words, with_uni
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import quoted
 from semraft.results.report.figures import (
-    Chart,
     iteration_charts,
     losses_by_iteration,
     make_chart,
     refinement_curves,
 )
 from semraft.results.report.tables import Table
+from semraft.storage.pages.charts import Chart
 
 
 def errors_by_iteration(tables: Sequence[Table]) -> Iterator[tuple[str, Chart]]:

@@ -8,15 +8,10 @@ import numpy as np
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.record import Series, lines_with_floor, series
-from semraft.results.report.figures import (
-    INITIAL_COLOR,
-    MAX_ITERATION_POINTS,
-    Chart,
-    Curve,
-    make_chart,
-)
+from semraft.results.report.figures import INITIAL_COLOR, MAX_ITERATION_POINTS, make_chart
 from semraft.runs.directory import HEALTH, PULSE
 from semraft.runs.schema import StepLine
+from semraft.storage.pages.charts import Chart, Curve
 from semraft.storage.records import read_lines
 
 V1 = "semantic-v1"

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from semraft.results.analysis.conclusion import counted
 from semraft.results.analysis.initial import from_start
 from semraft.results.analysis.runs import Run
-from semraft.results.report.figures import Curve, make_chart, step_curves
+from semraft.results.report.figures import make_chart, step_curves
 from semraft.results.report.score_grids import MEANS, paper_label, paper_metrics
 from semraft.results.report.tables import Table
 from semraft.runs.scores import EPE
 from semraft.storage.atomic import write_bytes
+from semraft.storage.pages.charts import Curve
 from semraft.system.extras import install_command
 
 if TYPE_CHECKING:

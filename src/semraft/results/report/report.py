@@ -23,25 +23,30 @@ from semraft.results.analysis.conclusion import (
 )
 from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.initial import NAME, from_start, scored_starts
-from semraft.results.analysis.inputs import (
-    with_common_weights,
-)
+from semraft.results.analysis.inputs import with_common_weights
 from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_selection import default_metric, select_runs
 from semraft.results.analysis.summary import compare, summarize_selection
-from semraft.results.analysis.variants import differences, lower_is_better, quoted, short_setting, variants
+from semraft.results.analysis.variants import (
+    definition,
+    differences,
+    format_value,
+    lower_is_better,
+    quoted,
+    short_setting,
+    variants,
+)
 from semraft.results.report import forest
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import change_tables, describe_controls
-from semraft.results.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
+from semraft.results.report.figures import INITIAL_COLOR, make_chart, step_curves
 from semraft.results.report.health import health_rows, outcome_marks
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.results.report.iteration_section import errors_by_iteration, losses_at_iterations
 from semraft.results.report.loss_floors import loss_floors
-from semraft.results.report.page import write_html
 from semraft.results.report.pair_pictures import (
     MAX_PAIRS,
     change_colors,
@@ -60,8 +65,11 @@ from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_compared_runs
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
+from semraft.storage.pages.charts import Chart, Curve, Mark
+from semraft.storage.pages.page import write_html
 from semraft.system.notices import option, warn
 
+TEMPLATE = Path(__file__).with_name("report.html.jinja")
 PAGE_SUFFIXES = (".html", ".htm", "")
 """The suffixes that promise no other format than a page. A device, such as /dev/null, has none."""
 
@@ -254,7 +262,8 @@ def write_page(
         "settings": differences([group[0] for group in groups.values()]),
     }
     values["questions"] = dict(_questions(values))
-    write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
+    formatters = {"definition": definition, "format_value": format_value}
+    write_html(out, TEMPLATE, values | formatters, extra=("pairs.js", "pairs.css"))
 
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:

@@ -10,7 +10,8 @@ from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import StepResult, Summary
 from semraft.results.analysis.steps import ONLY_SEEDS
 from semraft.results.analysis.variants import lower_is_better
-from semraft.results.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart
+from semraft.results.report.figures import INITIAL_COLOR, make_chart
+from semraft.storage.pages.charts import Chart, Curve, Mark
 
 
 class StepHistory(NamedTuple):

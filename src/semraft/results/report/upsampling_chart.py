@@ -6,7 +6,8 @@ from dataclasses import replace
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.record import read_record
 from semraft.results.diagnosis.upsampling import COLLAPSE, RISING, TOP_LOGIT
-from semraft.results.report.figures import Chart, Mark, make_chart, step_curves
+from semraft.results.report.figures import make_chart, step_curves
+from semraft.storage.pages.charts import Chart, Mark
 from semraft.storage.records import DamagedFile
 
 

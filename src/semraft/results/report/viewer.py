@@ -21,13 +21,7 @@ from semraft.results.analysis.summary import SUMMARY, finished_runs
 from semraft.results.analysis.variants import variants
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report import diagnosis_section
-from semraft.results.report.drive_index import (
-    address_of,
-    find_drives,
-    find_tables,
-    read_failures,
-    render_index,
-)
+from semraft.results.report.drive_index import address_of, find_drives, find_tables, render_index
 from semraft.results.report.gallery import (
     MEDIA_TYPES,
     draw_flow,
@@ -37,12 +31,13 @@ from semraft.results.report.gallery import (
     is_table,
     list_gallery,
 )
-from semraft.results.report.page import DIAGNOSIS, HOME_LINK, is_page, make_live, render_message
 from semraft.results.report.report import write_report
 from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
 from semraft.runs.study_layout import RUNS, STUDY
 from semraft.storage.output_folder import RECORD
+from semraft.storage.pages.drives import read_failures
+from semraft.storage.pages.page import DIAGNOSIS, HOME_LINK, is_page, make_live, render_message
 from semraft.system.connections import MAY_REUSE_ADDRESS
 from semraft.system.notices import option
 

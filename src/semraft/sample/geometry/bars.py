@@ -5,10 +5,13 @@ from functools import reduce
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import Box
-from semraft.geometry.derived import once_per_frame, once_per_pair
-from semraft.geometry.sizes import resize_mask
 from semraft.sample import Image, Mask
+from semraft.sample.geometry.derived import once_per_frame, once_per_pair
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.geometry.types import Region as Region
+
+type Box = tuple[slice, slice]
+"""The rows and columns of a part of a grid."""
 
 BLACK_LEVEL = 24
 """The brightest value of a bar. Video black is 16, and compression adds some noise."""

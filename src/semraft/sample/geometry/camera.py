@@ -7,8 +7,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float64, Real
 
-from semraft.geometry.lens import CAMERA_HEIGHT_M
-from semraft.geometry.matrix import Matrix
+from semraft.sample.geometry.lens import CAMERA_HEIGHT_M
+from semraft.sample.geometry.matrix import Matrix
 from semraft.storage.pickles import accepts_old_pickles
 
 Source = Literal["stated", "measured", "assumed"]

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from semraft.geometry.matrix import Matrix
+from semraft.sample.geometry.matrix import Matrix
 
 FIELD_OF_VIEW_DEG = 80.0
 CAMERA_HEIGHT_M = 1.3

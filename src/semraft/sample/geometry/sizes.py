@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.geometry.derived import once_per_frame
+from semraft.sample.geometry.derived import once_per_frame
 
 MIN_SIDE_PX = 64
 

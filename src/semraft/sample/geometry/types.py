@@ -6,11 +6,11 @@ from typing import Literal
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
-from semraft.geometry.camera import Camera
-from semraft.geometry.deferred import Deferring
-from semraft.geometry.lens import FIELD_OF_VIEW_DEG
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import interpolate, resize_flow, resize_mask, scale_vectors, scaling
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.deferred import Deferring
+from semraft.sample.geometry.lens import FIELD_OF_VIEW_DEG
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import interpolate, resize_flow, resize_mask, scale_vectors, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
 type Region = Bool[np.ndarray, "_ _"]

@@ -8,14 +8,13 @@ import base64
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import jinja2
 from markupsafe import Markup
 
-from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.drive_log import printable
 from semraft.storage.atomic import write_text
 
 COMMON = (
@@ -29,45 +28,56 @@ HEAD_BYTES = 32_768
 """A page's title and a drive's summary lie within this many bytes from its start."""
 HOME_LINK = ("/", "Back to the main page")
 _HERE = Path(__file__).parent
-# One environment serves all pages, so that each template is compiled once.
-_TEMPLATES = jinja2.Environment(
-    loader=jinja2.FileSystemLoader(_HERE),
-    autoescape=True,
-    undefined=jinja2.StrictUndefined,
-    trim_blocks=True,
-    lstrip_blocks=True,
-)
-_TEMPLATES.globals.update(definition=definition, format_value=format_value)
 
 
-def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
+@cache
+def _environment(folder: Path) -> jinja2.Environment:
+    """Return the templates of a folder together with the shared ones. Each is compiled only once."""
+    return jinja2.Environment(
+        loader=jinja2.FileSystemLoader([folder, _HERE]),
+        autoescape=True,
+        undefined=jinja2.StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
+
+
+def write_html(out: Path, template: Path, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
     """Write the result of `render_html` atomically."""
     page = render_html(template, values, extra)
     out.parent.mkdir(parents=True, exist_ok=True)
     write_text(out, page)
 
 
-def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> str:
+def render_html(template: Path, values: Mapping[str, Any], extra: Sequence[str] = ()) -> str:
     """Render a page.
 
-    `template` and the scripts (.js) and styles (.css) in `extra` are names of files in this package.
+    The scripts (.js) and styles (.css) in `extra` lie beside the template or in this package.
     """
-    files = {name: (_HERE / name).read_text(encoding="utf-8") for name in ("vendor/LICENSE", *COMMON, *extra)}
+    places = {name: template.with_name(name) for name in extra if template.with_name(name).exists()}
+    files = {
+        name: places.get(name, _HERE / name).read_text(encoding="utf-8")
+        for name in ("vendor/LICENSE", *COMMON, *extra)
+    }
     scripts = [text for name, text in files.items() if name.endswith(".js")]
     # uPlot's license requires its notice in every copy.
     script = "\n".join([f"/*\n{files['vendor/LICENSE']}*/", *scripts])
-    return _TEMPLATES.get_template(template).render(
-        values,
-        script=Markup(script),
-        script_hash=_hash(script),
-        style=Markup("\n".join(text for name, text in files.items() if name.endswith(".css"))),
+    return (
+        _environment(template.parent)
+        .get_template(template.name)
+        .render(
+            values,
+            script=Markup(script),
+            script_hash=_hash(script),
+            style=Markup("\n".join(text for name, text in files.items() if name.endswith(".css"))),
+        )
     )
 
 
 def render_message(title: str, message: str, links_home: bool = False) -> str:
     """Render a page that has only a title and a message."""
     values = {"title": title, "message": message, "home": _render_links([HOME_LINK]) if links_home else ""}
-    return printable(render_html("message.html.jinja", values))
+    return printable(render_html(_HERE / "message.html.jinja", values))
 
 
 def make_live(page: str, version: str, links: Sequence[tuple[str, str]]) -> str:
@@ -103,3 +113,8 @@ def _render_links(links: Sequence[tuple[str, str]]) -> Markup:
 
 def _hash(script: str) -> str:
     return base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
+
+
+def printable(name: str) -> str:
+    """Replace the bytes of a file's name that are not valid UTF-8."""
+    return name.encode(errors="replace").decode()

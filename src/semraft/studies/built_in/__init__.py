@@ -1,1 +1,1 @@
-"""The built-in studies, and the faults that some of them inject into training."""
+"""The built-in studies."""

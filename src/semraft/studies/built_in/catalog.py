@@ -5,12 +5,12 @@ from typing import Any
 
 from semraft.config import RunConfig, changed
 from semraft.config.recipes import RECIPES
-from semraft.studies.experiments.answer import ANSWER, LATE, REAL
-from semraft.studies.experiments.divergence import DIVERGENCE, DIVERGENCE_SEEDS
-from semraft.studies.experiments.objects import OBJECTS, objects_and_control
-from semraft.studies.experiments.original import ORIGINAL_STUDIES
-from semraft.studies.experiments.real_drives import REAL_DRIVES
-from semraft.studies.experiments.streets import STREETS
+from semraft.studies.built_in.answer import ANSWER, LATE, REAL
+from semraft.studies.built_in.divergence import DIVERGENCE, DIVERGENCE_SEEDS
+from semraft.studies.built_in.objects import OBJECTS, objects_and_control
+from semraft.studies.built_in.original import ORIGINAL_STUDIES
+from semraft.studies.built_in.real_drives import REAL_DRIVES
+from semraft.studies.built_in.streets import STREETS
 from semraft.studies.study import Study
 
 SMOKE = "smoke"

@@ -3,9 +3,9 @@
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES, with_original_bugs
 from semraft.runs.study_layout import START
-from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
-from semraft.studies.experiments.objects import objects_and_control
+from semraft.studies.built_in.objects import objects_and_control
 from semraft.studies.study import OptionalReferences, Study
+from semraft.training.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
 
 SEEDS = (0, 42, 1234)
 """The seeds of the original study."""

@@ -5,8 +5,8 @@ docs/findings.md has its results.
 
 from semraft.config import LossConfig, changed
 from semraft.config.recipes import RECIPES
-from semraft.studies.experiments.objects import objects_and_control
-from semraft.studies.experiments.original import with_v1_and_control
+from semraft.studies.built_in.objects import objects_and_control
+from semraft.studies.built_in.original import with_v1_and_control
 from semraft.studies.study import Study
 
 _BASE = changed(

@@ -25,10 +25,7 @@ from semraft.ops.class_lists import (
 )
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
 from semraft.system.notices import inform, option, warn
-from semraft.training.checks.weighted_classes import (
-    named_classes,
-    require_kept_classes,
-)
+from semraft.training.checks.weighted_classes import named_classes, require_kept_classes
 from semraft.training.head_training import supervised_heads
 from semraft.training.state import TrainingState
 

@@ -26,12 +26,7 @@ from semraft.training.checks.gradient_checks import (
     has_finite_gradient,
     trial_pass,
 )
-from semraft.training.micro_batches import (
-    add_losses,
-    count_pixels,
-    micro_batch_losses,
-    split_batch,
-)
+from semraft.training.micro_batches import add_losses, count_pixels, micro_batch_losses, split_batch
 from semraft.training.read_fields import has_custom_terms
 from semraft.training.state import TrainingState
 from semraft.training.step import predict, seeded_step, select_loss_function
@@ -125,7 +120,7 @@ def try_validation_pair(state: TrainingState, validation: Validation, config: Ru
     if state.model.plugin is None:
         return
     assert config.precision != "auto"
-    predict_sample = network_predictor(state.model, 1, config.precision, "zero", "none")
+    predict_sample = network_predictor(state.model, 1, config.precision)
     for split, (dataset, indices) in validation.items():
         try:
             sample = dataset[indices[0]]

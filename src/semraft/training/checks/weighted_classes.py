@@ -7,11 +7,7 @@ import numpy as np
 from semraft.config import LossConfig, RunConfig
 from semraft.config.class_names import ALL_THINGS
 from semraft.data.labels.native_classes import count_id_pairs
-from semraft.losses.chosen_classes import (
-    class_weight_tables,
-    describe_choices,
-    unknown_names,
-)
+from semraft.losses.chosen_classes import class_weight_tables, describe_choices, unknown_names
 from semraft.ops.class_lists import advise_common_classes, join_lists
 from semraft.sample import ClassList, DamagedFile, FlowDataset, spread
 from semraft.system.notices import option

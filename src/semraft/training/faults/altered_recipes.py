@@ -2,7 +2,7 @@
 
 from semraft.config import changed, with_terms
 from semraft.config.recipes import WORLD, Recipe, assign_recipe_names
-from semraft.studies.experiments.faults.fault_config import FAULTS, FaultConfig
+from semraft.training.faults.fault_config import FAULTS, FaultConfig
 
 
 def _fault_recipes() -> dict[str, Recipe]:

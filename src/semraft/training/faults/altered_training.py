@@ -16,23 +16,23 @@ from semraft.distributed import StopReason
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
 from semraft.sample import FlowBatch
-from semraft.studies.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
-from semraft.studies.experiments.faults.fault_config import (
+from semraft.system.notices import option, warn
+from semraft.training import loop
+from semraft.training.faults.as_it_was import objective_as_it_was, resize_as_it_was
+from semraft.training.faults.fault_config import (
     HALF_SOFTMAX,
     OF_UPSAMPLING,
     UNSCALED_MASK,
     FaultConfig,
     fault_of,
 )
-from semraft.studies.experiments.faults.faulty_batches import faulty_batches
-from semraft.studies.experiments.faults.half_softmax import (
+from semraft.training.faults.faulty_batches import faulty_batches
+from semraft.training.faults.half_softmax import (
     require_convex_upsampling,
     upsample_with_half_softmax,
     upsampling_with,
 )
-from semraft.studies.experiments.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
-from semraft.system.notices import option, warn
-from semraft.training import loop
+from semraft.training.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
 from semraft.training.step_result import StepResult

@@ -11,8 +11,8 @@ from semraft.config import DataConfig, OptimConfig
 from semraft.data.augment import Resize, resize
 from semraft.data.loader import CPU, TrainingBatch, training_batches
 from semraft.sample import FlowDataset, FlowSample
-from semraft.studies.experiments.faults.as_it_was import bilinear
-from semraft.studies.experiments.faults.fault_config import FaultConfig
+from semraft.training.faults.as_it_was import bilinear
+from semraft.training.faults.fault_config import FaultConfig
 
 SWAPPED_ONE_IN = 100
 

@@ -18,8 +18,8 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
 from semraft.models.update import upsample_convex
 from semraft.models.weights import build_model, resolve_arch
-from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX
 from semraft.system.notices import option
+from semraft.training.faults.fault_config import HALF_SOFTMAX
 
 SCALED_GRADIENT = 2.0**12
 """The size to which the largest gradient is scaled before it is rounded. A sum of nine does not overflow."""

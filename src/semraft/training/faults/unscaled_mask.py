@@ -16,8 +16,8 @@ from semraft.models.training_history import history_of
 from semraft.models.update import MaskHead
 from semraft.models.weights import build_model, resolve_arch
 from semraft.ops.upsampling_stats import RAFT_FACTOR
-from semraft.studies.experiments.faults.fault_config import UNSCALED_MASK
 from semraft.system.notices import option
+from semraft.training.faults.fault_config import UNSCALED_MASK
 from semraft.training.state import TrainingState
 
 

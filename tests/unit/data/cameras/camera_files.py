@@ -2,11 +2,11 @@
 
 import numpy as np
 
-from semraft.drive.optics.camera_file import read_camera
-from semraft.drive.optics.frames import FrameShape
-from semraft.drive.optics.stated_lens import to_camera, to_matrix
-from semraft.video.sequence.calibration.stated import state_camera
-from semraft.video.sequence.options import StreamOptions
+from semraft.data.cameras.camera_file import read_camera
+from semraft.data.cameras.frames import FrameShape
+from semraft.inference.lens.calibration.stated import state_camera
+from semraft.inference.lens.stated_lens import to_camera, to_matrix
+from semraft.inference.stream.options import StreamOptions
 
 K = np.array([[500.0, 0, 322], [0, 510, 178], [0, 0, 1]])
 DISTORTION = (-0.3, 0.1, 1e-05, -0.002, 0.0)

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from semraft import Camera, SemraftWarning
-from semraft.drive.camera_parameters.height import with_known_scale
-from semraft.drive.optics.camera_file import format_camera, read_camera, write_camera
-from semraft.drive.optics.frames import FrameShape, assume_camera
-from tests.unit.drive.camera_parameters.camera_files import DISTORTION, ROS, K, camera_for, read
+from semraft.data.cameras.camera_file import format_camera, read_camera, write_camera
+from semraft.data.cameras.frames import FrameShape, assume_camera
+from semraft.inference.lens.measuring.height import with_known_scale
+from tests.unit.data.cameras.camera_files import DISTORTION, ROS, K, camera_for, read
 
 MESSAGE = """height: 360
 width: 640

@@ -10,9 +10,9 @@ import pytest
 import yaml
 
 from semraft import SemraftWarning
-from semraft.drive.optics.camera_file import read_camera
-from semraft.drive.optics.stated_lens import StatedLens
-from tests.unit.drive.camera_parameters.camera_files import DISTORTION, ROS, K, camera_for, read
+from semraft.data.cameras.camera_file import read_camera
+from semraft.inference.lens.stated_lens import StatedLens
+from tests.unit.data.cameras.camera_files import DISTORTION, ROS, K, camera_for, read
 
 pytestmark = pytest.mark.filterwarnings("error::semraft.SemraftWarning")
 

@@ -11,13 +11,13 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
+from semraft.data.describe import annotations
 from semraft.data.files.pictures import write_palette
 from semraft.data.labels.public_classes import CAMVID_GROUPS
-from semraft.describe import annotations
 from tests.systems import native
+from tests.unit.data.describe.tables import MASK, describe, write
 from tests.unit.data.files.photographs import save_photograph
 from tests.unit.data.streets import COLORS, COMMON, HEIGHT, IDS, WIDTH, frame, labels, save, save_series
-from tests.unit.describe.tables import MASK, describe, write
 
 NAMES = np.array(["background", "car", "Straße, <alt>"])
 VOC = np.uint8([(0, 0, 0), (128, 0, 0), (0, 128, 0)])

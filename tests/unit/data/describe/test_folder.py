@@ -10,14 +10,14 @@ import numpy as np
 import pytest
 
 from semraft.cli import main
+from semraft.data.describe.description import as_text, write
+from semraft.data.describe.folder import Description, describe
 from semraft.data.file_names import FrameNames
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.labels.class_table import as_public, read_own_table
 from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.describe.description import as_text, write
-from semraft.describe.folder import Description, describe
 from tests.unit.data.moving_trees import LABEL_IDS, TRAIN_IDS, VIPER_IDS, Sequence, make_sequence
 
 FRAMES = 6

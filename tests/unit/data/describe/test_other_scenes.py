@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from semraft.describe.kinds import Kind
-from semraft.describe.pairing import families_of
+from semraft.data.describe.kinds import Kind
+from semraft.data.describe.pairing import families_of
+from tests.unit.data.describe.tables import MASK, describe
 from tests.unit.data.streets import HEIGHT, WIDTH, frame, save
-from tests.unit.describe.tables import MASK, describe
 
 LAYOUTS = "{kind}/{scene}/{k:03}.png", "{scene}/{kind}/{k:03}.png"
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from semraft.cli.main import run
+from semraft.data.describe.annotations import read_annotations
+from semraft.data.describe.splits import split_of_folder
 from semraft.data.files.pictures import encode
-from semraft.describe.annotations import read_annotations
-from semraft.describe.splits import split_of_folder
-from tests.unit.labels.drawn import FRAME
+from tests.unit.inference.objects.drawn import FRAME
 
 
 @pytest.mark.parametrize(("listed", "ignored"), [("ab", []), ("b", [Path("b/0.png")])])

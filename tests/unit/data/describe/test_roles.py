@@ -9,10 +9,10 @@ import pytest
 from semraft.cli import main
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
+from semraft.data.describe.description import as_text, write
+from semraft.data.describe.folder import describe
 from semraft.data.files.pictures import write_ids, write_palette
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.describe.description import as_text, write
-from semraft.describe.folder import describe
 from semraft.system import IS_WINDOWS
 from tests.unit.data.streets import (
     COLORS,

@@ -8,7 +8,7 @@ import pytest
 
 from semraft.cli import main
 from semraft.config import DataConfig
-from semraft.describe.folder import describe
+from semraft.data.describe.folder import describe
 from semraft.training.run_data import data_record, training_data, validation_data
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.streets import FLOW, frame, save, save_series

@@ -7,8 +7,8 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import DataConfig
 from semraft.training.run_data import data_record, training_data, validation_data
+from tests.unit.data.describe.tables import MASK, describe, write
 from tests.unit.data.streets import FLOW, frame, labels, save, save_series
-from tests.unit.describe.tables import MASK, describe, write
 
 
 def frames_by_split(rows):

@@ -11,8 +11,8 @@ from semraft.cli.main import run
 from semraft.data.checks.check import check_dataset
 from semraft.data.subsets import labeled_only, without_stills
 from tests.unit.data.datasets.camvid_tree import save_camvid
+from tests.unit.data.describe.tables import describe
 from tests.unit.data.streets import COMMON, IDS, frame, labels, save, save_drive, save_series
-from tests.unit.describe.tables import describe
 
 WORDS = ("bridge", "bridge_north", "harbor", "Old Town", "station")
 HASHES = tuple(hashlib.sha256(bytes([number])).hexdigest()[:12] for number in range(24))

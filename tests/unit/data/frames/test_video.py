@@ -11,7 +11,7 @@ import pytest
 from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.data.frames.reading import pairs_at
 from semraft.data.frames.video import index_video
-from semraft.video.sequence.writers.overlay import is_overlay
+from semraft.inference.writers.overlay import is_overlay
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
 from tests.unit.data.frames.video_files import FRAMES, full_range, packet_spans, read
 

@@ -3,8 +3,8 @@
 import cv2
 import pytest
 
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
 from tests.unit.data.frames.clips import frame, number_of
 
 FRAMES = [frame(number) for number in range(12)]

@@ -4,7 +4,7 @@ import json
 
 import numpy as np
 
-from tests.unit.labels.drawn import BOXES, HEIGHT, WIDTH
+from tests.unit.inference.objects.drawn import BOXES, HEIGHT, WIDTH
 
 SIZED = [[left, top, right - left, bottom - top] for left, top, right, bottom in BOXES.tolist()]
 POLYGONS = [box[[0, 1, 2, 1, 2, 3, 0, 3]] for box in BOXES]

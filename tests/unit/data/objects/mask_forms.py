@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 
 from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
-from tests.unit.labels.drawn import CARS, SIZE
+from tests.unit.inference.objects.drawn import CARS, SIZE
 
 WHITE = (CARS > 0) * np.uint8(255)
 COLORS = np.uint8([[0, 0, 0], [30, 200, 40], [220, 60, 200]])

@@ -5,8 +5,8 @@ import numpy as np
 import pytest
 import torch
 
-from semraft.labels import to_instances
-from tests.unit.labels.drawn import CARS, FRAME, SIZE, open_for_video
+from semraft.data.objects.conversion import to_instances
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, open_for_video
 
 
 def draw_train_ids(rows_of_road=42):

@@ -6,11 +6,13 @@ import pytest
 
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_ids
-from semraft.labels import InputFrames, Tracker, open_objects
-from semraft.labels.traffic import follow_source
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.objects.sources import open_objects
+from semraft.inference.objects.traffic import follow_source
 from semraft.sample import DamagedFile
-from tests.unit.labels.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.readers.detection_forms import MOT, SIZED, YOLO, lines, write
+from tests.unit.data.objects.detection_forms import MOT, SIZED, YOLO, lines, write
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
 
 CORNERS = "frame,x1,y1,x2,y2"
 TABLES = {

@@ -2,8 +2,8 @@
 
 import pytest
 
-from semraft.labels.class_names import read_class_names
-from semraft.labels.name_lists import read_name_list
+from semraft.data.objects.class_names import read_class_names
+from semraft.data.objects.name_lists import read_name_list
 
 STREET = {0: "person", 2: "car", 5: "bus"}
 

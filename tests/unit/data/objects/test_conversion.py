@@ -8,8 +8,9 @@ import PIL.Image
 import pytest
 import torch
 
-from semraft.labels import Instances, to_instances, to_instances_per_pair
-from tests.unit.labels.drawn import BOXES, CARS, SIZE, assert_two_cars
+from semraft.data.objects.conversion import to_instances, to_instances_per_pair
+from semraft.sample.instances import Instances
+from tests.unit.inference.objects.drawn import BOXES, CARS, SIZE, assert_two_cars
 
 MASKS = np.stack([CARS == 1, CARS == 2])
 SCORES, TRACKS = np.array([0.9, 0.8]), np.array([7, 3])

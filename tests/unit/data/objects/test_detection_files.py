@@ -7,11 +7,12 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.labels.boxes import text_files
-from semraft.labels.boxes.run_lengths import run_length_detection
-from semraft.labels.detections import Detection, paint
+from semraft.data.objects.boxes import text_files
+from semraft.data.objects.boxes.run_lengths import run_length_detection
+from semraft.data.objects.detections import Detection, paint
 from semraft.sample import DamagedFile
-from tests.unit.labels.drawn import (
+from tests.unit.data.objects.detection_forms import MOT, POLYGONS, SEGMENTS, SIZED, YOLO, coco, lines, write
+from tests.unit.inference.objects.drawn import (
     BOXES,
     CARS,
     FRAME,
@@ -19,16 +20,6 @@ from tests.unit.labels.drawn import (
     WIDTH,
     assert_two_cars,
     open_for_video,
-)
-from tests.unit.labels.readers.detection_forms import (
-    MOT,
-    POLYGONS,
-    SEGMENTS,
-    SIZED,
-    YOLO,
-    coco,
-    lines,
-    write,
 )
 
 COMPRESSED = ["XQ9h0X2" + "0" * 77 + "hV2", "\\a1P1P2" + "0" * 77 + "df9"]  # As pycocotools encodes them.
@@ -184,7 +175,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
     ids=range(18),
 )
 def test_a_malformed_file_is_named_with_the_place(name, text, place, tmp_path, monkeypatch):
-    monkeypatch.setattr("semraft.labels.boxes.detection_files.MAX_OBJECTS", 20)
+    monkeypatch.setattr("semraft.data.objects.boxes.detection_files.MAX_OBJECTS", 20)
     with pytest.raises(DamagedFile, match=f"{name}.*{place}") as raised:
         open_for_video(write(tmp_path, name, text))
     assert "\n" not in str(raised.value)

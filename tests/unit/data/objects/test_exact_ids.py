@@ -8,11 +8,11 @@ import pytest
 
 import semraft
 from semraft import SemraftWarning
-from semraft.labels import to_instances
-from semraft.labels.instances import number_values
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.ids import number_values
 from semraft.storage.output_folder import OutputFolder
-from tests.unit.labels.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.readers.mask_forms import OUTLINE, WHITE, jpeg, mots, soft
+from tests.unit.data.objects.mask_forms import OUTLINE, WHITE, jpeg, mots, soft
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
 
 pytestmark = pytest.mark.filterwarnings("error")
 

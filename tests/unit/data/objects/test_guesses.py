@@ -11,22 +11,15 @@ import pytest
 import torch
 
 from semraft import SemraftWarning
-from semraft.labels import InputFrames, Tracker, open_objects, to_instances, to_instances_per_pair
-from semraft.labels.sources import objects_of_sample
-from semraft.labels.traffic import follow_source
+from semraft.data.objects.conversion import to_instances, to_instances_per_pair
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.objects.sources import objects_of_sample, open_objects
+from semraft.inference.objects.traffic import follow_source
 from semraft.sample import FlowSample
-from tests.unit.labels.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.passing_cars import frame, track_map
-from tests.unit.labels.readers.detection_forms import (
-    MOT,
-    POLYGONS,
-    SEGMENTS,
-    SIZED,
-    YOLO,
-    coco,
-    lines,
-    write,
-)
+from tests.unit.data.objects.detection_forms import MOT, POLYGONS, SEGMENTS, SIZED, YOLO, coco, lines, write
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
+from tests.unit.inference.objects.passing_cars import frame, track_map
 
 pytestmark = pytest.mark.filterwarnings("error")
 TRACKED = lines("2 {} 0.8 {id}", YOLO)

@@ -9,10 +9,9 @@ import pytest
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_palette
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.labels import to_instances
+from semraft.data.objects.conversion import to_instances
 from semraft.sample import DamagedFile
-from tests.unit.labels.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.readers.mask_forms import (
+from tests.unit.data.objects.mask_forms import (
     CITYSCAPES,
     COLORS,
     EXACT,
@@ -23,6 +22,7 @@ from tests.unit.labels.readers.mask_forms import (
     mots,
     soft,
 )
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
 
 
 def read(tmp_path, image, name="mask.png", **options):

@@ -7,9 +7,8 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.labels import InputFrames
-from semraft.labels.files.matching import LabelNames, match_frames
-from tests.unit.labels.drawn import CARS, FRAME, assert_two_cars, open_for_video
+from semraft.data.objects.files.matching import InputFrames, LabelNames, match_frames
+from tests.unit.inference.objects.drawn import CARS, FRAME, assert_two_cars, open_for_video
 
 
 def named(pattern, numbers):

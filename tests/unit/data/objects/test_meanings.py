@@ -9,8 +9,9 @@ from PIL import Image
 import semraft
 from semraft import Instances, SemraftWarning
 from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
-from semraft.labels import Tracker, to_instances
-from semraft.labels.sources import instances_of_sample
+from semraft.data.objects.conversion import to_instances
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.objects.sources import instances_of_sample
 
 SIZE = 90, 160
 

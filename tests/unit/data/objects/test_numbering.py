@@ -5,9 +5,11 @@ from pathlib import Path
 import cv2
 import pytest
 
-from semraft.labels import InputFrames, ObjectOptions, open_objects
-from tests.unit.labels.drawn import CARS, FRAME, SIZE
-from tests.unit.labels.readers.detection_forms import write
+from semraft.config.label_models import ObjectOptions
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.objects.sources import open_objects
+from tests.unit.data.objects.detection_forms import write
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no labels for", "ignore:.*count from 1")
 COUNT = 24

@@ -7,12 +7,15 @@ import pytest
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_ids, write_palette
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.labels import InputFrames, KnownTable, open_objects, to_instances
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.files.matching import InputFrames
+from semraft.data.objects.masks.public_labels import KnownTable
+from semraft.inference.objects.sources import open_objects
+from semraft.inference.writers.tables import TABLES
 from semraft.storage.output_folder import OutputFolder
-from semraft.video.sequence.writers.tables import TABLES
-from tests.unit.labels.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.readers import segmenter_outputs
-from tests.unit.labels.readers.segmenter_outputs import TRAIN_IDS, to_logits
+from tests.unit.data.objects import segmenter_outputs
+from tests.unit.data.objects.segmenter_outputs import TRAIN_IDS, to_logits
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
 
 pytestmark = pytest.mark.filterwarnings("error", "ignore:.*most of the frame")
 convert = segmenter_outputs.convert

@@ -5,9 +5,10 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.labels import KnownTable, to_instances
-from tests.unit.labels.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.readers import segmenter_outputs
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.masks.public_labels import KnownTable
+from tests.unit.data.objects import segmenter_outputs
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
 
 convert = segmenter_outputs.convert
 

@@ -7,17 +7,12 @@ import pytest
 
 import semraft
 from semraft import SemraftWarning
-from semraft.labels import KnownTable, to_instances
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.masks.public_labels import KnownTable
 from semraft.sample import DamagedFile
-from tests.unit.labels.drawn import CARS, FRAME, SIZE, assert_two_cars
-from tests.unit.labels.readers.mask_forms import EXACT, WHITE
-from tests.unit.labels.readers.segmenter_outputs import (
-    TRAIN_IDS,
-    convert,
-    draw_train_ids,
-    read,
-    to_logits,
-)
+from tests.unit.data.objects.mask_forms import EXACT, WHITE
+from tests.unit.data.objects.segmenter_outputs import TRAIN_IDS, convert, draw_train_ids, read, to_logits
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars
 
 __all__ = ["convert"]  # pytest finds imported fixtures by name.
 

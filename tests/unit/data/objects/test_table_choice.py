@@ -6,9 +6,11 @@ import pytest
 
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_ids
-from semraft.labels import InputFrames, open_objects, to_instances
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.objects.sources import open_objects
 from semraft.storage.output_folder import OutputFolder
-from tests.unit.labels.drawn import BOXES, CARS, FRAME, SIZE, open_for_video
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, open_for_video
 
 pytestmark = pytest.mark.filterwarnings("error", "ignore:.*'object_id' is ignored")
 

@@ -6,9 +6,12 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.labels import InputFrames, KnownTable, open_objects, to_instances
-from tests.unit.labels.drawn import BOXES, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.labels.readers.detection_forms import SIZED, lines, write
+from semraft.data.objects.conversion import to_instances
+from semraft.data.objects.files.matching import InputFrames
+from semraft.data.objects.masks.public_labels import KnownTable
+from semraft.inference.objects.sources import open_objects
+from tests.unit.data.objects.detection_forms import SIZED, lines, write
+from tests.unit.inference.objects.drawn import BOXES, FRAME, SIZE, assert_two_cars, open_for_video
 
 pytestmark = pytest.mark.filterwarnings("error", "ignore:.*(no labels for|tracks enter|too small|left out)")
 CORNERS = [[20, 35, 40, 50], [50, 35, 65, 47], [90, 37, 107, 52]]

@@ -9,9 +9,9 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.cli import main
+from semraft.data.cameras.camera_file import read_camera
+from semraft.data.objects.boxes.json_files import read_json_file
 from semraft.data.synthetic.world import dashcam
-from semraft.drive.optics.camera_file import read_camera
-from semraft.labels.boxes.json_files import read_json_file
 
 SIZE = (96, 160)
 

@@ -10,7 +10,7 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
-from semraft.export.conversion import convert_weights
+from semraft.evaluation.export.conversion import convert_weights
 from semraft.models.layouts import revert
 from semraft.models.weights import build_model, load_state
 from tests.parity.torchvision_shim import raft_small
@@ -109,7 +109,7 @@ def test_a_copy_that_differs_replaces_no_file(
     def broken(state: dict[str, torch.Tensor], layout: Any, arch: str) -> dict[str, torch.Tensor]:
         return {name: value * 1.01 for name, value in revert(state, layout, arch).items()}
 
-    monkeypatch.setattr("semraft.export.conversion.revert", broken)
+    monkeypatch.setattr("semraft.evaluation.export.conversion.revert", broken)
     assert run(["convert", str(small), str(tmp_path / "out.pth")]) == 0
     earlier = (tmp_path / "out.pth").read_bytes()
     with pytest.raises(RuntimeError, match="differs by"):

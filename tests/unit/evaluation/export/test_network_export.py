@@ -19,9 +19,9 @@ import semraft
 from semraft import inference
 from semraft.cli.main import run
 from semraft.config import ModelConfig
-from semraft.export import network_export
-from semraft.export.network_export import write_graph
-from semraft.inference.loading import load
+from semraft.evaluation.export import network_export
+from semraft.evaluation.export.network_export import write_graph
+from semraft.loading import load
 from semraft.models.backbone import Backbone
 from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.raft import RAFT

@@ -5,7 +5,7 @@ import json
 import pytest
 import torch
 
-from semraft.export.private_names import portable_tensors
+from semraft.evaluation.export.private_names import portable_tensors
 from semraft.storage.hashes import digest_name
 
 

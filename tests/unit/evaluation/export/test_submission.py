@@ -16,12 +16,12 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import read_image
-from semraft.export import benchmark_files, submission
-from semraft.export.submission import wanted_files
-from semraft.inference.network import carried_forward
+from semraft.evaluation.export import benchmark_files, submission
+from semraft.evaluation.export.submission import wanted_files
+from semraft.models.running.network import carried_forward
 from semraft.models.weights import build_model
 from tests.systems import needs_symlinks
-from tests.unit.export.benchmark_frames import FILES, FRAMES, SIZE, make_frames
+from tests.unit.evaluation.export.benchmark_frames import FILES, FRAMES, SIZE, make_frames
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("default:.*not the complete test set")]
 

@@ -6,12 +6,12 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.export.submission import write_submission
-from semraft.export.submission_record import method_entries
-from semraft.inference.settings import resolve_settings
+from semraft.evaluation.export.submission import write_submission
+from semraft.evaluation.export.submission_record import method_entries
 from semraft.models.custom import as_network
-from tests.unit.export.benchmark_frames import FRAMES, make_frames
-from tests.unit.video.sequence.jobs import Shift, contents
+from semraft.models.running.settings import resolve_settings
+from tests.unit.evaluation.export.benchmark_frames import FRAMES, make_frames
+from tests.unit.inference.jobs.jobs import Shift, contents
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*not the complete test set")
 PLUGIN = """

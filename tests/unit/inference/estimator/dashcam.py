@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
-from semraft.drive.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.follower import CameraFollower
 
 SIZE = (180, 320)
 DASHCAM = Dashcam(hood=True, reflections=0.15, text=True, bars=True, quality=70)

@@ -7,8 +7,8 @@ import numpy as np
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
-from semraft.drive.camera import speed
-from semraft.drive.camera.follower import CameraFollower
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.follower import CameraFollower
 
 FOOTAGE = {
     "turn": Footage(motion=Motion(speed=8.0, turn_rate=0.3), frames_per_s=10.0),

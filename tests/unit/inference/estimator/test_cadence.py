@@ -10,15 +10,15 @@ from benchmarks.results.real_pairs import read_video
 from benchmarks.tools.conditions import compress_video
 
 import semraft
-from semraft.drive.camera import speed
-from semraft.drive.camera.cadence import Cadence
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.state import Step
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels
-from semraft.video.sequence.feed.speed_notice import SpeedNotice
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.cadence import Cadence
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.stream.speed_notice import SpeedNotice
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.known_speeds import DISTANCES_M, follow
+from tests.unit.inference.estimator.known_speeds import DISTANCES_M, follow
 
 
 def count(spans, speed_m_s=10.0, cadence=None):

@@ -8,12 +8,12 @@ import pytest
 from benchmarks.tools.footage import Footage, Motion, drive
 
 import semraft
-from semraft.drive import step
-from semraft.drive.carrying import schedule
-from semraft.drive.carrying.schedule import Schedule
-from semraft.drive.carrying.sources_numba import find_sources
+from semraft.inference.estimator import step
+from semraft.inference.estimator.carrying import schedule
+from semraft.inference.estimator.carrying.schedule import Schedule
+from semraft.inference.estimator.carrying.sources_numba import find_sources
 from tests.unit.data.frames.clips import write_clip
-from tests.unit.video.sequence.jobs import contents, stop_at
+from tests.unit.inference.jobs.jobs import contents, stop_at
 
 SIZE = (180, 320)
 CAMERA = {"field_of_view": 70, "camera_height": 1.5}

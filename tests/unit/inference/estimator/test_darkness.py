@@ -9,20 +9,20 @@ from benchmarks.results.real_pairs import read_video
 from benchmarks.results.scorecard.cases import Frames, score_compressed_night, score_dark_camera
 
 import semraft
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.heading import Heading, add_bearing
-from semraft.drive.camera.mounting import Mounting, check_mounting
-from semraft.drive.camera.odometry import Odometry
-from semraft.drive.camera.road import Tilt, match_road
-from semraft.drive.camera.state import Step
-from semraft.drive.camera.travel import Travel
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.correspondence.corners import CornerTracks, GrayPair
-from semraft.geometry.types import CameraMotion
-from semraft.video.sequence.feed.speed_notice import LEARNING_PAIRS, SpeedNotice
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.heading import Heading, add_bearing
+from semraft.inference.estimator.camera.mounting import Mounting, check_mounting
+from semraft.inference.estimator.camera.odometry import Odometry
+from semraft.inference.estimator.camera.road import Tilt, match_road
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.correspondence.corners import CornerTracks, GrayPair
+from semraft.inference.stream.speed_notice import LEARNING_PAIRS, SpeedNotice
+from semraft.sample.geometry.types import CameraMotion
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.dashcam import dark_road
+from tests.unit.inference.estimator.dashcam import dark_road
 
 COMPRESSED = Levels(compression=1.0)
 FORWARD = CameraMotion(np.eye(3), np.eye(3), np.array([0, 0, -1.0]))

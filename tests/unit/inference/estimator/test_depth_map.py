@@ -5,13 +5,13 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from semraft.drive.camera.travel import metric_depth
-from semraft.drive.depth_map import DepthSources, keep_measured_depth
-from semraft.drive.hints import RoadMotion
-from semraft.drive.objects.reading import Reading
-from semraft.geometry.types import CameraMotion, Scene
-from semraft.labels import Instances
-from tests.unit.drive.scene.street import CAMERA_HEIGHT_M, HEIGHT, LENS, WIDTH, street
+from semraft.inference.estimator.camera.travel import metric_depth
+from semraft.inference.estimator.depth_map import DepthSources, keep_measured_depth
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.tracking.reading import Reading
+from semraft.sample.geometry.types import CameraMotion, Scene
+from semraft.sample.instances import Instances
+from tests.unit.inference.estimator.scene.street import CAMERA_HEIGHT_M, HEIGHT, LENS, WIDTH, street
 
 CAMERA = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
 NOWHERE = np.zeros((HEIGHT, WIDTH), bool)

@@ -10,10 +10,10 @@ from benchmarks.results.real_pairs import read_video
 
 import semraft
 from semraft.data.frames import Cut
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.heading import find_lane_direction
-from semraft.drive.camera.measurements import MIN_LANDMARKS
-from semraft.geometry.lens import centered_intrinsics
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.heading import find_lane_direction
+from semraft.inference.estimator.camera.measurements import MIN_LANDMARKS
+from semraft.sample.geometry.lens import centered_intrinsics
 from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
@@ -46,9 +46,9 @@ def test_one_pair_with_barely_enough_landmarks_stops_no_car_in_the_rain(monkeypa
     frames, rate = read_video(REAL_DATA / "dashcams/rain.mp4", 55, 60)
     counts = iter([3, MIN_LANDMARKS, 3, 3])
     monkeypatch.setattr(
-        "semraft.drive.camera.measurements.count_still_landmarks", lambda *_: (next(counts), 0)
+        "semraft.inference.estimator.camera.measurements.count_still_landmarks", lambda *_: (next(counts), 0)
     )
-    monkeypatch.setattr("semraft.drive.camera.state.find_likely_road", lambda *_: None)
+    monkeypatch.setattr("semraft.inference.estimator.camera.state.find_likely_road", lambda *_: None)
     follower = CameraFollower()
     for images in pairwise(frames):
         assert follower.observe(*images, True, 1 / rate).travel.distance_m is None

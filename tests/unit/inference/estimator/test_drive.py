@@ -8,17 +8,17 @@ import numpy as np
 import pytest
 
 from semraft.data.frames import FramePair
-from semraft.drive.camera.agreement import adopt_travel
-from semraft.drive.camera.depth import _carry_forward, use_known_depth
-from semraft.drive.camera.exposure import expose
-from semraft.drive.camera.fixed_parts import KEPT_SEARCHES, FixedParts, find_fixed_parts
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.road import road_homography
-from semraft.drive.camera.travel import Travel, metric_depth
-from semraft.drive.objects.marks import confirm_moving
-from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.types import CameraMotion, Scene
-from tests.unit.drive.dashcam import SIZE, dark_road, film, observe
+from semraft.inference.estimator.camera.agreement import adopt_travel
+from semraft.inference.estimator.camera.depth import _carry_forward, use_known_depth
+from semraft.inference.estimator.camera.exposure import expose
+from semraft.inference.estimator.camera.fixed_parts import KEPT_SEARCHES, FixedParts, find_fixed_parts
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.road import road_homography
+from semraft.inference.estimator.camera.travel import Travel, metric_depth
+from semraft.inference.estimator.tracking.marks import confirm_moving
+from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.sample.geometry.types import CameraMotion, Scene
+from tests.unit.inference.estimator.dashcam import SIZE, dark_road, film, observe
 
 PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
 

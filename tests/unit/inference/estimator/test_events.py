@@ -6,10 +6,10 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.camera.follower import CameraFollower
-from semraft.geometry.sizes import scaling
-from tests.unit.drive.dashcam import observe
-from tests.unit.drive.known_speeds import believe, film, follow, follow_film
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.sample.geometry.sizes import scaling
+from tests.unit.inference.estimator.dashcam import observe
+from tests.unit.inference.estimator.known_speeds import believe, film, follow, follow_film
 
 
 @pytest.mark.extended

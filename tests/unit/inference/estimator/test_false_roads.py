@@ -8,9 +8,9 @@ from benchmarks.results.real_pairs import read_video
 from benchmarks.tools.conditions import compress_video
 
 import semraft
-from semraft.drive.scene.correspondence.dense import opencv_flow
+from semraft.ops.classical_flow import opencv_flow
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.known_speeds import follow
+from tests.unit.inference.estimator.known_speeds import follow
 
 pytestmark = [
     needs_real_data,

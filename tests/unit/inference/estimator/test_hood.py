@@ -8,14 +8,14 @@ import numpy as np
 import pytest
 from benchmarks.results.real_pairs import read_video
 
-from semraft.drive.camera.exposure import expose
-from semraft.drive.camera.fixed_parts import FixedParts, find_fixed_parts
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.scene.picture.quality import measure_picture
-from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.camera.exposure import expose
+from semraft.inference.estimator.camera.fixed_parts import FixedParts, find_fixed_parts
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.scene.picture.quality import measure_picture
+from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.sample.geometry.types import CameraMotion
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.dashcam import SIZE
+from tests.unit.inference.estimator.dashcam import SIZE
 
 Y, X = np.indices(SIZE)
 ARC = 140 + ((X - 160) / 50) ** 2

@@ -2,7 +2,7 @@
 
 import pytest
 
-from semraft.drive.objects.kinds import KINDS, kind_of
+from semraft.inference.estimator.tracking.kinds import KINDS, kind_of
 
 
 @pytest.mark.parametrize("name", ["", "class 7"])

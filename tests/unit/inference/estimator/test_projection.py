@@ -5,13 +5,13 @@ import pytest
 from benchmarks.results.real_pairs import read_video
 
 import semraft
-from semraft.drive.camera.depth import use_known_depth
-from semraft.drive.carrying.static_scene import predict_scene
-from semraft.drive.hints import Hints
-from semraft.drive.scene.ego_motion.camera import to_parallax_model
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.camera.depth import use_known_depth
+from semraft.inference.estimator.carrying.static_scene import predict_scene
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model
+from semraft.sample.geometry.types import Scene
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.scene.street import HEIGHT, LENS, PIXELS, ROAD, WIDTH
+from tests.unit.inference.estimator.scene.street import HEIGHT, LENS, PIXELS, ROAD, WIDTH
 
 MODEL = to_parallax_model(LENS, ROAD.camera.rotation, ROAD.camera.translation, PIXELS)
 FROM_EPIPOLE = PIXELS - LENS[:2, 2, None, None].astype(np.float32)

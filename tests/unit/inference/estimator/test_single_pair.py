@@ -8,9 +8,9 @@ from benchmarks.results import planes
 from benchmarks.results.real_pairs import read_video, real_pairs
 
 import semraft
-from semraft.drive import step
+from semraft.inference.estimator import step
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.scene.street import street
+from tests.unit.inference.estimator.scene.street import street
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
 

@@ -8,12 +8,12 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.camera import speed
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.camera.repeats import Repeats
-from semraft.drive.drive_numba import match_patches, trace_path
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.camera.repeats import Repeats
+from semraft.inference.estimator.drive_numba import match_patches, trace_path
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.known_speeds import believe, film, follow, follow_film
+from tests.unit.inference.estimator.known_speeds import believe, film, follow, follow_film
 
 
 @pytest.mark.extended
@@ -38,7 +38,7 @@ def test_a_camera_that_measures_no_road_notices_a_start(monkeypatch):
     follower = CameraFollower()
     for images in pairwise(film("stop")[1]):  # This street has too few landmarks to prove a stop by itself.
         follower.observe(*images, True, 0.1)
-    monkeypatch.setattr("semraft.drive.camera.measurements.MIN_FORWARD_COSINE", 2)
+    monkeypatch.setattr("semraft.inference.estimator.camera.measurements.MIN_FORWARD_COSINE", 2)
     steps = [follower.observe(*images, True, 0.1) for images in pairwise(film("stop")[1][::-1])]
     assert steps[3].travel.distance_m == 0
     assert steps[-1].travel.distance_m != 0

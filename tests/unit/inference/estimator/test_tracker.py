@@ -8,10 +8,11 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.labels import Instances, Tracker, moving_regions
-from semraft.labels.traffic import follow_source
-from tests.unit.labels.drawn import CARS, SIZE
-from tests.unit.labels.passing_cars import frame, track_map
+from semraft.inference.estimator.tracking.tracker import Tracker, moving_regions
+from semraft.inference.objects.traffic import follow_source
+from semraft.sample.instances import Instances
+from tests.unit.inference.objects.drawn import CARS, SIZE
+from tests.unit.inference.objects.passing_cars import frame, track_map
 
 
 @pytest.mark.parametrize("every", [1, 3])

@@ -7,20 +7,27 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.body import Body
-from semraft.drive.camera.travel import Travel
-from semraft.drive.objects import shift
-from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.kinds import KINDS
-from semraft.drive.objects.marks import mark_tracked, restore_outlines, useful_labels
-from semraft.drive.objects.motion_verdict import decide_motion
-from semraft.drive.objects.motions import describe_objects
-from semraft.drive.objects.reading import estimate_from_track
-from semraft.drive.objects.track_filter import Lane, Measurement, State, Track
-from semraft.drive.objects.tracks import LOST_S, follow_objects
-from semraft.geometry.types import CameraMotion, Scene
-from semraft.labels import Instances
-from tests.unit.drive.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.tracking import shift
+from semraft.inference.estimator.tracking.facts import CameraFacts
+from semraft.inference.estimator.tracking.kinds import KINDS
+from semraft.inference.estimator.tracking.marks import mark_tracked, restore_outlines, useful_labels
+from semraft.inference.estimator.tracking.motion_verdict import decide_motion
+from semraft.inference.estimator.tracking.motions import describe_objects
+from semraft.inference.estimator.tracking.reading import estimate_from_track
+from semraft.inference.estimator.tracking.track_filter import Lane, Measurement, State, Track
+from semraft.inference.estimator.tracking.tracks import LOST_S, follow_objects
+from semraft.sample.geometry.types import CameraMotion, Scene
+from semraft.sample.instances import Instances
+from tests.unit.inference.estimator.scene.street import (
+    CAMERA_HEIGHT_M,
+    FOCAL_PX,
+    HEIGHT,
+    LENS,
+    WIDTH,
+    texture,
+)
 
 CAMERA = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
 PAINT = cv2.GaussianBlur(texture(1)[:150, :180], (0, 0), 1)

@@ -9,8 +9,8 @@ import pytest
 import torch
 
 import semraft
+from semraft.inference.jobs import steps
 from semraft.storage.output_folder import RECORD
-from semraft.video.sequence.jobs import steps
 from tests.systems import kill_this_process
 from tests.unit.data.frames.clips import frame, write_clip
 

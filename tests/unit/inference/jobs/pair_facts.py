@@ -4,11 +4,11 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.camera.state import Step
-from semraft.drive.camera.travel import Travel
-from semraft.drive.hints import Hints
-from semraft.geometry.types import CameraMotion, Scene
-from semraft.video.sequence.writers.tables import PairFacts
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.writers.tables import PairFacts
+from semraft.sample.geometry.types import CameraMotion, Scene
 
 IMAGE, FLOW = np.zeros((40, 60, 3), np.uint8), np.zeros((40, 60, 2), np.float32)
 

@@ -7,16 +7,16 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, read_image
-from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.jobs.against import name_networks
+from semraft.inference.objects.decoder_objects import DecoderSource
+from semraft.inference.writers.class_comparison import compare_classes
+from semraft.inference.writers.panels import LINE_PX
 from semraft.sample import Estimate, NamedClass
 from semraft.storage import shipped
-from semraft.video.sequence.jobs.against import name_networks
-from semraft.video.sequence.writers.class_comparison import compare_classes
-from semraft.video.sequence.writers.panels import LINE_PX
 from tests.systems import native
 from tests.unit.inference.decoders import random_network
-from tests.unit.video.sequence.drives import SIZE, drive_frames, write_folder
-from tests.unit.video.sequence.jobs import Shift, contents, stop_at
+from tests.unit.inference.jobs.drives import SIZE, drive_frames, write_folder
+from tests.unit.inference.jobs.jobs import Shift, contents, stop_at
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from semraft.video.sequence import chapters
-from semraft.video.sequence.lengths import VideoLength
+from semraft.inference.jobs import chapters
+from semraft.inference.jobs.lengths import VideoLength
 
 CARDS = {
     "Viofo": [

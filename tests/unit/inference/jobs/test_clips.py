@@ -9,15 +9,15 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.data.describe.description import as_text
+from semraft.data.describe.folder import describe
 from semraft.data.files.formats import write_flow
 from semraft.data.frames import Cut, FramePair, frame_pairs, single_frames
 from semraft.data.frames.folders import find_frames
 from semraft.data.frames.reading import pairs_at
-from semraft.describe.description import as_text
-from semraft.describe.folder import describe
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip, find_recordings, find_videos
 from semraft.storage.output_folder import OutputFolder
-from semraft.video.sequence.jobs.clips import Clip, find_recordings, find_videos
-from semraft.video.sequence.jobs.job_options import JobOptions
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
 from tests.unit.data.frames.timed_clips import FRAMES, REORDERED, assert_times, write_files
 from tests.unit.data.frames.video_files import full_range, packet_spans

@@ -8,13 +8,13 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePair
-from semraft.drive import history, observation, step
-from semraft.video.sequence.jobs import steps
-from semraft.video.sequence.writers.tables import TABLES
-from tests.unit.drive.known_speeds import film
-from tests.unit.drive.scene.street import CROSSING, street
-from tests.unit.video.sequence.drives import drive_pairs
-from tests.unit.video.sequence.pair_facts import facts_of
+from semraft.inference.estimator import history, observation, step
+from semraft.inference.jobs import steps
+from semraft.inference.writers.tables import TABLES
+from tests.unit.inference.estimator.known_speeds import film
+from tests.unit.inference.estimator.scene.street import CROSSING, street
+from tests.unit.inference.jobs.drives import drive_pairs
+from tests.unit.inference.jobs.pair_facts import facts_of
 
 pytestmark = pytest.mark.extended
 

@@ -6,8 +6,8 @@ import pytest
 import semraft
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut
-from tests.unit.video.sequence.drives import drive_frames, drive_pairs, write_folder
-from tests.unit.video.sequence.jobs import Shift
+from tests.unit.inference.jobs.drives import drive_frames, drive_pairs, write_folder
+from tests.unit.inference.jobs.jobs import Shift
 
 
 def predict_first_pair(frames, out, **options):

@@ -10,11 +10,11 @@ import pytest
 
 from semraft.cli.main import run
 from semraft.data.frames import Cut
+from semraft.inference.jobs import lengths
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence import lengths
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.jobs import Shift, predict_plain
+from tests.unit.inference.jobs.drives import write_folder
+from tests.unit.inference.jobs.jobs import Shift, predict_plain
 
 FLOW_BYTES = 8 * frame(0)[..., 0].size
 

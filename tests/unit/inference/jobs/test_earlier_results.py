@@ -7,10 +7,10 @@ import pytest
 
 import semraft
 from semraft.data.frames import Cut, image_files
-from semraft.video.sequence.jobs import identity, steps
+from semraft.inference.jobs import identity, steps
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
+from tests.unit.inference.jobs.drives import write_folder
+from tests.unit.inference.jobs.jobs import Shift, contents, predict_plain
 
 ONLY_OVERLAY = {"out": None, "formats": None, "overlay": "flow.avi"}
 

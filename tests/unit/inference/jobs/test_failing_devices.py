@@ -6,14 +6,14 @@ import pytest
 import torch
 
 import semraft
+from semraft.inference.jobs.job import Job
+from semraft.inference.jobs.scheduling import dispatch, parallel
+from semraft.inference.jobs.scheduling.meter import Journal
 from semraft.models.custom import as_network
 from semraft.system.engine.worker import Worker, WorkerLost
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.jobs.job import Job
-from semraft.video.sequence.scheduling import dispatch, parallel
-from semraft.video.sequence.scheduling.meter import Journal
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.jobs import Shift, predict_plain
+from tests.unit.inference.jobs.jobs import Shift, predict_plain
 
 pytestmark = pytest.mark.extended
 

@@ -19,23 +19,23 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids, read_image, write_ids
 from semraft.data.frames import Cut
 from semraft.data.frames.folders import find_frames
-from semraft.drive import step
-from semraft.inference.identity.networks import identify_network
+from semraft.inference.estimator import step
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs import identity, job_folder, steps
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.stream.options import StreamOptions
+from semraft.inference.writers import outputs, overlay, tables
+from semraft.models.running.identity import identify_network
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import RECORD, OutputFolder
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.jobs import identity, job_folder, steps
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.publisher import Publisher
-from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.writers import outputs, overlay, tables
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
-from tests.unit.drive.dashcam import film
+from tests.unit.inference.estimator.dashcam import film
+from tests.unit.inference.jobs.drives import SIZE, drive_frames, drive_pairs, write_folder
+from tests.unit.inference.jobs.jobs import Shift, contents, predict_plain
 from tests.unit.storage.edited_source import edit_source
-from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
-from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 

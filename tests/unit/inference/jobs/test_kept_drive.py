@@ -8,13 +8,13 @@ from benchmarks.tools.assumed_scale import trusting_assumed_camera
 
 import semraft
 from semraft.data.frames import Cut
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.optics.bending import with_bending
-from semraft.drive.optics.live_lens import LiveLens
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.lens.bending import with_bending
+from semraft.inference.lens.live_lens import LiveLens
 from semraft.storage.table_rows import read_table
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
-from tests.unit.video.sequence.drives import write_folder
+from tests.unit.inference.jobs.drives import write_folder
 
 pytestmark = pytest.mark.extended
 HOOD = np.s_[-20:, 60:-60]

@@ -11,26 +11,26 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.cli.predict_command import predict
+from semraft.data.cameras.frames import FrameShape
 from semraft.data.frames import FramePair
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.drive.optics.frames import FrameShape
-from semraft.drive.optics.stated_lens import to_matrix
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.summary import list_outcomes
+from semraft.inference.lens.calibration.stated import state_camera
+from semraft.inference.lens.stated_lens import to_matrix
+from semraft.inference.stream.feed import Feed
+from semraft.inference.stream.options import StreamOptions
+from semraft.inference.writers.captions import caption_pair, draw_captions
+from semraft.inference.writers.outputs import PairOutput, write_files
+from semraft.inference.writers.planes import Planes
+from semraft.inference.writers.tables import TABLES
+from semraft.inference.writers.trajectory import Waypoint, extend_path
 from semraft.sample import Estimate
 from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.calibration.stated import state_camera
-from semraft.video.sequence.feed.feed import Feed
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.summary import list_outcomes
-from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.writers.captions import caption_pair, draw_captions
-from semraft.video.sequence.writers.outputs import PairOutput, write_files
-from semraft.video.sequence.writers.planes import Planes
-from semraft.video.sequence.writers.tables import TABLES
-from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 from tests.documented import accepted_parameters
-from tests.unit.video.sequence.drives import drive_frames, turning_pairs, write_folder
-from tests.unit.video.sequence.pair_facts import FLOW, IMAGE, facts_of
+from tests.unit.inference.jobs.drives import drive_frames, turning_pairs, write_folder
+from tests.unit.inference.jobs.pair_facts import FLOW, IMAGE, facts_of
 
 DERIVED = {"compares", "device", "read_files", "unscaled_camera", "is_for_training"}
 

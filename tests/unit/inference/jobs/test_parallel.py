@@ -9,13 +9,13 @@ import torch
 
 import semraft
 from semraft.cli.main import run
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.scheduling import dispatch, parallel, workers
+from semraft.inference.jobs.scheduling.meter import Journal, PairBar
+from semraft.inference.jobs.scheduling.recordings import Method, Recording
 from semraft.system.engine import ray_cluster
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.scheduling import dispatch, parallel, workers
-from semraft.video.sequence.scheduling.meter import Journal, PairBar
-from semraft.video.sequence.scheduling.recordings import Method, Recording
-from tests.unit.video.sequence.jobs import Shift, make_mortal, predict_plain, results_in, videos
+from tests.unit.inference.jobs.jobs import Shift, make_mortal, predict_plain, results_in, videos
 
 __all__ = ["videos"]  # pytest finds imported fixtures by name.
 

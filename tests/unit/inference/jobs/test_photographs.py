@@ -7,7 +7,7 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids
-from semraft.video.sequence.writers.panels import draw_classes
+from semraft.inference.writers.panels import draw_classes
 from tests.unit.data.files.photographs import save_photograph
 from tests.unit.data.streets import frame, save, save_series
 

@@ -7,11 +7,11 @@ import pytest
 
 import semraft
 from semraft.data.frames import Cut, frame_pairs, single_frames
+from semraft.inference.jobs.job_folder import EARLIER
+from semraft.inference.lens.calibration.footage import Footage
 from semraft.storage.table_rows import read_table
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.jobs.job_folder import EARLIER
 from tests.unit.data.frames.timed_clips import open_clip, write_files
-from tests.unit.video.sequence.drives import drive_frames, write_folder
+from tests.unit.inference.jobs.drives import drive_frames, write_folder
 
 
 @pytest.mark.parametrize(

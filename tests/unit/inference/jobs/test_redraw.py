@@ -8,11 +8,11 @@ import pytest
 
 import semraft
 from semraft.config import ModelConfig
+from semraft.inference.jobs import redraw
 from semraft.models.weights import build_model
-from semraft.video.sequence.jobs import redraw
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.drive.scene.street import CROSSING, street
-from tests.unit.video.sequence.jobs import Shift, predict_plain, stop_at
+from tests.unit.inference.estimator.scene.street import CROSSING, street
+from tests.unit.inference.jobs.jobs import Shift, predict_plain, stop_at
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.fixture(autouse=True)
 def clip(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("semraft.video.sequence.writers.overlay.PART_FRAMES", 2)
+    monkeypatch.setattr("semraft.inference.writers.overlay.PART_FRAMES", 2)
     write_clip(tmp_path / "a.mp4", [frame(number) for number in range(7)])
 
 

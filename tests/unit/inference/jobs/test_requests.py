@@ -11,12 +11,12 @@ from PIL import Image
 import semraft
 from semraft.data.files.masks import write_mask
 from semraft.data.frames import Cut
+from semraft.inference.stream.options import read_fixed_mask
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.table_rows import read_table
-from semraft.video.sequence.options import read_fixed_mask
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.jobs import Shift, contents, predict_plain
+from tests.unit.inference.jobs.drives import write_folder
+from tests.unit.inference.jobs.jobs import Shift, contents, predict_plain
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 CELL = """

@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from semraft.inference.identity.requests import EDITS, USER_PARTS
-from semraft.video.sequence.jobs.identity import report_change
+from semraft.inference.jobs.identity import report_change
+from semraft.inference.requests import EDITS, USER_PARTS
 
 EARLIER = {"settings": {"weights": "e7a94e49", "every": 1}}
 

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 import semraft
+from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.jobs.resume import Workspace
 from semraft.storage.output_folder import EARLIER, RECORD
-from semraft.video.sequence.jobs.publisher import Publisher
-from semraft.video.sequence.jobs.resume import Workspace
-from tests.unit.video.sequence.drives import drive_frames, write_folder
-from tests.unit.video.sequence.jobs import contents
+from tests.unit.inference.jobs.drives import drive_frames, write_folder
+from tests.unit.inference.jobs.jobs import contents
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
 

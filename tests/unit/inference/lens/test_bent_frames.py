@@ -8,14 +8,14 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.drive.camera import fixed_parts
-from semraft.drive.camera.exposure import expose
-from semraft.drive.camera.fixed_parts import FixedParts, find_fixed_parts
-from semraft.drive.optics.bending import with_bending
-from semraft.drive.optics.frames import FrameShape, assume_camera
-from semraft.drive.optics.rectification import Rectifier
-from semraft.geometry.sizes import scaling, shrink
-from semraft.geometry.types import CameraMotion
+from semraft.data.cameras.frames import FrameShape, assume_camera
+from semraft.inference.estimator.camera import fixed_parts
+from semraft.inference.estimator.camera.exposure import expose
+from semraft.inference.estimator.camera.fixed_parts import FixedParts, find_fixed_parts
+from semraft.inference.lens.bending import with_bending
+from semraft.inference.lens.rectification import Rectifier
+from semraft.sample.geometry.sizes import scaling, shrink
+from semraft.sample.geometry.types import CameraMotion
 from tests.unit.inference.corridor import corridor
 
 

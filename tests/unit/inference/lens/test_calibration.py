@@ -12,22 +12,22 @@ from benchmarks.tools.footage import Footage, Motion, drive
 
 import semraft
 from semraft.cli.main import run
+from semraft.data.cameras.camera_file import read_camera, write_camera
 from semraft.data.frames import Cut, FramePair
-from semraft.drive.optics.camera_file import read_camera, write_camera
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.drive.optics.rectification import Rectifier
-from semraft.geometry.camera import STATED, Certainty
-from semraft.video.sequence.calibration import automatic
-from semraft.video.sequence.calibration.lens_search import LensResult
-from semraft.video.sequence.jobs import pipeline
-from semraft.video.sequence.jobs.publisher import Publisher
+from semraft.inference.jobs import pipeline
+from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.lens.calibration import automatic
+from semraft.inference.lens.calibration.lens_search import LensResult
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.inference.lens.rectification import Rectifier
+from semraft.sample.geometry.camera import STATED, Certainty
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
 from tests.unit.data.frames.clips import write_clip
-from tests.unit.drive.known_speeds import film, follow
 from tests.unit.inference.corridor import corridor
-from tests.unit.labels.pretrained.tiny_models import save_tiny_models
-from tests.unit.video.sequence.drives import drive_frames, write_folder
+from tests.unit.inference.estimator.known_speeds import film, follow
+from tests.unit.inference.jobs.drives import drive_frames, write_folder
+from tests.unit.inference.objects.pretrained.tiny_models import save_tiny_models
 
 
 def fisheye(size, focal_px):
@@ -159,7 +159,7 @@ def test_a_lens_that_is_measured_later_keeps_the_scale_of_a_known_speed(tmp_path
     lens = replace(
         fisheye((180, 320), 240), focal_certainty=Certainty("measured", 0.02), height_certainty=guessed
     )
-    monkeypatch.setattr("semraft.video.sequence.calibration.calibrate._measure_lens", lambda *_: lens)
+    monkeypatch.setattr("semraft.inference.calibrate._measure_lens", lambda *_: lens)
     found = semraft.calibrate(folder, camera=earlier, frames_per_s=10)
     assert found.intrinsics[0, 0] == pytest.approx(240, rel=0.01)
     assert found.intrinsics[0, 0] * found.height_m == pytest.approx(300 * earlier.height_m)

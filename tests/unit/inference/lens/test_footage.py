@@ -9,10 +9,10 @@ import pytest
 import semraft
 from semraft.data.frames import WHOLE, FramePairs
 from semraft.data.frames.reading import open_pairs, pairs_at
-from semraft.video.sequence.calibration import lens_search, scale
-from semraft.video.sequence.calibration.calibrate import EFFORT
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.chapters import group_chapters
+from semraft.inference.calibrate import EFFORT
+from semraft.inference.jobs.chapters import group_chapters
+from semraft.inference.lens.calibration import lens_search, scale
+from semraft.inference.lens.calibration.footage import Footage
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 
 OPEN_GROUPS = "keyint=8:min-keyint=8:scenecut=0:bframes=3:b-adapt=0:open-gop=1"

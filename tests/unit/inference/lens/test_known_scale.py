@@ -9,25 +9,25 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
+from semraft.data.cameras.camera_file import read_camera
 from semraft.data.files.pictures import read_image, write_image
 from semraft.data.frames import Cut
-from semraft.drive.camera.state import Step
-from semraft.drive.camera.travel import Travel
-from semraft.drive.camera_parameters.height import with_known_scale
-from semraft.drive.hints import Hints
-from semraft.drive.known_scale import measured_motions, measured_travel
-from semraft.drive.optics.camera_file import read_camera
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.known_scale import measured_motions, measured_travel
+from semraft.inference.jobs.chapters import find_same_camera
+from semraft.inference.lens.measuring.height import with_known_scale
+from semraft.inference.writers.captions import caption_pair
+from semraft.inference.writers.tables import TABLES
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.table_rows import read_table
-from semraft.video.sequence.chapters import find_same_camera
-from semraft.video.sequence.writers.captions import caption_pair
-from semraft.video.sequence.writers.tables import TABLES
 from tests.helpers import REAL_DATA, needs_real_data
+from tests.unit.data.cameras.camera_files import camera_for
 from tests.unit.data.frames.clips import write_clip
-from tests.unit.drive.camera_parameters.camera_files import camera_for
 from tests.unit.inference.corridor import corridor
-from tests.unit.video.sequence.drives import drive_pairs, turning_pairs, write_folder
-from tests.unit.video.sequence.pair_facts import facts_of
+from tests.unit.inference.jobs.drives import drive_pairs, turning_pairs, write_folder
+from tests.unit.inference.jobs.pair_facts import facts_of
 
 STATED = {"field_of_view": 80, "camera_height": 1.3}
 

@@ -8,13 +8,13 @@ from scipy import linalg
 from scipy.spatial.transform import Rotation
 
 from semraft import Camera, Instances
-from semraft.drive.camera_parameters.adjustment import LensFit, fit_lens
-from semraft.drive.camera_parameters.corner_tracks import Observations
-from semraft.drive.camera_parameters.height import measure_heights, with_measured_height
-from semraft.drive.camera_parameters.lens import is_usable, with_measured_lens
-from semraft.drive.camera_parameters.turns import find_turns
-from semraft.drive.hints import Hints
-from semraft.geometry.lens import centered_intrinsics
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.lens.measuring.adjustment import LensFit, fit_lens
+from semraft.inference.lens.measuring.corner_tracks import Observations
+from semraft.inference.lens.measuring.height import measure_heights, with_measured_height
+from semraft.inference.lens.measuring.lens import is_usable, with_measured_lens
+from semraft.inference.lens.measuring.turns import find_turns
+from semraft.sample.geometry.lens import centered_intrinsics
 
 CAMERA = Camera(size=(360, 640), intrinsics=centered_intrinsics((360, 640)))
 

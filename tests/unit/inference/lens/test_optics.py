@@ -10,17 +10,17 @@ import yaml
 
 import semraft
 from semraft import SemraftWarning
-from semraft.drive.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
-from semraft.drive.optics.camera_file import format_camera, read_camera
-from semraft.drive.optics.frames import FrameShape, assume_camera
-from semraft.drive.optics.live_lens import LiveLens
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.drive.scene.picture.bars import mark_black_corners
-from semraft.geometry.camera import scale_focal_length
-from semraft.video.sequence.jobs.publisher import Publisher
+from semraft.data.cameras.camera_file import format_camera, read_camera
+from semraft.data.cameras.frames import FrameShape, assume_camera
+from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.lens.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
+from semraft.inference.lens.live_lens import LiveLens
+from semraft.inference.lens.rectification import Rectifier
+from semraft.ops.classical_flow import opencv_flow
+from semraft.sample.geometry.bars import mark_black_corners
+from semraft.sample.geometry.camera import scale_focal_length
 from tests.unit.inference.corridor import SIZE, corridor
-from tests.unit.video.sequence.drives import write_folder
+from tests.unit.inference.jobs.drives import write_folder
 
 pytestmark = pytest.mark.extended
 

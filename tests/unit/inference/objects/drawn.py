@@ -4,7 +4,9 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.labels import InputFrames, ObjectOptions, open_objects
+from semraft.config.label_models import ObjectOptions
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.objects.sources import open_objects
 
 SIZE = HEIGHT, WIDTH = 96, 160
 FRAME = np.zeros((*SIZE, 3), np.uint8)

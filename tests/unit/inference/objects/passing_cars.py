@@ -3,8 +3,8 @@
 import cv2
 import numpy as np
 
-from semraft.labels import Instances
-from tests.unit.labels.drawn import CARS, SIZE
+from semraft.sample.instances import Instances
+from tests.unit.inference.objects.drawn import CARS, SIZE
 
 TEXTURE = cv2.resize(np.random.default_rng(0).integers(0, 256, (24, 40, 3), np.uint8), SIZE[::-1])
 

@@ -12,8 +12,9 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.files.masks import read_mask
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.labels import InputFrames, open_objects
-from tests.unit.drive.scene.street import HEIGHT, WIDTH, degraded, street
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.objects.sources import open_objects
+from tests.unit.inference.estimator.scene.street import HEIGHT, WIDTH, degraded, street
 
 SCENE = street(car_m=(1.5, 0.0, 0.0))
 CARS = SCENE.objects > 0
@@ -146,7 +147,7 @@ def test_evaluate_refines_flow_files_and_uses_labels_only_on_request(tmp_path, m
 @pytest.mark.extended
 def test_the_demo_shows_a_gain_at_each_step(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(sys, "argv", ["scene_geometry.py", "--out", str(tmp_path)])
-    runpy.run_path(str(Path(__file__).parents[3] / "examples" / "scene_geometry.py"), run_name="__main__")
+    runpy.run_path(str(Path(__file__).parents[4] / "examples" / "scene_geometry.py"), run_name="__main__")
     network, geometry, labels = (float(row.split()[-2]) for row in capsys.readouterr().out.splitlines()[1:4])
     assert labels < geometry < network
     assert semraft.read_image(tmp_path / "scene-geometry.jpg").shape[1] > 1000

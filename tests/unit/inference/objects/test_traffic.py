@@ -9,17 +9,20 @@ import pytest
 import torch
 
 import semraft
-from semraft.drive.objects.facts import Outlook
-from semraft.labels import ObjectOptions, Tracker, open_objects, sources, traffic
-from semraft.labels.detections import Detection
-from semraft.labels.own_vehicle import is_own_vehicle
-from semraft.labels.pretrained import box_masks
-from semraft.labels.pretrained.fovea import place_fovea
-from semraft.labels.pretrained.labeler import Labeler, without_overlaps
-from semraft.labels.pretrained.loading import Pretrained
-from semraft.labels.traffic import KeyFrames, follow_traffic
-from tests.unit.drive.scene.street import street
-from tests.unit.labels.pretrained.tiny_models import save_tiny_models
+from semraft.config.label_models import ObjectOptions
+from semraft.data.objects.detections import Detection
+from semraft.data.objects.own_vehicle import is_own_vehicle
+from semraft.inference.estimator.tracking.facts import Outlook
+from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.objects import sources, traffic
+from semraft.inference.objects.pretrained import box_masks
+from semraft.inference.objects.pretrained.fovea import place_fovea
+from semraft.inference.objects.pretrained.labeler import Labeler, without_overlaps
+from semraft.inference.objects.pretrained.loading import Pretrained
+from semraft.inference.objects.sources import open_objects
+from semraft.inference.objects.traffic import KeyFrames, follow_traffic
+from tests.unit.inference.estimator.scene.street import street
+from tests.unit.inference.objects.pretrained.tiny_models import save_tiny_models
 
 SAM = Pretrained(SimpleNamespace(device=torch.device("cpu")), None, "masks")
 LABELER = SimpleNamespace(is_detector=True, sam=SAM, description="")

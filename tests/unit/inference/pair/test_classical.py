@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from semraft.data.synthetic.world.driving_scene import scene
-from semraft.inference import classical
+from semraft.inference.pair import classical
 from semraft.metrics import evaluate_flow
 
 

@@ -6,12 +6,12 @@ import pytest
 
 import semraft
 from semraft.data.files.pictures import read_ids, read_image
-from semraft.drive import observation
-from semraft.video.sequence.feed import classes
-from semraft.video.sequence.writers.panels import LINE_PX, draw_classes
+from semraft.inference.estimator import observation
+from semraft.inference.stream import classes
+from semraft.inference.writers.panels import LINE_PX, draw_classes
 from tests.unit.inference.decoders import color_network, random_network
-from tests.unit.video.sequence.drives import SIZE, drive_frames, write_folder
-from tests.unit.video.sequence.jobs import contents, stop_at
+from tests.unit.inference.jobs.drives import SIZE, drive_frames, write_folder
+from tests.unit.inference.jobs.jobs import contents, stop_at
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*(no rigid scene|not refined|different scenes)")
 

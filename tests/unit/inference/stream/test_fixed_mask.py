@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from semraft.video.sequence.options import read_fixed_mask
+from semraft.inference.stream.options import read_fixed_mask
 
 HOOD = np.zeros((36, 64), np.uint8)
 HOOD[30:] = 255

@@ -5,13 +5,13 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.data.cameras.frames import FrameShape, assume_camera
 from semraft.data.frames import Cut, decoding
 from semraft.data.frames.reading import open_pairs, sample_images
-from semraft.drive.imaging.levels import _percentiles
-from semraft.drive.optics.bending import with_bending
-from semraft.drive.optics.frames import FrameShape, assume_camera
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene import stages
+from semraft.inference.estimator.imaging.levels import _percentiles
+from semraft.inference.estimator.scene import stages
+from semraft.inference.lens.bending import with_bending
+from semraft.inference.lens.rectification import Rectifier
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
 

@@ -9,11 +9,11 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.drive import step
+from semraft.inference.estimator import step
+from semraft.inference.stream.labels import LabelFollower
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.feed.labels import LabelFollower
 from tests.unit.data.frames.clips import frame
-from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
+from tests.unit.inference.jobs.drives import SIZE, drive_frames, drive_pairs
 
 
 @pytest.mark.extended
@@ -86,7 +86,7 @@ def test_object_options_that_no_model_reads_are_reported(objects):
 
 
 def test_options_of_files_are_reported_with_a_detector(monkeypatch):
-    monkeypatch.setattr("semraft.video.sequence.stream.open_network_objects", lambda *_: None)
+    monkeypatch.setattr("semraft.inference.stream.stream.open_network_objects", lambda *_: None)
     options = semraft.ObjectOptions(objects_step=2, detect_every=2)
     with pytest.warns(SemraftWarning, match="objects_step"):
         semraft.Stream(semraft.raft_tiny(), "detect", object_options=options)

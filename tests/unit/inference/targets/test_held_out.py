@@ -5,7 +5,7 @@ from itertools import accumulate, compress, permutations
 import numpy as np
 import pytest
 
-from semraft.video.adaptation.held_out import Moment, choose_held_out
+from semraft.inference.targets.held_out import Moment, choose_held_out
 
 
 def timed(count, step_s=0.1, start_s=0.0):

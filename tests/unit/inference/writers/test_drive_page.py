@@ -9,13 +9,14 @@ from urllib.request import ProxyHandler, build_opener
 import numpy as np
 import pytest
 
-from semraft.results.report.drive_index import find_drives, read_summary, record_failure, render_index
-from semraft.results.report.drive_log import CAUSES, MOTIONS, ROW, Encounter
-from semraft.results.report.figures import format_clock
+from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter
+from semraft.inference.writers.drive_map import draw_map
+from semraft.inference.writers.drive_page import PageFacts, write_drive_page
+from semraft.results.report.drive_index import find_drives, read_summary, render_index
 from semraft.results.report.viewer import FILES, Pages, make_server
+from semraft.storage.pages.charts import format_clock
+from semraft.storage.pages.drives import record_failure
 from semraft.system import IS_LINUX
-from semraft.video.sequence.writers.drive_map import draw_map
-from semraft.video.sequence.writers.drive_page import PageFacts, write_drive_page
 from tests.unit.results.analysis.page import Page
 
 HOSTILE = "<img src=x onerror=alert(1)>\"'&amp;#?%41"

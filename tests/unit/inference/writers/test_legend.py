@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
+from semraft.inference.writers import lettering
+from semraft.inference.writers.overlay_layout import _draw_legend
+from semraft.inference.writers.panels import draw_class_legend
 from semraft.sample import NamedClass
-from semraft.video.sequence.writers import lettering
-from semraft.video.sequence.writers.overlay_layout import _draw_legend
-from semraft.video.sequence.writers.panels import draw_class_legend
 from tests.unit.ops.class_lists import numbered
 
 

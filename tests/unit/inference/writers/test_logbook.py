@@ -8,19 +8,19 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePairs
-from semraft.drive.objects.motions import ObjectMotion
-from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
-from semraft.geometry.lens import centered_intrinsics
+from semraft.inference.estimator.tracking.motions import ObjectMotion
+from semraft.inference.writers import logbook
+from semraft.inference.writers.drive_log import CAUSES, ROW
+from semraft.inference.writers.trajectory import Waypoint, extend_path
 from semraft.results.report.drive_index import read_summary
-from semraft.results.report.drive_log import CAUSES, ROW
 from semraft.results.report.viewer import Pages
+from semraft.sample.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
+from semraft.sample.geometry.lens import centered_intrinsics
 from semraft.system.notices import SemraftWarning
-from semraft.video.sequence.writers import logbook
-from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 from tests.unit.data.frames.clips import write_clip
+from tests.unit.inference.jobs.drives import drive_frames
+from tests.unit.inference.jobs.pair_facts import facts_of
 from tests.unit.results.analysis.page import Page
-from tests.unit.video.sequence.drives import drive_frames
-from tests.unit.video.sequence.pair_facts import facts_of
 
 
 def car(number, distance_m, is_moving=True, left=40):

@@ -18,13 +18,13 @@ from semraft.data.files.pictures import read_ids, read_image, write_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate
+from semraft.inference.writers.contact_sheet import contact_sheet, untrusted
+from semraft.inference.writers.outputs import PairOutput, write_files
 from semraft.models.weights import build_model
 from semraft.sample import Estimate
 from semraft.storage import shipped
 from semraft.storage.output_folder import OutputFolder, written_before
 from semraft.storage.shipped import catalog
-from semraft.video.sequence.writers.contact_sheet import contact_sheet, untrusted
-from semraft.video.sequence.writers.outputs import PairOutput, write_files
 
 
 def picture(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.ndarray:

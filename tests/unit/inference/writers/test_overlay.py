@@ -18,14 +18,14 @@ from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
 from semraft.data.frames import Cut, frame_pairs, single_frames
+from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.writers import overlay_layout
+from semraft.inference.writers.flow_picture import draw_flow
+from semraft.inference.writers.overlay import Overlay, stamp_frames
 from semraft.models.weights import build_model
-from semraft.video.sequence.jobs.publisher import Publisher
-from semraft.video.sequence.writers import overlay_layout
-from semraft.video.sequence.writers.flow_picture import draw_flow
-from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
 from tests.unit.data.frames import clips
-from tests.unit.video.sequence.drives import drive_frames
-from tests.unit.video.sequence.jobs import Shift, predict_plain
+from tests.unit.inference.jobs.drives import drive_frames
+from tests.unit.inference.jobs.jobs import Shift, predict_plain
 
 FRAMES, RATE = 9, 12.0
 
@@ -193,7 +193,7 @@ def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
 @pytest.mark.filterwarnings("ignore:.*frames are missing")
 @pytest.mark.parametrize(("kind", "tolerance_s"), [("mp4", 0.001), ("webm", 0.001), ("avi", 0.05)])
 def test_a_resumed_overlay_keeps_the_times_of_its_frames(tmp_path, monkeypatch, kind, tolerance_s):
-    monkeypatch.setattr("semraft.video.sequence.writers.overlay.PART_FRAMES", 3)
+    monkeypatch.setattr("semraft.inference.writers.overlay.PART_FRAMES", 3)
     times_ms = [0, 100, 200, 400, 500, 700, 800, 935, 1200, 1300]
     video = clips.write_clip(tmp_path / "in.mp4", list(map(clips.frame, range(10))), times_ms=times_ms)
     options = {"overlay": tmp_path / f"out.{kind}", "overlay_scale": 3, "cut": Cut(1)}
@@ -224,7 +224,7 @@ def test_the_planes_keep_the_brightness_and_the_colors_in_each_format(tmp_path, 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_an_overlay_alone_needs_no_large_flow_and_resumes_to_the_same_bytes(tmp_path, monkeypatch):
-    monkeypatch.setattr("semraft.video.sequence.writers.overlay.PART_FRAMES", 3)
+    monkeypatch.setattr("semraft.inference.writers.overlay.PART_FRAMES", 3)
     frames = [cv2.resize(image, None, fx=3, fy=3) for image in drive_frames(frames=7)]
     video = clips.write_clip(tmp_path / "in.mp4", [*frames[:3], *frames[2:]], options={"crf": "0"}, rate=30)
     predict = partial(semraft.predict_files, semraft.load(), video, fast=True, max_side=160)

@@ -4,7 +4,7 @@ import pytest
 
 import semraft
 from semraft.data.files.pictures import write_image
-from tests.unit.video.sequence.drives import drive_frames
+from tests.unit.inference.jobs.drives import drive_frames
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 

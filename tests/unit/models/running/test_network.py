@@ -5,8 +5,8 @@ import pytest
 import torch
 
 import semraft
-from semraft.export.conversion import made_pair
-from semraft.inference.network import PairInput, run_batch
+from semraft.evaluation.export.conversion import made_pair
+from semraft.models.running.network import PairInput, run_batch
 
 
 @pytest.mark.extended

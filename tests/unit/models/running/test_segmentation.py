@@ -6,11 +6,11 @@ import torch
 
 import semraft
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.inference import settings
-from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.objects.decoder_objects import DecoderSource
+from semraft.models.running import settings
 from semraft.ops.classes import class_ids
 from tests.unit.inference.decoders import color_network, random_network
-from tests.unit.video.sequence.drives import drive_frames
+from tests.unit.inference.jobs.drives import drive_frames
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 

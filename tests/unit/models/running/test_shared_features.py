@@ -6,8 +6,8 @@ import torch
 from torch.testing._internal.two_tensor import TwoTensor
 
 import semraft
-from semraft.geometry.derived import enable_cache
-from semraft.inference.shared_features import _describe_encoder, shared_features
+from semraft.models.running.shared_features import _describe_encoder, shared_features
+from semraft.sample.geometry.derived import enable_cache
 
 
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])

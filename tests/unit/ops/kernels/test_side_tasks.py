@@ -8,12 +8,12 @@ import pytest
 import torch
 
 import semraft
-from semraft.drive.scene import cropping
-from semraft.drive.scene.correspondence import dense
+from semraft.inference.estimator.scene import cropping
+from semraft.ops import classical_flow as dense
 from semraft.ops.kernels import side_tasks
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, map_side_by_side
 from tests.patience import PATIENCE_S
-from tests.unit.video.sequence.drives import drive_pairs
+from tests.unit.inference.jobs.drives import drive_pairs
 
 
 @pytest.fixture(autouse=True)

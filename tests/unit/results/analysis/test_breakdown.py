@@ -8,7 +8,7 @@ import pytest
 
 from semraft.config import changed
 from semraft.results.analysis.summary import summarize_study
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.runner import report
 from semraft.studies.study import override, with_seeds

@@ -11,9 +11,6 @@ from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.variants import variants
 from semraft.results.report.figures import (
     MAX_POINTS,
-    Chart,
-    Curve,
-    Mark,
     iteration_charts,
     losses_by_iteration,
     make_chart,
@@ -21,6 +18,7 @@ from semraft.results.report.figures import (
     step_curves,
 )
 from semraft.results.report.forest import region_label
+from semraft.storage.pages.charts import Chart, Curve, Mark
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run
 
 

@@ -11,7 +11,7 @@ from benchmarks.results.answer_tables import change, pooled_change
 from benchmarks.results.late import course, late_change
 
 from semraft.results.analysis.runs import load_run
-from semraft.studies.experiments.answer import ANSWER, REAL
+from semraft.studies.built_in.answer import ANSWER, REAL
 from tests.unit.results.analysis.fake_runs import make_run, make_study
 
 

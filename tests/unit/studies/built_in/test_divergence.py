@@ -9,16 +9,15 @@ import pytest
 
 from semraft.config import RunConfig, to_json
 from semraft.config.recipes import RECIPES
-from semraft.config.resumable import differing_fields
+from semraft.config.resumable import differing_fields, settings_of
 from semraft.losses.auxiliary_term import option_values
 from semraft.losses.terms import TERMS
 from semraft.models.weights import build_model
-from semraft.studies.experiments.catalog import STUDIES
-from semraft.studies.experiments.faults.altered_training import draw_seed
-from semraft.studies.experiments.faults.fault_config import AS_IT_WAS
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, check_comparable
-from semraft.studies.study import settings_of
+from semraft.training.faults.altered_training import draw_seed
+from semraft.training.faults.fault_config import AS_IT_WAS
 from semraft.training.records.provenance import fingerprints
 from semraft.training.run_data import training_data
 

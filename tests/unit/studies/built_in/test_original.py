@@ -7,8 +7,8 @@ import torch
 
 from semraft.losses.objective import objective
 from semraft.sample import FlowBatch, Prediction
-from semraft.studies.experiments.faults.as_it_was import objective_as_it_was
-from semraft.studies.experiments.original import VIPER
+from semraft.studies.built_in.original import VIPER
+from semraft.training.faults.as_it_was import objective_as_it_was
 
 SHAPE = (2, 40, 56)
 

@@ -15,9 +15,9 @@ from semraft.data import open_dataset
 from semraft.distributed import StopReason
 from semraft.runs import directory
 from semraft.sample import FlowBatch
-from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.studies.experiments.faults.altered_training import altered_step, inject, train
-from semraft.studies.experiments.faults.fault_config import Fault, FaultConfig, fault_of
+from semraft.training.faults.altered_recipes import ALTERED_RECIPES
+from semraft.training.faults.altered_training import altered_step, inject, train
+from semraft.training.faults.fault_config import Fault, FaultConfig, fault_of
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import initial_state
 from tests.helpers import collate

@@ -10,8 +10,8 @@ from torch.nn import functional as F
 from semraft.cli.main import run
 from semraft.losses import semantic_smoothness_v1
 from semraft.models.update import upsample_convex
-from semraft.studies.experiments.faults.half_softmax import upsample_with_half_softmax
-from semraft.studies.experiments.original import VIPER
+from semraft.studies.built_in.original import VIPER
+from semraft.training.faults.half_softmax import upsample_with_half_softmax
 
 SHORT = shlex.split(
     "--optim.steps 2 --optim.batch 2 --num-updates 2 --validation-updates 1 --data.validation-pairs 1 "

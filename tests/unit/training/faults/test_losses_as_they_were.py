@@ -12,7 +12,7 @@ from semraft.losses import sequence_loss
 from semraft.losses.objective import objective
 from semraft.losses.terms import check_terms
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, Prediction
-from semraft.studies.experiments.faults.as_it_was import objective_as_it_was
+from semraft.training.faults.as_it_was import objective_as_it_was
 
 BATCH, HEIGHT, WIDTH, UPDATES, GAMMA = 3, 9, 14, 2, 0.85
 

@@ -16,9 +16,9 @@ from semraft.data.augment import Resize, resize
 from semraft.data.labels.taxonomy import VIPER_CLASSES
 from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, FlowSample
-from semraft.studies.experiments.faults import altered_training
-from semraft.studies.experiments.faults.altered_training import altered_step
-from semraft.studies.experiments.faults.as_it_was import resize_as_it_was
+from semraft.training.faults import altered_training
+from semraft.training.faults.altered_training import altered_step
+from semraft.training.faults.as_it_was import resize_as_it_was
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult
 from tests.helpers import make_sample

@@ -12,10 +12,10 @@ from semraft.config import changed
 from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
 from semraft.models.update import MaskHead
-from semraft.studies.experiments.faults import altered_training
-from semraft.studies.experiments.faults.unscaled_mask import remove_factor
-from semraft.studies.experiments.original import VIPER
+from semraft.studies.built_in.original import VIPER
 from semraft.training import loop
+from semraft.training.faults import altered_training
+from semraft.training.faults.unscaled_mask import remove_factor
 from semraft.training.state import initial_state
 
 # With these values, a wrong weight decay, epsilon or clipping of the last layer would change the flow.

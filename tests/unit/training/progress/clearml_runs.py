@@ -13,7 +13,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from semraft.cli import main
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.training.session import Session
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from semraft.runs.directory import Tracker
-from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.training.progress.clearml_layout import hyperparameters, plot_title, study_tags
 from tests.patience import PATIENCE_S

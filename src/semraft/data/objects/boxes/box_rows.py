@@ -6,10 +6,10 @@ from contextlib import contextmanager
 from statistics import median
 
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
-from semraft.labels.boxes.box_columns import COORDINATES, DETAILS, NUMBER
-from semraft.labels.boxes.run_lengths import run_length_detection
-from semraft.labels.detections import MAX_COORDINATE, Box, Detection, make_box
-from semraft.labels.doubts import doubt
+from semraft.data.objects.boxes.box_columns import COORDINATES, DETAILS, NUMBER
+from semraft.data.objects.boxes.run_lengths import run_length_detection
+from semraft.data.objects.detections import MAX_COORDINATE, Box, Detection, make_box
+from semraft.data.objects.doubts import doubt
 from semraft.sample import DamagedFile
 from semraft.system.notices import option
 

@@ -10,11 +10,11 @@ from typing import Any
 import numpy as np
 
 from semraft.config.formats import IMAGES
-from semraft.labels.boxes.box_columns import KNOWN_TITLES, NUMBER, find_columns, find_points
-from semraft.labels.boxes.box_rows import has_box, located, parse_row, parse_whole, with_point
-from semraft.labels.boxes.column_choice import ROUNDING_PX, Columns
-from semraft.labels.boxes.mixed_sequences import SourcedRow, check_one_sequence
-from semraft.labels.detections import Detection, DetectionFile, FrameDetections, box_around
+from semraft.data.objects.boxes.box_columns import KNOWN_TITLES, NUMBER, find_columns, find_points
+from semraft.data.objects.boxes.box_rows import has_box, located, parse_row, parse_whole, with_point
+from semraft.data.objects.boxes.column_choice import ROUNDING_PX, Columns
+from semraft.data.objects.boxes.mixed_sequences import SourcedRow, check_one_sequence
+from semraft.data.objects.detections import Detection, DetectionFile, FrameDetections, box_around
 from semraft.storage.table_rows import (
     DELIMITERS,
     SPACES,

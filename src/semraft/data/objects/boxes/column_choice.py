@@ -10,7 +10,7 @@ from itertools import product
 import numpy as np
 
 from semraft.data.labels.synonyms import common_class
-from semraft.labels.boxes.box_columns import (
+from semraft.data.objects.boxes.box_columns import (
     COORDINATES,
     MIXED,
     NUMBER,
@@ -22,7 +22,7 @@ from semraft.labels.boxes.box_columns import (
     rank_titles,
     without_points,
 )
-from semraft.labels.boxes.units import MAX_METERS
+from semraft.data.objects.boxes.units import MAX_METERS
 from semraft.ops.classes import THINGS
 from semraft.storage.table_rows import keyword
 

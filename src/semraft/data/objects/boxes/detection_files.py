@@ -12,13 +12,13 @@ import yaml
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import IMAGES
-from semraft.labels.boxes.box_rows import MOT_TRUTHS
-from semraft.labels.boxes.box_tables import LIST, TABLE
-from semraft.labels.boxes.json_files import read_json_file
-from semraft.labels.boxes.text_files import find_yolo_layout, read_text_file, read_user_text
-from semraft.labels.checks import paint_checked
-from semraft.labels.class_names import read_class_names
-from semraft.labels.detections import (
+from semraft.data.objects.boxes.box_rows import MOT_TRUTHS
+from semraft.data.objects.boxes.box_tables import LIST, TABLE
+from semraft.data.objects.boxes.json_files import read_json_file
+from semraft.data.objects.boxes.text_files import find_yolo_layout, read_text_file, read_user_text
+from semraft.data.objects.checks import paint_checked
+from semraft.data.objects.class_names import read_class_names
+from semraft.data.objects.detections import (
     MAX_OBJECTS,
     MIN_SCORE,
     Detection,
@@ -27,10 +27,10 @@ from semraft.labels.detections import (
     remove_repeats,
     require_ordered,
 )
-from semraft.labels.doubts import doubt
-from semraft.labels.files.matching import FrameKey, InputFrames, LabelNames, find_named_labels
-from semraft.labels.instances import Instances, Size
+from semraft.data.objects.doubts import doubt
+from semraft.data.objects.files.matching import FrameKey, InputFrames, LabelNames, find_named_labels
 from semraft.sample import DamagedFile, spread
+from semraft.sample.instances import Instances, Size
 from semraft.storage.paths import absolute_path, find_in_any_case
 from semraft.storage.table_rows import as_damaged, report_unknown
 from semraft.system.notices import option, warn

@@ -11,11 +11,11 @@ import cv2
 import msgspec
 import numpy as np
 
-from semraft.labels.boxes.box_rows import located
-from semraft.labels.boxes.box_tables import LIST, read_named_rows
-from semraft.labels.boxes.run_lengths import run_length_detection
-from semraft.labels.boxes.text_files import read_user_text
-from semraft.labels.detections import (
+from semraft.data.objects.boxes.box_rows import located
+from semraft.data.objects.boxes.box_tables import LIST, read_named_rows
+from semraft.data.objects.boxes.run_lengths import run_length_detection
+from semraft.data.objects.boxes.text_files import read_user_text
+from semraft.data.objects.detections import (
     NO_BOX,
     Detection,
     DetectionFile,

@@ -8,7 +8,7 @@ from functools import partial
 
 import numpy as np
 
-from semraft.labels.detections import Detection
+from semraft.data.objects.detections import Detection
 from semraft.sample import Mask
 from semraft.storage.npz import MAX_PIXELS
 

@@ -8,11 +8,16 @@ from math import isnan, nan
 from pathlib import Path
 from statistics import median_low
 
-from semraft.labels.boxes.box_columns import NUMBER, find_columns
-from semraft.labels.boxes.box_rows import located, mot_columns, parse_mots, parse_row, with_point
-from semraft.labels.boxes.box_tables import MOT_ENDING, find_box_header, read_box_table, unambiguous_rows
-from semraft.labels.boxes.yolo_rows import YoloLayout, infer_layout
-from semraft.labels.detections import Detection, DetectionFile, FrameDetections
+from semraft.data.objects.boxes.box_columns import NUMBER, find_columns
+from semraft.data.objects.boxes.box_rows import located, mot_columns, parse_mots, parse_row, with_point
+from semraft.data.objects.boxes.box_tables import (
+    MOT_ENDING,
+    find_box_header,
+    read_box_table,
+    unambiguous_rows,
+)
+from semraft.data.objects.boxes.yolo_rows import YoloLayout, infer_layout
+from semraft.data.objects.detections import Detection, DetectionFile, FrameDetections
 from semraft.sample import DamagedFile, spread
 from semraft.storage.spreadsheet import decode_text
 from semraft.storage.table_rows import MAX_TITLE_LINES, SPACES, Header, as_damaged, split_cells, split_lines

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from semraft.labels.detections import Detection, boxes_in_frame
-from semraft.labels.doubts import doubt
-from semraft.labels.instances import Size
+from semraft.data.objects.detections import Detection, boxes_in_frame
+from semraft.data.objects.doubts import doubt
+from semraft.sample.instances import Size
 from semraft.system.notices import option, warn
 
 MAX_METERS = 5

@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.labels.boxes.box_columns import NUMBER
-from semraft.labels.boxes.box_rows import parse_score, parse_whole
-from semraft.labels.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
+from semraft.data.objects.boxes.box_columns import NUMBER
+from semraft.data.objects.boxes.box_rows import parse_score, parse_whole
+from semraft.data.objects.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
 from semraft.system.notices import option
 
 MIN_AGREEMENT = 0.75

@@ -16,20 +16,20 @@ from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import single_frames
 from semraft.data.labels.synonyms import with_common_names
-from semraft.labels.boxes.box_rows import located
-from semraft.labels.boxes.detection_files import SAMPLED_FRAMES, DetectionFiles
-from semraft.labels.boxes.units import check_fit, check_units
-from semraft.labels.checks import MAX_USUAL_OBJECTS, check_traffic, resize_checked
-from semraft.labels.detections import Detection, is_wanted, mask_detection, paint
-from semraft.labels.files.label_folders import INSTANCES_FOLDER, MASK_SUFFIXES, list_label_files
-from semraft.labels.files.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
-from semraft.labels.instances import Instances, Size
-from semraft.labels.masks.encodings import choose_reader, read_own_instances
-from semraft.labels.masks.images import read_pixels, to_values
-from semraft.labels.masks.public_labels import KnownTable
-from semraft.labels.masks.stacks import find_stack_reader
-from semraft.labels.own_vehicle import without_windshield
+from semraft.data.objects.boxes.box_rows import located
+from semraft.data.objects.boxes.detection_files import SAMPLED_FRAMES, DetectionFiles
+from semraft.data.objects.boxes.units import check_fit, check_units
+from semraft.data.objects.checks import MAX_USUAL_OBJECTS, check_traffic, resize_checked
+from semraft.data.objects.detections import Detection, is_wanted, mask_detection, paint
+from semraft.data.objects.files.label_folders import INSTANCES_FOLDER, MASK_SUFFIXES, list_label_files
+from semraft.data.objects.files.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.data.objects.masks.encodings import choose_reader, read_own_instances
+from semraft.data.objects.masks.images import read_pixels, to_values
+from semraft.data.objects.masks.public_labels import KnownTable
+from semraft.data.objects.masks.stacks import find_stack_reader
+from semraft.data.objects.own_vehicle import without_windshield
 from semraft.sample import DamagedFile, spread
+from semraft.sample.instances import Instances, Size
 from semraft.storage.output_folder import written_before
 from semraft.storage.records import read_bytes
 from semraft.system.notices import option, warn

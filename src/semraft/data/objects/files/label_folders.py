@@ -9,10 +9,10 @@ from typing import get_args
 from semraft.config.formats import FORMATS
 from semraft.config.label_models import MaskFormat, TextFormat
 from semraft.data.frames import IMAGES, files_below
-from semraft.labels.boxes.text_files import NOT_XML
-from semraft.labels.doubts import Doubt
-from semraft.labels.files.matching import InputFrames
-from semraft.labels.masks.images import NotAMask, read_pixels, to_values
+from semraft.data.objects.boxes.text_files import NOT_XML
+from semraft.data.objects.doubts import Doubt
+from semraft.data.objects.files.matching import InputFrames
+from semraft.data.objects.masks.images import NotAMask, read_pixels, to_values
 from semraft.storage.output_folder import written_before
 from semraft.system.notices import option
 

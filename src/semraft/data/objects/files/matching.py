@@ -15,15 +15,15 @@ from typing import NamedTuple
 from semraft.config.formats import FORMATS
 from semraft.data.frames.folders import LABEL_WORDS
 from semraft.data.frames.sequences import DECIMAL, order_by_decimals
-from semraft.labels.files.label_files import LabelFiles
-from semraft.labels.files.numbering import (
+from semraft.data.objects.files.label_files import LabelFiles
+from semraft.data.objects.files.numbering import (
     carried_numbers,
     counts_steps,
     label_numbers,
     require_clear_gaps,
     require_within_input,
 )
-from semraft.labels.instances import Size
+from semraft.sample.instances import Size
 from semraft.storage.paths import absolute_path
 from semraft.system.notices import join_some, option, warn
 

@@ -3,9 +3,9 @@
 import numpy as np
 
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
-from semraft.labels.checks import check_loss
-from semraft.labels.masks.levels import find_plateaus
-from semraft.labels.masks.scaled_ids import MAX_OVERSHOOT, find_scale
+from semraft.data.objects.checks import check_loss
+from semraft.data.objects.masks.levels import find_plateaus
+from semraft.data.objects.masks.scaled_ids import MAX_OVERSHOOT, find_scale
 from semraft.system.notices import warn
 
 MIN_CLAIMED_FRAC = 0.95

@@ -13,17 +13,11 @@ from semraft.config.data import ID_TABLES
 from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_ids
 from semraft.data.labels.synonyms import name_objects
-from semraft.labels.detections import MAX_OBJECTS
-from semraft.labels.doubts import Doubt, doubt, way_to_state
-from semraft.labels.instances import (
-    Instances,
-    as_regions,
-    number_parts,
-    number_values,
-    split_into_parts,
-)
-from semraft.labels.masks.class_numbers import find_car_class
-from semraft.labels.masks.images import (
+from semraft.data.objects.detections import MAX_OBJECTS
+from semraft.data.objects.doubts import Doubt, doubt, way_to_state
+from semraft.data.objects.ids import as_regions, number_values, split_into_parts
+from semraft.data.objects.masks.class_numbers import find_car_class
+from semraft.data.objects.masks.images import (
     COLOR,
     VOC_VOID,
     Blending,
@@ -33,8 +27,8 @@ from semraft.labels.masks.images import (
     read_pixels,
     to_values,
 )
-from semraft.labels.masks.nesting import are_small_ids, fills_box, has_void
-from semraft.labels.masks.public_labels import (
+from semraft.data.objects.masks.nesting import are_small_ids, fills_box, has_void
+from semraft.data.objects.masks.public_labels import (
     MIN_BACKGROUND_FRAC,
     MOTS_CLASSES,
     MOTS_IGNORE,
@@ -45,7 +39,8 @@ from semraft.labels.masks.public_labels import (
     labels_scenery,
     spell_value,
 )
-from semraft.labels.masks.score_maps import Meaning, cut_score_map
+from semraft.data.objects.masks.score_maps import Meaning, cut_score_map
+from semraft.sample.instances import Instances, number_parts
 from semraft.system.notices import option, warn
 
 MIN_BORDER_FRAC = 0.75

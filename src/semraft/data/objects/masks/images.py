@@ -11,11 +11,11 @@ import numpy as np
 from semraft.data.files import png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import JPEG_SIGNATURE, holds_ids, read_full_depth, read_ids
-from semraft.labels.checks import check_edges
-from semraft.labels.instances import number_values, split_into_parts
-from semraft.labels.masks.class_scores import as_stack, without_batch_axes
-from semraft.labels.masks.nesting import fills_box, has_void, holds_8_bit_scores
-from semraft.labels.masks.score_maps import Meaning, cut_score_map, interpret_floats
+from semraft.data.objects.checks import check_edges
+from semraft.data.objects.ids import number_values, split_into_parts
+from semraft.data.objects.masks.class_scores import as_stack, without_batch_axes
+from semraft.data.objects.masks.nesting import fills_box, has_void, holds_8_bit_scores
+from semraft.data.objects.masks.score_maps import Meaning, cut_score_map, interpret_floats
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
 

@@ -15,7 +15,7 @@ from PIL import Image, ImageDraw
 from semraft.data.files import png
 from semraft.data.labels.converted import EMBEDDED
 from semraft.data.labels.label_sizes import resize_labels
-from semraft.labels.detections import Detection, scale_of
+from semraft.data.objects.detections import Detection, scale_of
 from semraft.sample import Labels
 from semraft.storage.atomic import errors_with_path
 

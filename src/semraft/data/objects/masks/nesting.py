@@ -5,8 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.labels.instances import Instances, number_values, split_into_parts
-from semraft.labels.masks.levels import find_plateaus, is_interpolated, snap_to_plateaus
+from semraft.data.objects.ids import number_values, split_into_parts
+from semraft.data.objects.masks.levels import find_plateaus, is_interpolated, snap_to_plateaus
+from semraft.sample.instances import Instances
 
 MIN_RIM_FRAC = 0.3
 """A region is a rim if higher levels lie along this fraction of its outline."""

@@ -22,13 +22,14 @@ from semraft.data.labels.taxonomy import (
     require_known_ids,
     viper_instances_of_colors,
 )
-from semraft.labels.checks import check_table
-from semraft.labels.doubts import reading_source
-from semraft.labels.instances import Instances, as_regions, number_values, split_into_parts
-from semraft.labels.masks.images import COLOR, read_pixels, to_values
-from semraft.labels.masks.score_maps import Meaning
+from semraft.data.objects.checks import check_table
+from semraft.data.objects.doubts import reading_source
+from semraft.data.objects.ids import as_regions, number_values, split_into_parts
+from semraft.data.objects.masks.images import COLOR, read_pixels, to_values
+from semraft.data.objects.masks.score_maps import Meaning
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass
+from semraft.sample.instances import Instances
 from semraft.storage.paths import absolute_path
 from semraft.system.notices import join_some, option
 

@@ -5,8 +5,8 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.labels.masks.levels import MAX_SCALED_IDS, find_plateaus, is_interpolated, snap_to_plateaus
-from semraft.labels.masks.nesting import has_void, measure_nesting
+from semraft.data.objects.masks.levels import MAX_SCALED_IDS, find_plateaus, is_interpolated, snap_to_plateaus
+from semraft.data.objects.masks.nesting import has_void, measure_nesting
 
 MAX_OVERSHOOT = 0.5
 """Interpolation takes probabilities at most this far below 0 or above 1."""

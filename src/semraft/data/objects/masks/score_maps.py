@@ -5,12 +5,13 @@ from typing import Literal, NamedTuple
 import cv2
 import numpy as np
 
-from semraft.labels.doubts import doubt
-from semraft.labels.instances import number_parts, number_values
-from semraft.labels.masks.class_scores import is_gray
-from semraft.labels.masks.levels import is_interpolated
-from semraft.labels.masks.scaled_ids import MAX_ID, MAX_OVERSHOOT, ScaledIds, find_scaled_ids
+from semraft.data.objects.doubts import doubt
+from semraft.data.objects.ids import number_values
+from semraft.data.objects.masks.class_scores import is_gray
+from semraft.data.objects.masks.levels import is_interpolated
+from semraft.data.objects.masks.scaled_ids import MAX_ID, MAX_OVERSHOOT, ScaledIds, find_scaled_ids
 from semraft.sample import Mask
+from semraft.sample.instances import number_parts
 from semraft.system.notices import warn
 
 Meaning = Literal["unknown", "probabilities", "logits", "log-probabilities", "ids", "classes", "stated ids"]

@@ -10,14 +10,13 @@ from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_tables import IdCounts, count_by_thirds, count_classes, find_shift
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.labels.checks import paint_checked
-from semraft.labels.detections import mask_detection
-from semraft.labels.doubts import doubt
-from semraft.labels.instances import Instances
-from semraft.labels.masks.class_scores import Scores, assigns_every_pixel, cut_masks
-from semraft.labels.masks.encodings import Encoding
-from semraft.labels.masks.images import read_pixels, read_stack
-from semraft.labels.masks.public_labels import (
+from semraft.data.objects.checks import paint_checked
+from semraft.data.objects.detections import mask_detection
+from semraft.data.objects.doubts import doubt
+from semraft.data.objects.masks.class_scores import Scores, assigns_every_pixel, cut_masks
+from semraft.data.objects.masks.encodings import Encoding
+from semraft.data.objects.masks.images import read_pixels, read_stack
+from semraft.data.objects.masks.public_labels import (
     Decode,
     KnownTable,
     Reader,
@@ -25,6 +24,7 @@ from semraft.labels.masks.public_labels import (
     labels_scenery,
 )
 from semraft.sample import IGNORE_LABEL
+from semraft.sample.instances import Instances
 from semraft.system import notices
 from semraft.system.notices import option, warn
 

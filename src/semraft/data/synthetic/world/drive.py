@@ -21,8 +21,8 @@ from semraft.data.synthetic.world.example_labels import label_objects, to_coco
 from semraft.data.synthetic.world.example_street import draw_example_route
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
-from semraft.geometry.camera import STATED, Camera
 from semraft.sample import Flow, Image, Mask
+from semraft.sample.geometry.camera import STATED, Camera
 from semraft.storage.atomic import atomic_write
 
 FRAMES_PER_S, FIELD_OF_VIEW_DEG = 20.0, 75.0

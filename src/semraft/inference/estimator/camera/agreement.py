@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.camera.travel import Travel
-from semraft.drive.scene.correspondence.matching import Map, Region
-from semraft.drive.scene.ego_motion.camera import to_parallax_model
-from semraft.geometry.types import CameraMotion, Scene
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.scene.correspondence.matching import Map, Region
+from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model
 from semraft.sample import required
+from semraft.sample.geometry.types import CameraMotion, Scene
 
 UNKNOWN_SPEED_CONFIDENCE = 0.3
 """The factor on the road's confidence while the speed is unknown."""

@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from semraft.drive.camera.speed import SLOW_M_S, SPAN_ODDS, SPANS
-from semraft.drive.scene.correspondence.corners import Values
+from semraft.inference.estimator.camera.speed import SLOW_M_S, SPAN_ODDS, SPANS
+from semraft.inference.estimator.scene.correspondence.corners import Values
 
 MEMORY_PAIRS = 60
 UNEVEN_PAIRS = 2.0, 3.0

@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.drive.camera.depth_alignment import align_depth
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.camera.depth_alignment import align_depth
+from semraft.inference.estimator.scene.correspondence.matching import (
     Map,
     Positions,
     Region,
@@ -19,13 +19,13 @@ from semraft.drive.scene.correspondence.matching import (
     sample,
     transform,
 )
-from semraft.drive.scene.ego_motion.camera import find_nearest_parallax
-from semraft.drive.scene.ego_motion.robust import cauchy_weight
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
-from semraft.geometry.types import CameraMotion, Scene
+from semraft.inference.estimator.scene.ego_motion.camera import find_nearest_parallax
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Image, required
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
+from semraft.sample.geometry.types import CameraMotion, Scene
 
 MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
 """Within these limits, the depth is propagated on a grid of every third pixel."""

@@ -5,8 +5,8 @@ The factor is the ratio of the speeds. A plane is added, which absorbs the error
 
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import Map, Positions, Region
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.inference.estimator.scene.correspondence.matching import Map, Positions, Region
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
 
 MIN_AGREEING_FRAC = 0.6
 """The minimum fraction of the points matched in both pairs whose depths agree."""

@@ -5,9 +5,16 @@ from dataclasses import dataclass
 import cv2
 import numpy as np
 
-from semraft.drive.camera.road import road_homography
-from semraft.drive.hints import RoadMotion
-from semraft.drive.scene.correspondence.matching import Gray, Map, Positions, Region, local_mean, sample
+from semraft.inference.estimator.camera.road import road_homography
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.scene.correspondence.matching import (
+    Gray,
+    Map,
+    Positions,
+    Region,
+    local_mean,
+    sample,
+)
 
 MEMORY_FRAMES = 75
 """The means cover about this many frames of driving."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.camera.exposure import (
+from semraft.inference.estimator.camera.exposure import (
     EDGE_NOISE,
     MIN_FRAMES,
     Exposure,
@@ -21,13 +21,13 @@ from semraft.drive.camera.exposure import (
     is_across,
     needed_persistence,
 )
-from semraft.drive.camera.hood import find_hood, shows_road
-from semraft.drive.hints import RoadMotion
-from semraft.drive.objects.instances import connected_parts
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.correspondence.corners import GrayPair
-from semraft.drive.scene.correspondence.matching import Gray, Map, Region, dilate
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.camera.hood import find_hood, shows_road
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair
+from semraft.inference.estimator.scene.correspondence.matching import Gray, Map, Region, dilate
+from semraft.inference.lens.rectification import Rectifier
+from semraft.sample.geometry.types import CameraMotion
+from semraft.sample.instances import connected_parts
 
 FIXED_EVERY = 8
 """The fixed parts are searched for in one of this many pairs."""

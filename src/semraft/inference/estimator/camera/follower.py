@@ -9,28 +9,35 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_in_margin, is_scene_change
-from semraft.drive.camera import speed
-from semraft.drive.camera.cadence import Cadence
-from semraft.drive.camera.fixed_parts import FixedParts
-from semraft.drive.camera.repeats import ASSUMED_STEP_S, SAME_LEVELS, Repeats, measure_change
-from semraft.drive.camera.state import DriveState, Step, find_road, suggest_road, update_speed, update_state
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels, standardize
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.correspondence.corners import (
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.cadence import Cadence
+from semraft.inference.estimator.camera.fixed_parts import FixedParts
+from semraft.inference.estimator.camera.repeats import ASSUMED_STEP_S, SAME_LEVELS, Repeats, measure_change
+from semraft.inference.estimator.camera.state import (
+    DriveState,
+    Step,
+    find_road,
+    suggest_road,
+    update_speed,
+    update_state,
+)
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels, standardize
+from semraft.inference.estimator.scene.correspondence.corners import (
     MIN_SIDE_PX,
     WORKING_PIXELS,
     GrayPair,
     track_corners,
 )
-from semraft.drive.scene.correspondence.matching import Gray
-from semraft.geometry.derived import to_gray
-from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
-from semraft.geometry.types import Region
+from semraft.inference.estimator.scene.correspondence.matching import Gray
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.inference.lens.rectification import Rectifier
 from semraft.sample import Image
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.sample.geometry.types import Region
 
 ENOUGH_PAIRS = 30
 """The number of pairs that `warm_up` reads if they determine the speed."""

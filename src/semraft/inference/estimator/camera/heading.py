@@ -6,10 +6,10 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.camera.odometry import Odometry, mounted_heading, search_odometry
-from semraft.drive.scene.correspondence.corners import GrayPair, Values
-from semraft.drive.scene.correspondence.matching import Gray
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.camera.odometry import Odometry, mounted_heading, search_odometry
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.estimator.scene.correspondence.matching import Gray
+from semraft.sample.geometry.matrix import Matrix
 
 KEPT_BEARINGS = 96
 """The number of bearings that are kept. A bearing is a measurement of the heading from one pair."""

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.camera.exposure import (
+from semraft.inference.estimator.camera.exposure import (
     EDGE_NOISE,
     MIN_FRAMES,
     RECENT_FRAMES,
@@ -14,9 +14,9 @@ from semraft.drive.camera.exposure import (
     is_across,
     needed_persistence,
 )
-from semraft.drive.drive_numba import trace_path
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.correspondence.matching import Map, Region, dilate, sample
+from semraft.inference.estimator.drive_numba import trace_path
+from semraft.inference.estimator.scene.correspondence.matching import Map, Region, dilate, sample
+from semraft.inference.lens.rectification import Rectifier
 
 HOOD_FRAC = 0.45
 """The hood lies within this fraction of the image's height."""

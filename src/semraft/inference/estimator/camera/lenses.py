@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.camera.exposure import warp_exposure
-from semraft.drive.camera.fixed_parts import FixedParts
-from semraft.drive.camera.state import DriveState, Step
-from semraft.drive.hints import Hints
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.drive.scene.correspondence.matching import Positions, sample, transform
-from semraft.geometry.sizes import interpolate, scaling
+from semraft.inference.estimator.camera.exposure import warp_exposure
+from semraft.inference.estimator.camera.fixed_parts import FixedParts
+from semraft.inference.estimator.camera.state import DriveState, Step
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.correspondence.matching import Positions, sample, transform
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.sample.geometry.sizes import interpolate, scaling
 
 
 def restore_step(pinhole: Pinhole, step: Step) -> Step:

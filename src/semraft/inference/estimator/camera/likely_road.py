@@ -1,19 +1,19 @@
 """The road that a single pair makes likely, for a pair whose speed is not known.
 
-One pair seldom proves a speed, so this road is only a candidate. `drive/lost_road.py` decides on it.
+One pair seldom proves a speed, so this road is only a candidate. `estimator/lost_road.py` decides on it.
 """
 
 from collections.abc import Iterator
 
 import numpy as np
 
-from semraft.drive.camera import speed
-from semraft.drive.camera.exposure import Exposure
-from semraft.drive.camera.measurements import Measurements, measure_pair
-from semraft.drive.camera.odometry import Prior
-from semraft.drive.camera.road import LEVELS, Tilt, ground_axes
-from semraft.drive.hints import RoadMotion
-from semraft.drive.scene.correspondence.corners import GrayPair
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.exposure import Exposure
+from semraft.inference.estimator.camera.measurements import Measurements, measure_pair
+from semraft.inference.estimator.camera.odometry import Prior
+from semraft.inference.estimator.camera.road import LEVELS, Tilt, ground_axes
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair
 
 AHEAD_STD = 0.05
 """The standard deviation of a front camera's heading around its optical axis, in radians."""

@@ -5,19 +5,19 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.camera import speed
-from semraft.drive.camera.exposure import Exposure
-from semraft.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry
-from semraft.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
-from semraft.drive.camera.stationary import (
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.exposure import Exposure
+from semraft.inference.estimator.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry
+from semraft.inference.estimator.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
+from semraft.inference.estimator.camera.stationary import (
     count_still_landmarks,
     fit_rotation,
     has_driven,
     has_motionless_scenery,
 )
-from semraft.drive.scene.correspondence.corners import GrayPair, Values
-from semraft.drive.scene.correspondence.matching import Map
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.estimator.scene.correspondence.matching import Map
+from semraft.sample.geometry.types import CameraMotion
 
 MIN_LANDMARKS = 6
 """The number of regions with motionless landmarks that indicates a stationary camera."""

@@ -9,11 +9,11 @@ from typing import Literal
 
 import numpy as np
 
-from semraft.drive.camera.heading import Heading
-from semraft.drive.camera.odometry import Odometry
-from semraft.drive.camera.road import Tilt, ground_axes
-from semraft.drive.scene.correspondence.corners import CornerTracks, GrayPair, Values
-from semraft.geometry.camera import to_homogeneous
+from semraft.inference.estimator.camera.heading import Heading
+from semraft.inference.estimator.camera.odometry import Odometry
+from semraft.inference.estimator.camera.road import Tilt, ground_axes
+from semraft.inference.estimator.scene.correspondence.corners import CornerTracks, GrayPair, Values
+from semraft.sample.geometry.camera import to_homogeneous
 
 Fault = Literal["upside down", "on its side", "loose", "shaking"]
 REMEDIES: dict[Fault, str] = {

@@ -6,7 +6,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.corners import (
+from semraft.inference.estimator.scene.correspondence.corners import (
     REGION_COLUMNS,
     REGION_ROWS,
     GrayPair,
@@ -14,10 +14,10 @@ from semraft.drive.scene.correspondence.corners import (
     Values,
     to_regions,
 )
-from semraft.drive.scene.kernels.fitting_numba import fit_epipolar
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.scene.kernels.fitting_numba import fit_epipolar
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.types import CameraMotion
 
 CLEAR_PX = 0.4
 """The minimum parallax that can be distinguished from noise."""

@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.corners import GrayPair
-from semraft.drive.scene.correspondence.matching import Gray
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair
+from semraft.inference.estimator.scene.correspondence.matching import Gray
 
 ASSUMED_STEP_S = 1 / 15
 """The duration that is assumed for a pair without timestamps. It only scales the allowed accelerations."""

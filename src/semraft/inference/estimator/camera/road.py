@@ -15,16 +15,16 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.camera.odometry import CLEAR_PX, Odometry
-from semraft.drive.drive_numba import match_patches, smooth_rows
-from semraft.drive.hints import RoadMotion
-from semraft.drive.imaging.noise import GROUPS, QUIET_FRAC
-from semraft.drive.scene.correspondence.corners import GrayPair, Values
-from semraft.drive.scene.correspondence.matching import Gray, Map, dilate, sample
-from semraft.drive.scene.ego_motion.robust import cauchy_weight
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.camera.odometry import CLEAR_PX, Odometry
+from semraft.inference.estimator.drive_numba import match_patches, smooth_rows
+from semraft.inference.estimator.hints import RoadMotion
+from semraft.inference.estimator.imaging.noise import GROUPS, QUIET_FRAC
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.estimator.scene.correspondence.matching import Gray, Map, dilate, sample
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.types import CameraMotion
 
 LEVEL_STEP = 0.02
 LEVELS = (0.03 * np.expm1(LEVEL_STEP * np.arange(256))).astype(np.float32)

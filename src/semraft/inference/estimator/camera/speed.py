@@ -37,7 +37,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.scene.correspondence.corners import Values
+from semraft.inference.estimator.scene.correspondence.corners import Values
 
 # The state.
 SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))  # m/s. The range allows for a wrong lens, height or rate.

@@ -5,22 +5,22 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.camera import speed
-from semraft.drive.camera.cadence import Cadence
-from semraft.drive.camera.exposure import Exposure
-from semraft.drive.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
-from semraft.drive.camera.heading import Heading, observe_heading
-from semraft.drive.camera.likely_road import find_likely_road
-from semraft.drive.camera.measurements import Measurements, measure_pair
-from semraft.drive.camera.mounting import Fault, Mounting, check_mounting
-from semraft.drive.camera.odometry import Odometry, Prior, distance_ratio
-from semraft.drive.camera.repeats import Repeats, is_repeat, measure_change
-from semraft.drive.camera.road import LEVELS, Tilt, ground_axes
-from semraft.drive.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
-from semraft.drive.camera.stationary import drop_crossing_traffic, may_be_fixed
-from semraft.drive.camera.travel import Travel
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.correspondence.corners import GrayPair
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.cadence import Cadence
+from semraft.inference.estimator.camera.exposure import Exposure
+from semraft.inference.estimator.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
+from semraft.inference.estimator.camera.heading import Heading, observe_heading
+from semraft.inference.estimator.camera.likely_road import find_likely_road
+from semraft.inference.estimator.camera.measurements import Measurements, measure_pair
+from semraft.inference.estimator.camera.mounting import Fault, Mounting, check_mounting
+from semraft.inference.estimator.camera.odometry import Odometry, Prior, distance_ratio
+from semraft.inference.estimator.camera.repeats import Repeats, is_repeat, measure_change
+from semraft.inference.estimator.camera.road import LEVELS, Tilt, ground_axes
+from semraft.inference.estimator.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
+from semraft.inference.estimator.camera.stationary import drop_crossing_traffic, may_be_fixed
+from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.hints import Hints, RoadMotion
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair
 
 USUAL_M_S = 10.0
 """The speed that is assumed while the speed is unknown."""

@@ -8,19 +8,19 @@ position. A truck ahead is narrow, and the horizon and lane lines look the same 
 import cv2
 import numpy as np
 
-from semraft.drive.camera.exposure import MIN_FRAMES, Exposure
-from semraft.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
-from semraft.drive.scene.correspondence.corners import (
+from semraft.inference.estimator.camera.exposure import MIN_FRAMES, Exposure
+from semraft.inference.estimator.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
+from semraft.inference.estimator.scene.correspondence.corners import (
     STILL_PX,
     UPPER_REGIONS,
     GrayPair,
     Values,
     to_regions,
 )
-from semraft.drive.scene.ego_motion.camera import is_across
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
-from semraft.drive.scene.ego_motion.stationary import CLEAR_CORNER, count_stationary_regions
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.scene.ego_motion.camera import is_across
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.inference.estimator.scene.ego_motion.stationary import CLEAR_CORNER, count_stationary_regions
+from semraft.sample.geometry.matrix import Matrix
 
 SHRINK = 4
 """Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""

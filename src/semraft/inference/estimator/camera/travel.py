@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.geometry.sizes import scaling
-from semraft.geometry.types import CameraMotion, Scene
+from semraft.sample.geometry.sizes import scaling
+from semraft.sample.geometry.types import CameraMotion, Scene
 
 MAX_DEPTH_M = 200.0
 """Farther points have too little parallax to be measured."""

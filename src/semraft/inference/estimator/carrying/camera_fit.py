@@ -3,10 +3,10 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.corners import Points, Values
-from semraft.drive.scene.ego_motion.camera import to_pixels
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.scene.correspondence.corners import Points, Values
+from semraft.inference.estimator.scene.ego_motion.camera import to_pixels
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.types import CameraMotion
 
 MIN_CORNERS = 8
 MIN_USED_FRAC = 0.15

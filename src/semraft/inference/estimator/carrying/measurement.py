@@ -3,13 +3,11 @@
 import cv2
 import numpy as np
 
-from semraft.drive.carrying.camera_fit import LAGGING_FRAC
-from semraft.drive.carrying.static_scene import ExpectedScene
-from semraft.drive.scene.correspondence.dense import search_residual
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.carrying.camera_fit import LAGGING_FRAC
+from semraft.inference.estimator.carrying.static_scene import ExpectedScene
+from semraft.inference.estimator.scene.correspondence.matching import (
     EVERYWHERE,
     MATCHED_COST,
-    Box,
     Gray,
     Map,
     Positions,
@@ -20,8 +18,10 @@ from semraft.drive.scene.correspondence.matching import (
     sample,
     sharp_features,
 )
-from semraft.geometry.types import Region
+from semraft.ops.classical_flow import search_residual
 from semraft.sample import Flow
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.types import Region
 
 WINDOW = 7
 """The side of the square over which the matching costs are averaged."""

@@ -2,18 +2,18 @@
 
 import numpy as np
 
-from semraft.drive.carrying.measurement import measure_changes
-from semraft.drive.carrying.static_scene import predict_scene
-from semraft.drive.hints import Hints
-from semraft.drive.scene.correspondence.matching import sample
-from semraft.drive.scene.ego_motion.camera import to_parallax_model, to_pixels
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.drive.scene.traffic.seeds import KnownObject
-from semraft.drive.state import Memory, Traffic
-from semraft.drive.views import Views
-from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
-from semraft.geometry.types import Region, Scene
+from semraft.inference.estimator.carrying.measurement import measure_changes
+from semraft.inference.estimator.carrying.static_scene import predict_scene
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.correspondence.matching import sample
+from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model, to_pixels
+from semraft.inference.estimator.scene.traffic.seeds import KnownObject
+from semraft.inference.estimator.state import Memory, Traffic
+from semraft.inference.estimator.views import Views
 from semraft.sample import required
+from semraft.sample.geometry.bars import find_picture
+from semraft.sample.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
+from semraft.sample.geometry.types import Region, Scene
 
 GRID_PIXELS = 60_000
 """A scene is carried on a grid of at most this size."""

@@ -6,14 +6,20 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.carrying.camera_fit import fit_camera
-from semraft.drive.carrying.sources_numba import find_sources
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.correspondence.corners import Points
-from semraft.drive.scene.correspondence.matching import Map, Positions, length, sample, transform
-from semraft.drive.scene.ego_motion.camera import find_nearest_parallax, to_parallax_model
-from semraft.geometry.types import CameraMotion, Region, Scene
+from semraft.inference.estimator.carrying.camera_fit import fit_camera
+from semraft.inference.estimator.carrying.sources_numba import find_sources
+from semraft.inference.estimator.hints import Hints, RoadMotion
+from semraft.inference.estimator.scene.correspondence.corners import Points
+from semraft.inference.estimator.scene.correspondence.matching import (
+    Map,
+    Positions,
+    length,
+    sample,
+    transform,
+)
+from semraft.inference.estimator.scene.ego_motion.camera import find_nearest_parallax, to_parallax_model
 from semraft.sample import required
+from semraft.sample.geometry.types import CameraMotion, Region, Scene
 
 ROAD_FRAC = 0.15
 """A point lies on the road if its flow differs from the road's by less than this fraction."""

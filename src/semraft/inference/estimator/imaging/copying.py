@@ -6,7 +6,7 @@ In still images, noise and quantization give each frame its own faint detail. In
 import cv2
 import numpy as np
 
-from semraft.drive.imaging.patches import PATCH_PX, Patches, blur_patches
+from semraft.inference.estimator.imaging.patches import PATCH_PX, Patches, blur_patches
 
 BLOCK_PX = 8
 FAINT_LEVELS = {2: (0.5, 2.0), 1: (0.3, 1.0)}

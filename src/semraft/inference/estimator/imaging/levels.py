@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.drive.imaging.copying import BLOCK_PX
-from semraft.drive.imaging.noise import Noise
-from semraft.geometry.derived import once_per_frame
+from semraft.inference.estimator.imaging.copying import BLOCK_PX
+from semraft.inference.estimator.imaging.noise import Noise
+from semraft.sample.geometry.derived import once_per_frame
 
 BLACK, WHITE = 8.0, 248.0
 """The standard levels of a frame's black and white."""

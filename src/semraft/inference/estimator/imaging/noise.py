@@ -10,9 +10,9 @@ from itertools import pairwise
 import cv2
 import numpy as np
 
-from semraft.drive.imaging.patches import Patches, blur_patches
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, shrink
+from semraft.inference.estimator.imaging.patches import Patches, blur_patches
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import interpolate, shrink
 
 SCALES_PX = 1, 2, 4, 8
 """Each band is the difference between two of these blurs. The first band starts from the image."""

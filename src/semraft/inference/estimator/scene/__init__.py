@@ -2,7 +2,7 @@
 
 The static scene is rigid, so its flow lies on epipolar lines, and each object has a separate motion
 (Sevilla-Lara et al., CVPR 2016; Bai et al., ECCV 2016; Wulff et al., CVPR 2017).
-`drive/step.py` runs the stages.
+`estimator/step.py` runs the stages.
 
 - `picture` removes black bars and noise, and measures the contrast and the compression.
 - `correspondence` matches the pixels.

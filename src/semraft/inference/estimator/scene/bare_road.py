@@ -3,9 +3,9 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matches import can_distinguish
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.correspondence.matches import can_distinguish
+from semraft.inference.estimator.scene.correspondence.matching import (
     HALF,
     MATCHED_COST,
     Positions,
@@ -13,11 +13,11 @@ from semraft.drive.scene.correspondence.matching import (
     from_half_grid,
     local_mean,
 )
-from semraft.drive.scene.draft import Draft, Proposed, targets_to_flow
-from semraft.drive.scene.ego_motion.consistency import is_not_static
-from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.geometry.sizes import resize_mask
+from semraft.inference.estimator.scene.draft import Draft, Proposed, targets_to_flow
+from semraft.inference.estimator.scene.ego_motion.consistency import is_not_static
+from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
 from semraft.sample import required
+from semraft.sample.geometry.sizes import resize_mask
 
 BARE_FRAC = 0.2
 """Road whose flow lags and that has a smaller fraction of texture is bare."""

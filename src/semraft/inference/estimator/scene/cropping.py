@@ -6,19 +6,19 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.imaging.levels import Levels, standardize
-from semraft.drive.scene.correspondence.dense import search_roughly
-from semraft.drive.scene.correspondence.matches import smooth_colors
-from semraft.drive.scene.correspondence.matching import Box, sharp_features
-from semraft.drive.scene.foreground.unlabeled import halve_brightness
-from semraft.drive.scene.inputs import SceneInputs, limit_flow
-from semraft.drive.scene.picture.bars import crop, find_picture
-from semraft.drive.scene.picture.quality import measure_picture
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, resize, resize_mask
-from semraft.geometry.types import Scene, SceneOptions
+from semraft.inference.estimator.imaging.levels import Levels, standardize
+from semraft.inference.estimator.scene.correspondence.matches import smooth_colors
+from semraft.inference.estimator.scene.correspondence.matching import sharp_features
+from semraft.inference.estimator.scene.foreground.unlabeled import halve_brightness
+from semraft.inference.estimator.scene.inputs import SceneInputs, limit_flow
+from semraft.inference.estimator.scene.picture.quality import measure_picture
+from semraft.ops.classical_flow import search_roughly
 from semraft.ops.kernels.side_tasks import joining_side_tasks, without_spare_threads
 from semraft.sample import Image
+from semraft.sample.geometry.bars import Box, crop, find_picture
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import reduced_size, resize, resize_mask
+from semraft.sample.geometry.types import Scene, SceneOptions
 from semraft.system.memory import raise_trim_threshold
 
 MIN_THREADED_PIXELS = 60_000

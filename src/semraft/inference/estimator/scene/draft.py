@@ -5,16 +5,21 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.choice.selection import Selection
-from semraft.drive.scene.corrections.moving import static_parallax
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import ImagePair, Positions, Region, from_half_grid
-from semraft.drive.scene.cropping import Picture
-from semraft.geometry.sizes import resize_flow, resize_mask, scaling
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.choice.selection import Selection
+from semraft.inference.estimator.scene.corrections.moving import static_parallax
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
+    ImagePair,
+    Positions,
+    Region,
+    from_half_grid,
+)
+from semraft.inference.estimator.scene.cropping import Picture
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Flow
+from semraft.sample.geometry.sizes import resize_flow, resize_mask, scaling
+from semraft.sample.geometry.types import Scene
 
 
 class Proposed(NamedTuple):

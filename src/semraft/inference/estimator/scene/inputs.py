@@ -4,11 +4,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import standardize
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.geometry.sizes import resize, resize_flow, resize_mask, shrink
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import standardize
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
 from semraft.sample import Flow, Image, required
+from semraft.sample.geometry.sizes import resize, resize_flow, resize_mask, shrink
 
 
 class SceneInputs(NamedTuple):

@@ -3,21 +3,27 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.cars.car_state import KnownCar
-from semraft.drive.scene.cars.stage import is_car_shape_enabled, shape_cars
-from semraft.drive.scene.choice.proposals import MatchedPair, Proposals, add_labels, match_pair, propose
-from semraft.drive.scene.choice.selection import Selection, select
-from semraft.drive.scene.corrections.hidden_parts import find_hidden_parts
-from semraft.drive.scene.corrections.labels import apply_labels
-from semraft.drive.scene.corrections.moving import find_moving
-from semraft.drive.scene.correspondence.dense import refine_variationally
-from semraft.drive.scene.correspondence.matching import from_half_grid
-from semraft.drive.scene.cropping import Picture, crop_picture, sharing_work
-from semraft.drive.scene.draft import Draft, Proposed, flow_to_targets, targets_to_flow
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.sizes import resize_flow, resize_mask
-from semraft.geometry.types import SceneOptions
+from semraft.inference.estimator.scene.cars.car_state import KnownCar
+from semraft.inference.estimator.scene.cars.stage import is_car_shape_enabled, shape_cars
+from semraft.inference.estimator.scene.choice.proposals import (
+    MatchedPair,
+    Proposals,
+    add_labels,
+    match_pair,
+    propose,
+)
+from semraft.inference.estimator.scene.choice.selection import Selection, select
+from semraft.inference.estimator.scene.corrections.hidden_parts import find_hidden_parts
+from semraft.inference.estimator.scene.corrections.labels import apply_labels
+from semraft.inference.estimator.scene.corrections.moving import find_moving
+from semraft.inference.estimator.scene.correspondence.matching import from_half_grid
+from semraft.inference.estimator.scene.cropping import Picture, crop_picture, sharing_work
+from semraft.inference.estimator.scene.draft import Draft, Proposed, flow_to_targets, targets_to_flow
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.ops.classical_flow import refine_variationally
 from semraft.sample import Flow
+from semraft.sample.geometry.sizes import resize_flow, resize_mask
+from semraft.sample.geometry.types import SceneOptions
 
 OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""

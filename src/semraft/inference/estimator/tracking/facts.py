@@ -4,11 +4,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.body import Vector
-from semraft.drive.camera.repeats import ASSUMED_STEP_S
-from semraft.drive.camera.travel import Travel
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.body import Vector
+from semraft.inference.estimator.camera.repeats import ASSUMED_STEP_S
+from semraft.inference.estimator.camera.travel import Travel
 from semraft.sample import Mask
+from semraft.sample.geometry.matrix import Matrix
 
 
 class Outlook(NamedTuple):

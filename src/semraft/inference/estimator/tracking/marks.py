@@ -15,14 +15,14 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.instances import Instances, Size, number_parts
-from semraft.drive.objects.kinds import kind_of
-from semraft.drive.objects.reading import Reading
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.foreground.carried_labels import draw_points
-from semraft.geometry.sizes import resize_mask
-from semraft.geometry.types import Region, Scene
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.foreground.carried_labels import draw_points
+from semraft.inference.estimator.tracking.facts import CameraFacts
+from semraft.inference.estimator.tracking.kinds import kind_of
+from semraft.inference.estimator.tracking.reading import Reading
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.geometry.types import Region, Scene
+from semraft.sample.instances import Instances, Size, number_parts
 
 MIN_CONFIRMED_FRAC = 0.1
 """The fraction of a moving region that must have moved in the preceding pair."""

@@ -14,9 +14,9 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.body import Vector
-from semraft.drive.objects.kinds import Kind
-from semraft.drive.objects.track_filter import Lane, Measurement, Track
+from semraft.inference.estimator.body import Vector
+from semraft.inference.estimator.tracking.kinds import Kind
+from semraft.inference.estimator.tracking.track_filter import Lane, Measurement, Track
 
 MOVING_ODDS = {None: 5.0, True: 1.5, False: 20.0}
 """The likelihood ratio above which an object is moving, for each preceding verdict. This hysteresis prevents

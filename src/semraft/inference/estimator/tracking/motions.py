@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 import cv2
 import numpy as np
 
-from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.marks import decide_reported_motion
-from semraft.drive.objects.reading import Reading
-from semraft.geometry.sizes import read_at
-from semraft.geometry.types import Scene
+from semraft.inference.estimator.tracking.facts import CameraFacts
+from semraft.inference.estimator.tracking.marks import decide_reported_motion
+from semraft.inference.estimator.tracking.reading import Reading
+from semraft.sample.geometry.sizes import read_at
+from semraft.sample.geometry.types import Scene
+from semraft.sample.instances import Instances
 from semraft.storage.pickles import accepts_old_pickles
 
 MAX_SAMPLED_SIDE = 32

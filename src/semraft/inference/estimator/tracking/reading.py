@@ -4,11 +4,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.body import Body
-from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.kinds import Kind
-from semraft.drive.objects.motion_verdict import Verdict, decide_motion
-from semraft.drive.objects.track_filter import Lane, State, Track, measure_zero_velocity
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.tracking.facts import CameraFacts
+from semraft.inference.estimator.tracking.kinds import Kind
+from semraft.inference.estimator.tracking.motion_verdict import Verdict, decide_motion
+from semraft.inference.estimator.tracking.track_filter import Lane, State, Track, measure_zero_velocity
 
 CORRIDOR_M = 1.0
 """Half the width of the camera's vehicle."""

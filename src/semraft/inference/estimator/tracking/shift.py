@@ -10,16 +10,20 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.body import Body, Vector
-from semraft.drive.objects.shift_numba import MAX_STDS, fit_shift
-from semraft.drive.scene.correspondence.corners import Points
-from semraft.drive.scene.correspondence.patch_tracking import NOTHING, sample_patch, track_corners
-from semraft.drive.scene.ego_motion.robust import geman_mcclure_weight
-from semraft.drive.scene.foreground.object_motion import search_affine
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.sizes import read_at
+from semraft.inference.estimator.body import Body, Vector
+from semraft.inference.estimator.scene.correspondence.corners import Points
+from semraft.inference.estimator.scene.correspondence.patch_tracking import (
+    NOTHING,
+    sample_patch,
+    track_corners,
+)
+from semraft.inference.estimator.scene.ego_motion.robust import geman_mcclure_weight
+from semraft.inference.estimator.scene.foreground.object_motion import search_affine
+from semraft.inference.estimator.tracking.shift_numba import MAX_STDS, fit_shift
 from semraft.sample import Flow, Mask
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import read_at
 
 PATCH_PX = 80
 """An object is matched in a patch of about this size."""

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from semraft.drive.scene.kernels.fitting_numba import fit_reweighted, solve
+from semraft.inference.estimator.scene.kernels.fitting_numba import fit_reweighted, solve
 from semraft.ops.kernels.compiled import kernel
 
 MAX_STDS = 3.0

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.body import Vector
-from semraft.drive.camera.travel import MAX_DEPTH_M
-from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.kinds import KINDS, UNKNOWN, Kind
-from semraft.drive.objects.shift import Shift
+from semraft.inference.estimator.body import Vector
+from semraft.inference.estimator.camera.travel import MAX_DEPTH_M
+from semraft.inference.estimator.tracking.facts import CameraFacts
+from semraft.inference.estimator.tracking.kinds import KINDS, UNKNOWN, Kind
+from semraft.inference.estimator.tracking.shift import Shift
 
 
 class State:

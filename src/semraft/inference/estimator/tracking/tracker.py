@@ -8,8 +8,14 @@ import cv2
 import numpy as np
 
 from semraft.data.labels.synonyms import is_car
-from semraft.drive.body import Body
-from semraft.drive.objects.instances import (
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.inference.estimator.tracking.kinds import kind_of
+from semraft.sample import Flow, Image, Mask
+from semraft.sample.geometry.camera import Camera, to_homogeneous
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import read_at, reduced_size, scale_vectors, shrink
+from semraft.sample.instances import (
     Instances,
     bound,
     box_overlaps,
@@ -18,12 +24,6 @@ from semraft.drive.objects.instances import (
     number_parts,
     with_boxes,
 )
-from semraft.drive.objects.kinds import kind_of
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
-from semraft.geometry.camera import Camera, to_homogeneous
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import read_at, reduced_size, scale_vectors, shrink
-from semraft.sample import Flow, Image, Mask
 from semraft.system.notices import warn
 
 FIRST_SPARE_ID = 500_001

@@ -7,13 +7,12 @@ from itertools import chain
 import cv2
 import numpy as np
 
-from semraft.drive.body import Body, Vector
-from semraft.drive.objects.facts import CameraFacts
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.kinds import Kind, kind_of
-from semraft.drive.objects.reading import Reading, estimate_from_track
-from semraft.drive.objects.shift import measure_shift, search_shift, shift_of_flow
-from semraft.drive.objects.track_filter import (
+from semraft.inference.estimator.body import Body, Vector
+from semraft.inference.estimator.tracking.facts import CameraFacts
+from semraft.inference.estimator.tracking.kinds import Kind, kind_of
+from semraft.inference.estimator.tracking.reading import Reading, estimate_from_track
+from semraft.inference.estimator.tracking.shift import measure_shift, search_shift, shift_of_flow
+from semraft.inference.estimator.tracking.track_filter import (
     State,
     Track,
     add_outline,
@@ -21,8 +20,9 @@ from semraft.drive.objects.track_filter import (
     continue_track,
     vote_on_kind,
 )
-from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.sample import Flow, Image, Mask
+from semraft.sample.geometry.derived import once_per_frame, to_gray
+from semraft.sample.instances import Instances
 
 LOST_S = 1.0
 """A track ends if its object is missing for this time."""

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.config.formats import FORMATS
+from semraft.inference.job_options import JobOptions
 from semraft.storage.output_folder import written_before
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.jobs.job_options import JobOptions
 
 OVERLAY_BYTES_PER_PIXEL = {".mp4": 0.05, ".webm": 0.05, ".avi": 0.2}
 OVERLAY_COPIES = 3

@@ -3,13 +3,13 @@
 from collections.abc import Generator, Sequence
 from dataclasses import replace
 
+from semraft.inference.jobs.scheduling.meter import PairBar
+from semraft.inference.jobs.scheduling.parallel import count_gpus, pack_method, predict_at_once
+from semraft.inference.jobs.scheduling.recordings import Method, Recording, predict_recording
+from semraft.inference.jobs.scheduling.workers import choose_jobs, count_planned_pixels
+from semraft.inference.jobs.summary import JobResult
 from semraft.system.engine.worker import keep_early
 from semraft.system.notices import inform
-from semraft.video.sequence.jobs.summary import JobResult
-from semraft.video.sequence.scheduling.meter import PairBar
-from semraft.video.sequence.scheduling.parallel import count_gpus, pack_method, predict_at_once
-from semraft.video.sequence.scheduling.recordings import Method, Recording, predict_recording
-from semraft.video.sequence.scheduling.workers import choose_jobs, count_planned_pixels
 
 
 def predict_all(method: Method, recordings: Sequence[Recording], bar: PairBar) -> Generator[JobResult]:

@@ -19,9 +19,24 @@ import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft import runtime
-from semraft.inference.identity.networks import NetworkIdentity
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.against import Against
+from semraft.inference.jobs.identity import JobKey
+from semraft.inference.jobs.resume import JOURNALS, Workspace
+from semraft.inference.jobs.scheduling.meter import Journal, PairBar
+from semraft.inference.jobs.scheduling.recordings import (
+    Method,
+    Recording,
+    failed_result,
+    is_disk_full,
+    needs_traceback,
+    predict_recording,
+)
+from semraft.inference.jobs.scheduling.workers import CORES_PER_JOB, count_planned_pixels, estimate_job_bytes
+from semraft.inference.jobs.summary import JobResult
 from semraft.models.kernel_choice import prefers_plain, use_kernels
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.running.identity import NetworkIdentity
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.loading import import_in_worker, require_distinct_neighbors
 from semraft.plugins.registry import active_plugins
@@ -32,21 +47,6 @@ from semraft.system.engine.tasks import NoSlotLeft, Slot, SlotFailed, Submit
 from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.jobs.against import Against
-from semraft.video.sequence.jobs.identity import JobKey
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import JOURNALS, Workspace
-from semraft.video.sequence.jobs.summary import JobResult
-from semraft.video.sequence.scheduling.meter import Journal, PairBar
-from semraft.video.sequence.scheduling.recordings import (
-    Method,
-    Recording,
-    failed_result,
-    is_disk_full,
-    needs_traceback,
-    predict_recording,
-)
-from semraft.video.sequence.scheduling.workers import CORES_PER_JOB, count_planned_pixels, estimate_job_bytes
 
 WATCH_S = 0.25
 """The journals are read this often."""

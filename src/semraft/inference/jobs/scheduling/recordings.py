@@ -15,26 +15,26 @@ from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
 from semraft.data.frames.image_files import name_files
 from semraft.data.frames.reading import name_selected, pairs_at
-from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.network import naming_max_side
-from semraft.inference.settings import Settings
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.against import Against
+from semraft.inference.jobs.chapters import find_same_camera
+from semraft.inference.jobs.clips import Clip, find_recordings
+from semraft.inference.jobs.job import Job
+from semraft.inference.jobs.lengths import read_length
+from semraft.inference.jobs.photographs import find_photographs, segment_images, segment_unpaired
+from semraft.inference.jobs.scheduling.disk import Extent, has_space, require_space
+from semraft.inference.jobs.scheduling.meter import Meter
+from semraft.inference.jobs.summary import JobResult
+from semraft.inference.lens.calibration.footage import Footage
 from semraft.models.network import FlowNetwork
+from semraft.models.running.identity import NetworkIdentity
+from semraft.models.running.network import naming_max_side
+from semraft.models.running.settings import Settings
 from semraft.runtime import is_device_failure
 from semraft.storage.output_file import OutputFile
 from semraft.system.engine.worker import WorkerLost
 from semraft.system.full_memory import error_line, is_out_of_memory
 from semraft.system.notices import inform, option
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.chapters import find_same_camera
-from semraft.video.sequence.jobs.against import Against
-from semraft.video.sequence.jobs.clips import Clip, find_recordings
-from semraft.video.sequence.jobs.job import Job
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.photographs import find_photographs, segment_images, segment_unpaired
-from semraft.video.sequence.jobs.summary import JobResult
-from semraft.video.sequence.lengths import read_length
-from semraft.video.sequence.scheduling.disk import Extent, has_space, require_space
-from semraft.video.sequence.scheduling.meter import Meter
 
 SAMPLED_PAIRS = 20
 """Before a folder is rejected for lack of space, the size of its frames is read from this many pairs."""

@@ -12,8 +12,8 @@ from threading import Thread
 
 import torch
 
-from semraft.inference.network import is_reentrant
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.running.network import is_reentrant
 from semraft.ops.kernels.switch import has_observing_mode
 from semraft.runtime import own_cores
 from semraft.system.limits import usable_memory

@@ -2,33 +2,33 @@
 
 from pathlib import Path
 
+from semraft.data.cameras.frames import FrameShape
 from semraft.data.frames import FramePair
-from semraft.drive.camera.follower import WARM_UP_PAIRS
-from semraft.drive.camera_parameters.height import with_measured_height
-from semraft.drive.optics.frames import FrameShape
-from semraft.geometry.camera import Camera
-from semraft.labels import ObjectSource
-from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
-from semraft.sample import required
-from semraft.system.notices import inform
-from semraft.video.sequence.calibration.distortion_search import (
+from semraft.inference.estimator.camera.follower import WARM_UP_PAIRS
+from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.lens.calibration.distortion_search import (
     apply_distortion,
     choose_distortion,
     measure_distortion,
     settle_wide_lens,
 )
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
-from semraft.video.sequence.calibration.scale import measure_cars
-from semraft.video.sequence.calibration.stated import (
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.calibration.lens_search import Effort, measure_lens
+from semraft.inference.lens.calibration.scale import measure_cars
+from semraft.inference.lens.calibration.stated import (
     describe_missing_distances,
     describe_stated,
     state_camera,
     with_height,
 )
-from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import StreamOptions
+from semraft.inference.lens.measuring.height import with_measured_height
+from semraft.inference.objects.sources import ObjectSource
+from semraft.inference.stream.options import StreamOptions
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
+from semraft.sample import required
+from semraft.sample.geometry.camera import Camera
+from semraft.system.notices import inform
 
 MIN_PAIRS = 10
 """A shorter sequence is not searched for turns and cars."""

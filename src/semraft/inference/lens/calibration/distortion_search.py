@@ -6,22 +6,22 @@ from itertools import pairwise
 
 import numpy as np
 
+from semraft.data.cameras.frames import FrameShape, assume_camera
 from semraft.data.frames.reading import sample_images
-from semraft.drive.optics.bending import (
+from semraft.inference.lens.bending import (
     Evidence,
     describe_distortion,
     examine_pair,
     is_distortion_unknown,
     with_bending,
 )
-from semraft.drive.optics.frames import FrameShape, assume_camera
-from semraft.geometry.camera import STATED, Camera
-from semraft.geometry.derived import enable_cache
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.calibration.stated import state_camera
+from semraft.inference.stream.options import StreamOptions
 from semraft.sample import Mask
+from semraft.sample.geometry.camera import STATED, Camera
+from semraft.sample.geometry.derived import enable_cache
 from semraft.system.notices import inform
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.stated import state_camera
-from semraft.video.sequence.options import StreamOptions
 
 PAIRS_PER_SAMPLE = 10
 SAMPLE_RANGE = 4, 24

@@ -11,9 +11,9 @@ import numpy as np
 from semraft.data.frames import Cut, FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
 from semraft.data.frames.video import frame_times
-from semraft.drive.camera.repeats import ASSUMED_STEP_S
+from semraft.inference.estimator.camera.repeats import ASSUMED_STEP_S
+from semraft.inference.jobs.clips import Clip
 from semraft.sample import Image
-from semraft.video.sequence.jobs.clips import Clip
 
 
 class Footage(NamedTuple):

@@ -4,11 +4,11 @@ import math
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.geometry.camera import Camera, Certainty
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.calibration.scale import MeasuredSpeed, fit_known_speed, measure_speed
 from semraft.sample import Mask
+from semraft.sample.geometry.camera import Camera, Certainty
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.scale import MeasuredSpeed, fit_known_speed, measure_speed
 
 SPEED_RANGE_KM_H = (10.0, 300.0)
 """At a lower speed, neither the speedometer nor the estimate is accurate enough."""

@@ -8,16 +8,16 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.drive.camera_parameters.adjustment import MIN_FRAMES, LensFit, fit_lens
-from semraft.drive.camera_parameters.corner_tracks import track_through
-from semraft.drive.camera_parameters.lens import combine_fits, is_usable, with_measured_lens
-from semraft.drive.camera_parameters.turns import MAX_TURN_S, SCAN_PIXELS, find_turns, measure_sweep
-from semraft.geometry.camera import Camera
-from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.measuring.adjustment import MIN_FRAMES, LensFit, fit_lens
+from semraft.inference.lens.measuring.corner_tracks import track_through
+from semraft.inference.lens.measuring.lens import combine_fits, is_usable, with_measured_lens
+from semraft.inference.lens.measuring.turns import MAX_TURN_S, SCAN_PIXELS, find_turns, measure_sweep
 from semraft.sample import Mask
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.system.thread_limits import one_blas_thread
-from semraft.video.sequence.calibration.footage import Footage
 
 SCAN_STEP_S = 1 / 6
 """The interval of the frames in which turns are searched for."""

@@ -5,17 +5,17 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.camera.follower import WARM_UP_PAIRS, CameraFollower
-from semraft.drive.camera.road import ground_axes
-from semraft.drive.camera_parameters.height import SPEEDOMETER_STD, measure_heights, with_known_scale
-from semraft.drive.hints import Hints
-from semraft.drive.optics.pinhole import Pinhole
-from semraft.geometry.camera import Camera
-from semraft.geometry.sizes import resize_mask
-from semraft.geometry.types import CameraMotion
-from semraft.labels import ObjectSource
+from semraft.inference.estimator.camera.follower import WARM_UP_PAIRS, CameraFollower
+from semraft.inference.estimator.camera.road import ground_axes
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.lens.calibration.footage import Footage
+from semraft.inference.lens.measuring.height import SPEEDOMETER_STD, measure_heights, with_known_scale
+from semraft.inference.lens.pinhole import Pinhole
+from semraft.inference.objects.sources import ObjectSource
 from semraft.sample import Mask
-from semraft.video.sequence.calibration.footage import Footage
+from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.sizes import resize_mask
+from semraft.sample.geometry.types import CameraMotion
 
 MAX_HEADING_STD = 0.012
 """The horizon is known if the heading has at most this standard deviation, in radians."""

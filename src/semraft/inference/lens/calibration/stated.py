@@ -3,14 +3,11 @@
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.drive.camera_parameters.kitti import find_kitti_camera
-from semraft.drive.optics.frames import (
-    FrameShape,
-    scale_camera,
-)
-from semraft.geometry.camera import MAX_SCALE_STD, STATED, Camera, Certainty, scale_focal_length
+from semraft.data.cameras.frames import FrameShape, scale_camera
+from semraft.inference.lens.measuring.kitti import find_kitti_camera
+from semraft.inference.stream.options import StreamOptions
+from semraft.sample.geometry.camera import MAX_SCALE_STD, STATED, Camera, Certainty, scale_focal_length
 from semraft.system.notices import inform, option, warn
-from semraft.video.sequence.options import StreamOptions
 
 NEGLIGIBLE_STD = MAX_SCALE_STD / 3
 """A lens or a height with a smaller standard deviation is not blamed for an unknown scale."""

@@ -14,10 +14,10 @@ import numpy as np
 import scipy  # Its modules are imported on first use, and most jobs fit no turn.
 from jaxtyping import Float, Integer
 
-from semraft.drive.camera_parameters.corner_tracks import Observations
-from semraft.drive.scene.correspondence.corners import Points, Values
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly, geman_mcclure_weight
-from semraft.geometry.camera import to_homogeneous
+from semraft.inference.estimator.scene.correspondence.corners import Points, Values
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly, geman_mcclure_weight
+from semraft.inference.lens.measuring.corner_tracks import Observations
+from semraft.sample.geometry.camera import to_homogeneous
 
 SPAN = 12
 """A corner is used in this many key frames. With fewer, a steady turn gives too short a focal length."""

@@ -7,8 +7,8 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Integer
 
-from semraft.drive.scene.correspondence.corners import Points, follow_both_ways
-from semraft.drive.scene.correspondence.matching import Gray, Map, Region, sample
+from semraft.inference.estimator.scene.correspondence.corners import Points, follow_both_ways
+from semraft.inference.estimator.scene.correspondence.matching import Gray, Map, Region, sample
 
 CORNERS = 300
 """The number of corners in each key frame."""

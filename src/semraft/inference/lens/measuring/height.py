@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.body import Vector
-from semraft.drive.hints import Hints
-from semraft.drive.objects.instances import Instances
-from semraft.drive.objects.kinds import KINDS, kind_of
-from semraft.drive.objects.tracks import is_whole
-from semraft.geometry.camera import Camera, Certainty, scale_focal_length
+from semraft.inference.estimator.body import Vector
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.tracking.kinds import KINDS, kind_of
+from semraft.inference.estimator.tracking.tracks import is_whole
+from semraft.sample.geometry.camera import Camera, Certainty, scale_focal_length
+from semraft.sample.instances import Instances
 
 MIN_CAR_RAD = 0.035
 """The minimum angular height of a car. It selects cars within about 40 m, where the road is flat."""

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.geometry.camera import STATED, Camera
+from semraft.sample.geometry.camera import STATED, Camera
 from semraft.storage.paths import absolute_path
 from semraft.storage.records import read_text
 

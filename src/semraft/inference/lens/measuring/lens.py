@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.camera_parameters.adjustment import LensFit
-from semraft.drive.scene.ego_motion.robust import cauchy_weight
-from semraft.geometry.camera import Camera, Certainty
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight
+from semraft.inference.lens.measuring.adjustment import LensFit
+from semraft.sample.geometry.camera import Camera, Certainty
 
 INFLATION = 3.0
 """The factor on a fit's standard deviation, which accounts for the correlated errors of its corners."""

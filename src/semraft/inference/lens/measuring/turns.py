@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.camera_parameters.corner_tracks import find_corners
-from semraft.drive.scene.correspondence.corners import Values, follow_both_ways
-from semraft.drive.scene.correspondence.matching import Gray
+from semraft.inference.estimator.scene.correspondence.corners import Values, follow_both_ways
+from semraft.inference.estimator.scene.correspondence.matching import Gray
+from semraft.inference.lens.measuring.corner_tracks import find_corners
 
 SCAN_PIXELS = 30_000
 """Frames are reduced to this size to find the turns."""

@@ -9,7 +9,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from semraft.labels.pretrained.loading import Pretrained
+from semraft.inference.objects.pretrained.loading import Pretrained
 from semraft.ops.kernels.backends import autocast
 from semraft.sample import Image, Mask
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.labels.files.label_folders import INSTANCES_FOLDER
+from semraft.data.objects.files.label_folders import INSTANCES_FOLDER
 from semraft.storage.output_folder import CHANGED, OTHER_INPUT, OutputFolder, move_aside
 from semraft.storage.output_inputs import FrameDigests
 from semraft.system.notices import inform, switch, warn

@@ -10,14 +10,15 @@ from jaxtyping import Bool, Float, Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.data.labels.synonyms import VEHICLES, class_lookup, common_class
-from semraft.labels.detections import Detection, is_wanted, mark_possible_cars, paint
-from semraft.labels.instances import Instances, box_overlaps, number_parts, split_into_parts
-from semraft.labels.pretrained.box_masks import masks_of_boxes
-from semraft.labels.pretrained.fovea import Fovea
-from semraft.labels.pretrained.loading import load_pretrained
+from semraft.data.objects.detections import Detection, is_wanted, mark_possible_cars, paint
+from semraft.data.objects.ids import split_into_parts
+from semraft.inference.objects.pretrained.box_masks import masks_of_boxes
+from semraft.inference.objects.pretrained.fovea import Fovea
+from semraft.inference.objects.pretrained.loading import load_pretrained
 from semraft.ops.classes import THINGS
 from semraft.ops.kernels.backends import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
+from semraft.sample.instances import Instances, box_overlaps, number_parts
 from semraft.system.notices import join_some, option
 
 MIN_SCORE = 0.7

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 from benchmarks.tools.conditions import compress_video
 
-from semraft.drive.imaging.levels import Levels, standardize
-from semraft.drive.scene.picture.bars import find_picture
-from semraft.drive.scene.picture.quality import measure_picture
+from semraft.inference.estimator.imaging.levels import Levels, standardize
+from semraft.inference.estimator.scene.picture.quality import measure_picture
+from semraft.sample.geometry.bars import find_picture
 from tests.unit.inference.corridor import corridor
 
 

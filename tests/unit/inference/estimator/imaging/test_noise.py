@@ -9,12 +9,12 @@ from benchmarks.tools.conditions import compress_video
 from benchmarks.tools.footage import compress_jpeg
 
 import semraft
-from semraft.drive.camera.state import Step
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.imaging.noise import BRIGHTNESSES
-from semraft.drive.scene.picture.quality import denoise_pair, measure_picture
-from semraft.video.sequence.feed.speed_notice import LEARNING_PAIRS, SpeedNotice
+from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.imaging.noise import BRIGHTNESSES
+from semraft.inference.estimator.scene.picture.quality import denoise_pair, measure_picture
+from semraft.inference.stream.speed_notice import LEARNING_PAIRS, SpeedNotice
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
 

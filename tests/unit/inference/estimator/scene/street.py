@@ -6,10 +6,10 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.choice.proposals import add_labels, match_pair, propose
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.types import CameraMotion, SceneOptions
+from semraft.inference.estimator.hints import Hints, RoadMotion
+from semraft.inference.estimator.scene.choice.proposals import add_labels, match_pair, propose
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.sample.geometry.types import CameraMotion, SceneOptions
 
 HEIGHT, WIDTH, FOCAL_PX, CAMERA_HEIGHT_M = 160, 384, 260.0, 1.6
 LENS = np.array([[FOCAL_PX, 0, WIDTH / 2], [0, FOCAL_PX, HEIGHT / 2 - 10], [0, 0, 1]])

@@ -10,10 +10,10 @@ from benchmarks.tools.selector_inputs import scale_error
 import semraft
 from semraft import SceneOptions
 from semraft.data.synthetic.world.driving_scene import scene as render
-from semraft.drive.scene.correspondence.dense import opencv_flow
-from semraft.labels.sources import objects_of_sample
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.ops.classical_flow import opencv_flow
 from tests.helpers import REAL_DATA, needs_real_data
-from tests.unit.drive.scene.street import CROSSING, HEIGHT, MOTIONS, WIDTH, degraded, street
+from tests.unit.inference.estimator.scene.street import CROSSING, HEIGHT, MOTIONS, WIDTH, degraded, street
 
 
 @cache

@@ -12,20 +12,20 @@ from PIL import Image
 import semraft
 from semraft import SceneOptions
 from semraft.cli.main import run
-from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.cars import stage
-from semraft.drive.scene.cars.shape import build_faces, build_solids
-from semraft.drive.scene.cars.view import find_view
-from semraft.drive.scene.foreground.boxes import rate_boxes
-from semraft.drive.scene.foreground.carried_labels import carry_labels
-from semraft.drive.scene.kernels.car_view_numba import measure_gaps, place_car
-from semraft.drive.state import Memory
-from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.types import CameraMotion
-from semraft.inference.identity.digests import from_array
-from semraft.labels import to_instances
-from semraft.labels.sources import instances_of_sample
-from semraft.video.sequence.jobs.resume import _to_array
+from semraft.data.objects.conversion import to_instances
+from semraft.inference.estimator.scene.cars import car_state as at
+from semraft.inference.estimator.scene.cars import stage
+from semraft.inference.estimator.scene.cars.shape import build_faces, build_solids
+from semraft.inference.estimator.scene.cars.view import find_view
+from semraft.inference.estimator.scene.foreground.boxes import rate_boxes
+from semraft.inference.estimator.scene.foreground.carried_labels import carry_labels
+from semraft.inference.estimator.scene.kernels.car_view_numba import measure_gaps, place_car
+from semraft.inference.estimator.state import Memory
+from semraft.inference.jobs.resume import _to_array
+from semraft.inference.objects.sources import instances_of_sample
+from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.sample.geometry.types import CameraMotion
+from semraft.storage.digests import from_array
 from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to compile.
@@ -237,7 +237,7 @@ def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
         return outliers(results[-1].flow, frames[-2])
 
     with_track = score_last_pair()
-    monkeypatch.setattr("semraft.drive.step.recall_cars", lambda *_: {})
+    monkeypatch.setattr("semraft.inference.estimator.step.recall_cars", lambda *_: {})
     assert with_track < 0.85 * score_last_pair()
 
 

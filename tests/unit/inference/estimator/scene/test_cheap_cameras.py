@@ -8,13 +8,13 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, drive
 
 import semraft
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.choice.selection import _rate_raised_ground
-from semraft.drive.scene.correspondence.matching import length
-from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import PIXELS, ROAD, propose_for, street
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.choice.selection import _rate_raised_ground
+from semraft.inference.estimator.scene.correspondence.matching import length
+from semraft.sample.geometry.types import SceneOptions
 from tests.unit.inference.corridor import corridor
+from tests.unit.inference.estimator.scene.street import PIXELS, ROAD, propose_for, street
 
 pytestmark = pytest.mark.extended
 

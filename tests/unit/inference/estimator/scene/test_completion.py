@@ -6,13 +6,13 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePair
-from semraft.drive.body import Body
-from semraft.drive.hints import Hints
-from semraft.drive.objects.facts import Outlook
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.drive.step import refine_scene
-from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import CROSSING, LENS, ROAD, street
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.inference.estimator.step import refine_scene
+from semraft.inference.estimator.tracking.facts import Outlook
+from semraft.sample.geometry.types import SceneOptions
+from tests.unit.inference.estimator.scene.street import CROSSING, LENS, ROAD, street
 
 pytestmark = pytest.mark.extended
 

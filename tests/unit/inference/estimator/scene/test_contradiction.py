@@ -3,8 +3,8 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import prepare_pair
-from semraft.drive.scene.foreground.contradiction import find_contradicted_parts
+from semraft.inference.estimator.scene.correspondence.matching import prepare_pair
+from semraft.inference.estimator.scene.foreground.contradiction import find_contradicted_parts
 
 
 def test_a_small_confirmed_part_of_a_region_keeps_its_flow(rng):

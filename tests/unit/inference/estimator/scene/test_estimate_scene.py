@@ -7,13 +7,23 @@ import torch
 
 import semraft
 from semraft import SceneOptions, SemraftWarning
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.drive.step import refine_scene
-from semraft.geometry.types import CameraMotion
-from semraft.inference import estimate, network_passes, settings
-from semraft.inference.settings import resolve_settings
-from tests.unit.drive.scene.street import CAMERA_HEIGHT_M, CROSSING, HEIGHT, LENS, WIDTH, degraded, street
+from semraft.inference import estimate
+from semraft.inference.estimator.hints import Hints, RoadMotion
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.inference.estimator.step import refine_scene
+from semraft.inference.pair import network_passes
+from semraft.models.running import settings
+from semraft.models.running.settings import resolve_settings
+from semraft.sample.geometry.types import CameraMotion
+from tests.unit.inference.estimator.scene.street import (
+    CAMERA_HEIGHT_M,
+    CROSSING,
+    HEIGHT,
+    LENS,
+    WIDTH,
+    degraded,
+    street,
+)
 
 
 def test_depth_and_static_flow_place_a_moving_car_on_the_road():

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from semraft.drive.scene.background.local_planes import fit_local_planes
-from semraft.drive.scene.correspondence.affinities import cut_outlines, find_affinities
+from semraft.inference.estimator.scene.background.local_planes import fit_local_planes
+from semraft.inference.estimator.scene.correspondence.affinities import cut_outlines, find_affinities
 
 Y, X = np.indices((60, 192), np.float32)
 NO_OBJECTS = np.zeros(X.shape, np.int32)

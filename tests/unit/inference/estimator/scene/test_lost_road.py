@@ -8,16 +8,16 @@ import pytest
 from benchmarks.results import dashcams, planes
 
 import semraft
-from semraft.drive.hints import Hints
-from semraft.drive.scene.bare_road import replace_lost_road
-from semraft.drive.scene.correspondence.matching import HALF, dilate, prepare_pair
-from semraft.drive.scene.cropping import crop_picture
-from semraft.drive.scene.draft import Proposed
-from semraft.drive.scene.ego_motion.two_view import estimate_two_view
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.types import SceneOptions
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.bare_road import replace_lost_road
+from semraft.inference.estimator.scene.correspondence.matching import HALF, dilate, prepare_pair
+from semraft.inference.estimator.scene.cropping import crop_picture
+from semraft.inference.estimator.scene.draft import Proposed
+from semraft.inference.estimator.scene.ego_motion.two_view import estimate_two_view
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.sample.geometry.types import SceneOptions
 from tests.helpers import REAL_DATA, REAL_WEIGHTS, needs_real_data
-from tests.unit.drive.scene.street import PIXELS, ROAD, proposals_of, street
+from tests.unit.inference.estimator.scene.street import PIXELS, ROAD, proposals_of, street
 
 KEEPING_DISTANCE = 0.0, 0.0, 0.8
 NEAR_ROWS = PIXELS[1] > 120

@@ -10,8 +10,8 @@ from benchmarks.tools.rendered_car import Thing, render_street
 
 import semraft
 from semraft import Instances
-from semraft.labels.instances import number_parts
-from semraft.labels.sources import instances_of_sample
+from semraft.inference.objects.sources import instances_of_sample
+from semraft.sample.instances import number_parts
 from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to compile.

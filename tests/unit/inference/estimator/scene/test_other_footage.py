@@ -9,10 +9,10 @@ import pytest
 
 import semraft
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.drive.camera import speed
-from semraft.drive.camera.follower import CameraFollower
-from semraft.drive.hints import Hints
-from tests.unit.drive.scene.street import HEIGHT, WIDTH, propose_for, street, texture
+from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.follower import CameraFollower
+from semraft.inference.estimator.hints import Hints
+from tests.unit.inference.estimator.scene.street import HEIGHT, WIDTH, propose_for, street, texture
 
 
 @cache

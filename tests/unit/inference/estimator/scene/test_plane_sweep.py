@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from semraft.drive.scene.background.plane_sweep import _step_costs
-from semraft.drive.scene.correspondence.matching import prepare_pair
-from tests.unit.drive.scene.street import street
+from semraft.inference.estimator.scene.background.plane_sweep import _step_costs
+from semraft.inference.estimator.scene.correspondence.matching import prepare_pair
+from tests.unit.inference.estimator.scene.street import street
 
 
 def step_costs(epipole):

@@ -3,13 +3,19 @@
 import numpy as np
 import pytest
 
-from semraft.drive.body import Body
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.correspondence.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
-from semraft.drive.scene.foreground.object_motion import search_affine
-from semraft.drive.scene.kernels import scene_numba
-from semraft.geometry.types import CameraMotion
-from tests.unit.drive.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, proposals_of, street
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.hints import Hints, RoadMotion
+from semraft.inference.estimator.scene.correspondence.matching import (
+    HALF,
+    NEUTRAL_COST,
+    dilate,
+    length,
+    prepare_pair,
+)
+from semraft.inference.estimator.scene.foreground.object_motion import search_affine
+from semraft.inference.estimator.scene.kernels import scene_numba
+from semraft.sample.geometry.types import CameraMotion
+from tests.unit.inference.estimator.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, proposals_of, street
 
 
 def test_the_static_scene_is_matched_where_the_flow_is_wrong():

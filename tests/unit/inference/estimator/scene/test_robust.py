@@ -4,14 +4,14 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.scene.correspondence.matching import prepare_pair
-from semraft.drive.scene.ego_motion.camera import decompose, to_parallax_model
-from semraft.drive.scene.ego_motion.epipolar import fit_fundamental, sampson_distances
-from semraft.drive.scene.ego_motion.road import find_road
-from semraft.drive.scene.ego_motion.robust import cauchy_weight, geman_mcclure_weight
-from semraft.drive.scene.ego_motion.shutter import fit_row_shift, row_terms
-from semraft.drive.scene.foreground.rigid_body import _fit_epipole
-from semraft.geometry.camera import to_homogeneous
+from semraft.inference.estimator.scene.correspondence.matching import prepare_pair
+from semraft.inference.estimator.scene.ego_motion.camera import decompose, to_parallax_model
+from semraft.inference.estimator.scene.ego_motion.epipolar import fit_fundamental, sampson_distances
+from semraft.inference.estimator.scene.ego_motion.road import find_road
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight, geman_mcclure_weight
+from semraft.inference.estimator.scene.ego_motion.shutter import fit_row_shift, row_terms
+from semraft.inference.estimator.scene.foreground.rigid_body import _fit_epipole
+from semraft.sample.geometry.camera import to_homogeneous
 
 INTRINSICS = np.array([[200.0, 0, 160], [0, 200, 60], [0, 0, 1]])
 ROTATION = cv2.Rodrigues(np.array([0.004, -0.02, 0.002]))[0]

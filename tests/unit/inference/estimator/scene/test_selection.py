@@ -3,14 +3,14 @@
 import numpy as np
 import pytest
 
-from semraft.drive.scene.choice.evidence import COUNT
-from semraft.drive.scene.choice.proposals import Candidates
-from semraft.drive.scene.choice.ratings import to_cells
-from semraft.drive.scene.choice.selection import _add_priors, _weigh_points
-from semraft.drive.scene.correspondence.affinities import Affinities
-from semraft.drive.scene.correspondence.matching import HALF, dilate
-from semraft.drive.scene.kernels.scene_numba import LANES
-from tests.unit.drive.scene.street import HEIGHT, LENS, PIXELS, WIDTH, proposals_of, street
+from semraft.inference.estimator.scene.choice.evidence import COUNT
+from semraft.inference.estimator.scene.choice.proposals import Candidates
+from semraft.inference.estimator.scene.choice.ratings import to_cells
+from semraft.inference.estimator.scene.choice.selection import _add_priors, _weigh_points
+from semraft.inference.estimator.scene.correspondence.affinities import Affinities
+from semraft.inference.estimator.scene.correspondence.matching import HALF, dilate
+from semraft.inference.estimator.scene.kernels.scene_numba import LANES
+from tests.unit.inference.estimator.scene.street import HEIGHT, LENS, PIXELS, WIDTH, proposals_of, street
 
 
 def priors_of(proposals, input_logit=0.0):

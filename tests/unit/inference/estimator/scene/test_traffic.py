@@ -6,19 +6,27 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.body import Body
-from semraft.drive.hints import Hints
-from semraft.drive.scene.choice.overrides import favor_agreement
-from semraft.drive.scene.corrections.labels import _find_accepted
-from semraft.drive.scene.draft import build_scene
-from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.drive.scene.stages import match_picture, propose_flows
-from semraft.drive.scene.traffic.seeds import KnownObject, to_seed
-from semraft.drive.scene.traffic.stage import add_traffic
-from semraft.drive.step import choose
-from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import CROSSING, LENS, PIXELS, ROAD, propose_for, street, texture
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.choice.overrides import favor_agreement
+from semraft.inference.estimator.scene.corrections.labels import _find_accepted
+from semraft.inference.estimator.scene.draft import build_scene
+from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.inference.estimator.scene.stages import match_picture, propose_flows
+from semraft.inference.estimator.scene.traffic.seeds import KnownObject, to_seed
+from semraft.inference.estimator.scene.traffic.stage import add_traffic
+from semraft.inference.estimator.step import choose
+from semraft.sample.geometry.types import SceneOptions
+from tests.unit.inference.estimator.scene.street import (
+    CROSSING,
+    LENS,
+    PIXELS,
+    ROAD,
+    propose_for,
+    street,
+    texture,
+)
 
 pytestmark = pytest.mark.extended
 

@@ -4,11 +4,11 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.hints import Hints
-from semraft.drive.scene.correspondence.matching import HALF, length, prepare_pair
-from semraft.drive.scene.ego_motion.two_view import estimate_two_view
-from semraft.geometry.types import SceneOptions
-from tests.unit.drive.scene.street import HEIGHT, LENS, MOTIONS, WIDTH, street
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.correspondence.matching import HALF, length, prepare_pair
+from semraft.inference.estimator.scene.ego_motion.two_view import estimate_two_view
+from semraft.sample.geometry.types import SceneOptions
+from tests.unit.inference.estimator.scene.street import HEIGHT, LENS, MOTIONS, WIDTH, street
 
 EVERYWHERE = np.ones((HEIGHT // 2, WIDTH // 2), bool)
 

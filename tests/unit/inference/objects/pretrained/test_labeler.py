@@ -14,20 +14,23 @@ import torch
 
 import semraft
 from semraft.cli.main import run
+from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_ids, write_image
 from semraft.data.labels.synonyms import class_lookup
-from semraft.inference import network
-from semraft.labels import InputFrames, ObjectOptions, open_objects, sources
-from semraft.labels.detections import Detection
-from semraft.labels.pretrained import box_masks, loading
-from semraft.labels.pretrained.box_masks import _decode, _embed_with_sam2, _embed_without_padding
-from semraft.labels.pretrained.fovea import place_fovea
-from semraft.labels.pretrained.labeler import Labeler, without_duplicates
+from semraft.data.objects.detections import Detection
+from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.objects import sources
+from semraft.inference.objects.pretrained import box_masks, loading
+from semraft.inference.objects.pretrained.box_masks import _decode, _embed_with_sam2, _embed_without_padding
+from semraft.inference.objects.pretrained.fovea import place_fovea
+from semraft.inference.objects.pretrained.labeler import Labeler, without_duplicates
+from semraft.inference.objects.sources import open_objects
+from semraft.models.running import network
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.patience import PATIENCE_S
 from tests.torch_state import convolves_in_tf32, default_type
-from tests.unit.drive.scene.street import street
-from tests.unit.labels.pretrained.tiny_models import save_published_families, save_tiny_models
+from tests.unit.inference.estimator.scene.street import street
+from tests.unit.inference.objects.pretrained.tiny_models import save_published_families, save_tiny_models
 
 
 @pytest.fixture(scope="module")

@@ -8,10 +8,10 @@ the front of a house, they decide its slope. The more they scatter, the more the
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.drive.scene.correspondence.affinities import Affinities
-from semraft.drive.scene.correspondence.matching import Map, Region
-from semraft.drive.scene.ego_motion.robust import cauchy_weight
-from semraft.drive.scene.kernels import planes_numba, scene_numba
+from semraft.inference.estimator.scene.correspondence.affinities import Affinities
+from semraft.inference.estimator.scene.correspondence.matching import Map, Region
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight
+from semraft.inference.estimator.scene.kernels import planes_numba, scene_numba
 from semraft.ops.kernels.compiled import in_threads
 from semraft.ops.kernels.side_tasks import map_side_by_side
 

@@ -4,10 +4,10 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Int16, UInt32
 
-from semraft.drive.scene.correspondence.affinities import Affinities
-from semraft.drive.scene.correspondence.matching import Features, ImagePair, Map, Region
-from semraft.drive.scene.ego_motion.camera import ParallaxModel
-from semraft.drive.scene.kernels import sweep_numba
+from semraft.inference.estimator.scene.correspondence.affinities import Affinities
+from semraft.inference.estimator.scene.correspondence.matching import Features, ImagePair, Map, Region
+from semraft.inference.estimator.scene.ego_motion.camera import ParallaxModel
+from semraft.inference.estimator.scene.kernels import sweep_numba
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 

@@ -3,11 +3,11 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.background.local_planes import fit_local_planes
-from semraft.drive.scene.background.plane_sweep import sweep
-from semraft.drive.scene.correspondence.affinities import Affinities, spread
-from semraft.drive.scene.correspondence.matches import Matches
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.background.local_planes import fit_local_planes
+from semraft.inference.estimator.scene.background.plane_sweep import sweep
+from semraft.inference.estimator.scene.correspondence.affinities import Affinities, spread
+from semraft.inference.estimator.scene.correspondence.matches import Matches
+from semraft.inference.estimator.scene.correspondence.matching import (
     ImagePair,
     Map,
     Positions,
@@ -15,9 +15,9 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     local_mean,
 )
-from semraft.drive.scene.ego_motion.camera import ParallaxModel
-from semraft.drive.scene.ego_motion.road import find_road, static_matches
-from semraft.drive.scene.ego_motion.two_view import TwoView
+from semraft.inference.estimator.scene.ego_motion.camera import ParallaxModel
+from semraft.inference.estimator.scene.ego_motion.road import find_road, static_matches
+from semraft.inference.estimator.scene.ego_motion.two_view import TwoView
 from semraft.ops.kernels.side_tasks import SideTask
 
 BELOW_ROAD_FRAC = 0.05

@@ -2,16 +2,22 @@
 
 import numpy as np
 
-from semraft.drive.scene.cars import fit
-from semraft.drive.scene.cars.car_state import State
-from semraft.drive.scene.cars.fit import Effort, fit_hypotheses
-from semraft.drive.scene.cars.hypotheses import Hypothesis
-from semraft.drive.scene.cars.outline import Label
-from semraft.drive.scene.cars.patch import Patch, PointMatches, cut_patch, match_corners, sample_flow
-from semraft.drive.scene.cars.speed import search_speed, start_motions
-from semraft.drive.scene.cars.summary import CarFlow, summarize_fit
-from semraft.drive.scene.cars.view import RoadView
-from semraft.drive.scene.correspondence.matching import ImagePair, Positions
+from semraft.inference.estimator.scene.cars import fit
+from semraft.inference.estimator.scene.cars.car_state import State
+from semraft.inference.estimator.scene.cars.fit import Effort, fit_hypotheses
+from semraft.inference.estimator.scene.cars.hypotheses import Hypothesis
+from semraft.inference.estimator.scene.cars.outline import Label
+from semraft.inference.estimator.scene.cars.patch import (
+    Patch,
+    PointMatches,
+    cut_patch,
+    match_corners,
+    sample_flow,
+)
+from semraft.inference.estimator.scene.cars.speed import search_speed, start_motions
+from semraft.inference.estimator.scene.cars.summary import CarFlow, summarize_fit
+from semraft.inference.estimator.scene.cars.view import RoadView
+from semraft.inference.estimator.scene.correspondence.matching import ImagePair, Positions
 
 MAX_MISFIT = 2.5
 """The limit on the outline's misfit for an object that is labeled as a car."""

@@ -11,14 +11,14 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.cars.hypotheses import Hypothesis, guess_distance, rate_state
-from semraft.drive.scene.cars.outline import Label, trace_outline
-from semraft.drive.scene.cars.patch import PointMatches
-from semraft.drive.scene.cars.shape import build_faces
-from semraft.drive.scene.cars.view import Rays, RoadView
-from semraft.drive.scene.correspondence.matching import ImagePair
-from semraft.drive.scene.kernels.car_fit_numba import fit_state
+from semraft.inference.estimator.scene.cars import car_state as at
+from semraft.inference.estimator.scene.cars.hypotheses import Hypothesis, guess_distance, rate_state
+from semraft.inference.estimator.scene.cars.outline import Label, trace_outline
+from semraft.inference.estimator.scene.cars.patch import PointMatches
+from semraft.inference.estimator.scene.cars.shape import build_faces
+from semraft.inference.estimator.scene.cars.view import Rays, RoadView
+from semraft.inference.estimator.scene.correspondence.matching import ImagePair
+from semraft.inference.estimator.scene.kernels.car_fit_numba import fit_state
 
 OUTLINE_STD_M = 0.03
 """How far a car's outline differs from the shape's. A pixel is added for the label's error."""

@@ -6,11 +6,11 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.cars.car_state import KnownCar, State
-from semraft.drive.scene.cars.outline import Label
-from semraft.drive.scene.cars.shape import DIMENSIONS_M
-from semraft.drive.scene.cars.view import RoadView
+from semraft.inference.estimator.scene.cars import car_state as at
+from semraft.inference.estimator.scene.cars.car_state import KnownCar, State
+from semraft.inference.estimator.scene.cars.outline import Label
+from semraft.inference.estimator.scene.cars.shape import DIMENSIONS_M
+from semraft.inference.estimator.scene.cars.view import RoadView
 
 CAMERA_HEIGHT_M, CAMERA_HEIGHT_STD_M = 1.55, 0.3
 ALONG_STD_RAD, ACROSS_STD_RAD = 0.07, 0.4

@@ -6,7 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32
 
-from semraft.drive.scene.correspondence.matching import Box, ImagePair, Region
+from semraft.inference.estimator.scene.correspondence.matching import ImagePair, Region
+from semraft.sample.geometry.bars import Box
 
 POINTS = 48
 REACH_PX = 4

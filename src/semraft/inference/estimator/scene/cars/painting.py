@@ -5,22 +5,29 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.cars.fit import OUTLINE_STD_M
-from semraft.drive.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
-from semraft.drive.scene.cars.summary import CarFlow
-from semraft.drive.scene.cars.view import RoadView
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import Box, Map, Positions, Region, length, local_mean
-from semraft.drive.scene.foreground.contradiction import (
+from semraft.inference.estimator.scene.cars import car_state as at
+from semraft.inference.estimator.scene.cars.fit import OUTLINE_STD_M
+from semraft.inference.estimator.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
+from semraft.inference.estimator.scene.cars.summary import CarFlow
+from semraft.inference.estimator.scene.cars.view import RoadView
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
+    Map,
+    Positions,
+    Region,
+    length,
+    local_mean,
+)
+from semraft.inference.estimator.scene.foreground.contradiction import (
     find_contradicted,
     find_contradicted_parts,
     outlier_limit,
     rate_label,
 )
-from semraft.geometry.sizes import scaling
 from semraft.sample import Flow
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.sizes import scaling
 
 KEPT_STDS = 0.5
 """The earlier flow is moved only until it lies within this many standard deviations of the shape's."""

@@ -6,18 +6,18 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.drive.scene.cars.outline import Label
-from semraft.drive.scene.cars.view import Pixels
-from semraft.drive.scene.correspondence.corners import strongest_in_cells
-from semraft.drive.scene.correspondence.matching import (
-    Box,
+from semraft.inference.estimator.scene.cars.outline import Label
+from semraft.inference.estimator.scene.cars.view import Pixels
+from semraft.inference.estimator.scene.correspondence.corners import strongest_in_cells
+from semraft.inference.estimator.scene.correspondence.matching import (
     Gray,
     ImagePair,
     Positions,
     local_mean,
     sample,
 )
-from semraft.drive.scene.correspondence.patch_tracking import sample_patch, track_corners
+from semraft.inference.estimator.scene.correspondence.patch_tracking import sample_patch, track_corners
+from semraft.sample.geometry.bars import Box
 
 MAX_PIXELS = 50_000
 """A larger patch is reduced."""

@@ -2,12 +2,12 @@
 
 import numpy as np
 
-from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.cars.car_state import State
-from semraft.drive.scene.cars.hypotheses import MOVING_STD, Hypothesis, with_entry
-from semraft.drive.scene.cars.patch import Patch, PointMatches
-from semraft.drive.scene.cars.view import RoadView
-from semraft.drive.scene.correspondence.matching import sample
+from semraft.inference.estimator.scene.cars import car_state as at
+from semraft.inference.estimator.scene.cars.car_state import State
+from semraft.inference.estimator.scene.cars.hypotheses import MOVING_STD, Hypothesis, with_entry
+from semraft.inference.estimator.scene.cars.patch import Patch, PointMatches
+from semraft.inference.estimator.scene.cars.view import RoadView
+from semraft.inference.estimator.scene.correspondence.matching import sample
 
 PARKED_STDS, MOVING_STDS = 2.0, 7.0
 """A car is only tried as parked if its matches are this near to a parked car's, and as moving if this far."""

@@ -12,19 +12,26 @@ import cv2
 import numpy as np
 from jaxtyping import Bool
 
-from semraft.drive.hints import Hints
-from semraft.drive.scene.cars import fit
-from semraft.drive.scene.cars.estimate import MAX_MISFIT, MAX_UNNAMED_MISFIT
-from semraft.drive.scene.cars.hypotheses import Hypothesis, propose_poses
-from semraft.drive.scene.cars.outline import Label
-from semraft.drive.scene.cars.stage import MAX_CARS, MIN_PIXELS, is_named_car, may_be_car
-from semraft.drive.scene.cars.view import RoadView, find_view
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import HALF, Box, ImagePair, Positions, Region, fill_hull
-from semraft.drive.scene.foreground.objects import object_masks
-from semraft.drive.scene.foreground.segments import segment_flow
-from semraft.geometry.sizes import resize_mask
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.cars import fit
+from semraft.inference.estimator.scene.cars.estimate import MAX_MISFIT, MAX_UNNAMED_MISFIT
+from semraft.inference.estimator.scene.cars.hypotheses import Hypothesis, propose_poses
+from semraft.inference.estimator.scene.cars.outline import Label
+from semraft.inference.estimator.scene.cars.stage import MAX_CARS, MIN_PIXELS, is_named_car, may_be_car
+from semraft.inference.estimator.scene.cars.view import RoadView, find_view
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
+    HALF,
+    ImagePair,
+    Positions,
+    Region,
+    fill_hull,
+)
+from semraft.inference.estimator.scene.foreground.objects import object_masks
+from semraft.inference.estimator.scene.foreground.segments import segment_flow
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.sizes import resize_mask
 
 SIZE_BONUS = 0.2
 """A part of a car fits more easily, so a misfit is lowered by this times the logarithm of the area."""

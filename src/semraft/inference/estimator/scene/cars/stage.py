@@ -5,22 +5,22 @@ from collections.abc import Iterator
 import numpy as np
 
 from semraft.data.labels.synonyms import CAR, common_class, is_car
-from semraft.drive.hints import Hints
-from semraft.drive.scene.cars.car_state import KnownCar
-from semraft.drive.scene.cars.estimate import estimate_car
-from semraft.drive.scene.cars.hypotheses import advance, propose_poses
-from semraft.drive.scene.cars.outline import Label
-from semraft.drive.scene.cars.painting import Canvas, paint_car, paint_shadow
-from semraft.drive.scene.cars.summary import CarFlow
-from semraft.drive.scene.cars.view import find_view
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.choice.selection import Selection
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import HALF, Positions, length
-from semraft.drive.scene.foreground.objects import object_masks
-from semraft.geometry.sizes import resize_flow, resize_mask
-from semraft.geometry.types import SceneOptions
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.cars.car_state import KnownCar
+from semraft.inference.estimator.scene.cars.estimate import estimate_car
+from semraft.inference.estimator.scene.cars.hypotheses import advance, propose_poses
+from semraft.inference.estimator.scene.cars.outline import Label
+from semraft.inference.estimator.scene.cars.painting import Canvas, paint_car, paint_shadow
+from semraft.inference.estimator.scene.cars.summary import CarFlow
+from semraft.inference.estimator.scene.cars.view import find_view
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.choice.selection import Selection
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import HALF, Positions, length
+from semraft.inference.estimator.scene.foreground.objects import object_masks
 from semraft.sample import IGNORE_LABEL, Flow
+from semraft.sample.geometry.sizes import resize_flow, resize_mask
+from semraft.sample.geometry.types import SceneOptions
 
 MIN_PIXELS = 3500
 MIN_FLOW_PX = 12.0

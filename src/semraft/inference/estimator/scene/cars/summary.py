@@ -5,15 +5,16 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.scene.cars.car_state import SPEED, State
-from semraft.drive.scene.cars.fit import GLASS_WEIGHT, RELIEF_STD_M, MatchTerm
-from semraft.drive.scene.cars.hypotheses import Hypothesis
-from semraft.drive.scene.cars.outline import Label
-from semraft.drive.scene.cars.patch import Patch, resize_planes
-from semraft.drive.scene.cars.view import RoadView
-from semraft.drive.scene.correspondence.matching import Box, Map, Positions
-from semraft.drive.scene.ego_motion.robust import cauchy_weight, geman_mcclure_weight
-from semraft.drive.scene.foreground.contradiction import outlier_limit
+from semraft.inference.estimator.scene.cars.car_state import SPEED, State
+from semraft.inference.estimator.scene.cars.fit import GLASS_WEIGHT, RELIEF_STD_M, MatchTerm
+from semraft.inference.estimator.scene.cars.hypotheses import Hypothesis
+from semraft.inference.estimator.scene.cars.outline import Label
+from semraft.inference.estimator.scene.cars.patch import Patch, resize_planes
+from semraft.inference.estimator.scene.cars.view import RoadView
+from semraft.inference.estimator.scene.correspondence.matching import Map, Positions
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight, geman_mcclure_weight
+from semraft.inference.estimator.scene.foreground.contradiction import outlier_limit
+from semraft.sample.geometry.bars import Box
 
 TEMPERATURE = 2.0
 """The costs are divided by this, because the errors of neighboring matches are not independent."""

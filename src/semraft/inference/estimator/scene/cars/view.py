@@ -1,17 +1,17 @@
-"""A car as the camera of a pair sees it. `semraft.drive.scene.cars.car_state` defines the axes."""
+"""A car as the camera of a pair sees it. `cars.car_state` defines the axes."""
 
 from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float, Float32, Int32
 
-from semraft.drive.scene.cars.car_state import State
-from semraft.drive.scene.cars.shape import build_faces
-from semraft.drive.scene.correspondence.matching import Map
-from semraft.drive.scene.kernels.car_view_numba import move_surface, place_car
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.scene.cars.car_state import State
+from semraft.inference.estimator.scene.cars.shape import build_faces
+from semraft.inference.estimator.scene.correspondence.matching import Map
+from semraft.inference.estimator.scene.kernels.car_view_numba import move_surface, place_car
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.types import CameraMotion
 
 type Pixels = Float[np.ndarray, "2 _"]
 type Rays = Float32[np.ndarray, "3 _"]

@@ -10,9 +10,9 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.drive.scene.choice.proposals import Candidates, Proposals
-from semraft.drive.scene.choice.ratings import Rating, compress, find_cells, to_cells
-from semraft.drive.scene.correspondence.matching import Map, length, sample
+from semraft.inference.estimator.scene.choice.proposals import Candidates, Proposals
+from semraft.inference.estimator.scene.choice.ratings import Rating, compress, find_cells, to_cells
+from semraft.inference.estimator.scene.correspondence.matching import Map, length, sample
 
 PER_PROPOSAL = 9
 """The number of channels that describe one proposal."""

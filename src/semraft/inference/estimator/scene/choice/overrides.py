@@ -7,10 +7,9 @@ continues the road over a hood. Each function changes the weights of the proposa
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.drive.objects.instances import connected_parts
-from semraft.drive.scene.choice.proposals import Candidates, Proposals
-from semraft.drive.scene.correspondence.matches import can_distinguish
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.choice.proposals import Candidates, Proposals
+from semraft.inference.estimator.scene.correspondence.matches import can_distinguish
+from semraft.inference.estimator.scene.correspondence.matching import (
     MATCHED_COST,
     ImagePair,
     Map,
@@ -21,8 +20,9 @@ from semraft.drive.scene.correspondence.matching import (
     local_mean,
     sample,
 )
-from semraft.drive.scene.ego_motion.consistency import MOVING_PX
-from semraft.drive.scene.ego_motion.stationary import HOOD_FRAC
+from semraft.inference.estimator.scene.ego_motion.consistency import MOVING_PX
+from semraft.inference.estimator.scene.ego_motion.stationary import HOOD_FRAC
+from semraft.sample.instances import connected_parts
 
 type Weights = Float32[np.ndarray, "_ _ lanes"]
 """The weights of the proposals at each point of the half grid, in the order of `Candidates`."""

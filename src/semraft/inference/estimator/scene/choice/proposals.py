@@ -11,14 +11,22 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.hints import Hints
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.background.static_scene import refill_static_scene, solve_static_scene
-from semraft.drive.scene.choice.ratings import Rating, find_cells, rate_proposal
-from semraft.drive.scene.correspondence.affinities import Affinities, add_local_offset, cut_outlines
-from semraft.drive.scene.correspondence.dense import dense_inverse_search, search_briefly
-from semraft.drive.scene.correspondence.matches import Matches, ObjectIds, find_matches, separate_objects
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.background.static_scene import refill_static_scene, solve_static_scene
+from semraft.inference.estimator.scene.choice.ratings import Rating, find_cells, rate_proposal
+from semraft.inference.estimator.scene.correspondence.affinities import (
+    Affinities,
+    add_local_offset,
+    cut_outlines,
+)
+from semraft.inference.estimator.scene.correspondence.matches import (
+    Matches,
+    ObjectIds,
+    find_matches,
+    separate_objects,
+)
+from semraft.inference.estimator.scene.correspondence.matching import (
     HALF,
     ImagePair,
     Map,
@@ -27,17 +35,18 @@ from semraft.drive.scene.correspondence.matching import (
     dilate,
     prepare_pair,
 )
-from semraft.drive.scene.ego_motion.consistency import is_not_static
-from semraft.drive.scene.ego_motion.stationary import find_changed
-from semraft.drive.scene.ego_motion.two_view import MIN_POINTS, TwoView, estimate_two_view
-from semraft.drive.scene.foreground.boxes import find_background, rate_boxes
-from semraft.drive.scene.foreground.objects import move_objects
-from semraft.drive.scene.foreground.unlabeled import Discovery, find_unlabeled_objects
-from semraft.drive.scene.inputs import SceneInputs
-from semraft.geometry.derived import to_gray
-from semraft.geometry.types import SceneOptions
+from semraft.inference.estimator.scene.ego_motion.consistency import is_not_static
+from semraft.inference.estimator.scene.ego_motion.stationary import find_changed
+from semraft.inference.estimator.scene.ego_motion.two_view import MIN_POINTS, TwoView, estimate_two_view
+from semraft.inference.estimator.scene.foreground.boxes import find_background, rate_boxes
+from semraft.inference.estimator.scene.foreground.objects import move_objects
+from semraft.inference.estimator.scene.foreground.unlabeled import Discovery, find_unlabeled_objects
+from semraft.inference.estimator.scene.inputs import SceneInputs
+from semraft.ops.classical_flow import dense_inverse_search, search_briefly
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
 from semraft.sample import Flow
+from semraft.sample.geometry.derived import to_gray
+from semraft.sample.geometry.types import SceneOptions
 
 MAX_UNEXPLAINED_FRAC = 0.2
 """The camera's motion is fitted again without the labeled objects if it misses more of the other matches."""

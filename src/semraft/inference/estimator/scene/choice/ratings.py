@@ -5,10 +5,9 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.matching import (
     EVERYWHERE,
     NEUTRAL_COST,
-    Box,
     ImagePair,
     Map,
     Positions,
@@ -16,9 +15,10 @@ from semraft.drive.scene.correspondence.matching import (
     local_mean,
     sample,
 )
-from semraft.drive.scene.ego_motion.camera import ParallaxModel
-from semraft.drive.scene.ego_motion.two_view import TwoView
-from semraft.drive.scene.kernels import scene_numba
+from semraft.inference.estimator.scene.ego_motion.camera import ParallaxModel
+from semraft.inference.estimator.scene.ego_motion.two_view import TwoView
+from semraft.inference.estimator.scene.kernels import scene_numba
+from semraft.sample.geometry.bars import Box
 
 CELL_PX = 4
 

@@ -16,26 +16,26 @@ import numpy as np
 import torch
 from jaxtyping import Float32
 
-from semraft.drive.scene.background.static_scene import REMNANT_TEXTURE
-from semraft.drive.scene.choice.evidence import COUNT, collect_evidence, describe_pair
-from semraft.drive.scene.choice.overrides import (
+from semraft.inference.estimator.scene.background.static_scene import REMNANT_TEXTURE
+from semraft.inference.estimator.scene.choice.evidence import COUNT, collect_evidence, describe_pair
+from semraft.inference.estimator.scene.choice.overrides import (
     Weights,
     favor_agreement,
     favor_better_matches,
     favor_hood,
 )
-from semraft.drive.scene.choice.proposals import Candidates, Proposals, rate_candidates
-from semraft.drive.scene.choice.ratings import to_cells
-from semraft.drive.scene.choice.selector import CONFIDENCE, MOVING, load_selector
-from semraft.drive.scene.choice.walls import find_walls
-from semraft.drive.scene.correspondence.affinities import tie_objects
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import Map, length, local_mean
-from semraft.drive.scene.kernels import scene_numba
-from semraft.geometry.sizes import scaling
+from semraft.inference.estimator.scene.choice.proposals import Candidates, Proposals, rate_candidates
+from semraft.inference.estimator.scene.choice.ratings import to_cells
+from semraft.inference.estimator.scene.choice.selector import CONFIDENCE, MOVING, load_selector
+from semraft.inference.estimator.scene.choice.walls import find_walls
+from semraft.inference.estimator.scene.correspondence.affinities import tie_objects
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import Map, length, local_mean
+from semraft.inference.estimator.scene.kernels import scene_numba
 from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 from semraft.sample import Flow
+from semraft.sample.geometry.sizes import scaling
 
 ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 """Added to the logits of the proposals if there is a road. These values were chosen on real pairs.

@@ -10,7 +10,7 @@ from safetensors.torch import load_file
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.drive.scene.choice.evidence import CHANNELS, COUNT
+from semraft.inference.estimator.scene.choice.evidence import CHANNELS, COUNT
 
 WEIGHTS = Path(__file__).with_name("selector.safetensors")
 """The included weights, which `python -m benchmarks.tools.train_selector` writes."""

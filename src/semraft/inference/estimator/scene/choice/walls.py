@@ -5,8 +5,8 @@ A blank wall matches at infinite depth as well as at its own, so the images cann
 
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matching import Region, length
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.correspondence.matching import Region, length
 
 WALL_PX = 3.0
 """The flow that the static scene has on a wall, beyond the flow at infinite depth."""

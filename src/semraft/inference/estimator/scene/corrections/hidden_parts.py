@@ -9,9 +9,8 @@ from collections.abc import Iterator
 import cv2
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matching import (
-    Box,
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.correspondence.matching import (
     ImagePair,
     Positions,
     Region,
@@ -20,9 +19,10 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     sample,
 )
-from semraft.drive.scene.ego_motion.consistency import is_not_static
-from semraft.drive.scene.foreground.contradiction import RELIABLE_COST, outlier_limit
-from semraft.drive.scene.foreground.objects import object_masks
+from semraft.inference.estimator.scene.ego_motion.consistency import is_not_static
+from semraft.inference.estimator.scene.foreground.contradiction import RELIABLE_COST, outlier_limit
+from semraft.inference.estimator.scene.foreground.objects import object_masks
+from semraft.sample.geometry.bars import Box
 
 MIN_FOLLOWING_FRAC = 0.4
 """The fraction of an object's points that must already have its motion."""

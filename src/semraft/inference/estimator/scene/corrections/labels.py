@@ -9,18 +9,24 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
-from semraft.drive.hints import Hints
-from semraft.drive.scene.cars.splitting import split_regions
-from semraft.drive.scene.cars.stage import is_car_shape_enabled
-from semraft.drive.scene.choice.proposals import Proposals, add_labels
-from semraft.drive.scene.choice.selection import Selection, select
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import HALF, Positions, Region, dilate, from_half_grid
-from semraft.drive.scene.foreground.contradiction import find_contradicted, rate_label
-from semraft.drive.scene.foreground.objects import object_masks
-from semraft.geometry.sizes import resize_flow, resize_mask
-from semraft.geometry.types import SceneOptions
+from semraft.inference.estimator.hints import Hints
+from semraft.inference.estimator.scene.cars.splitting import split_regions
+from semraft.inference.estimator.scene.cars.stage import is_car_shape_enabled
+from semraft.inference.estimator.scene.choice.proposals import Proposals, add_labels
+from semraft.inference.estimator.scene.choice.selection import Selection, select
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
+    HALF,
+    Positions,
+    Region,
+    dilate,
+    from_half_grid,
+)
+from semraft.inference.estimator.scene.foreground.contradiction import find_contradicted, rate_label
+from semraft.inference.estimator.scene.foreground.objects import object_masks
 from semraft.sample import Flow
+from semraft.sample.geometry.sizes import resize_flow, resize_mask
+from semraft.sample.geometry.types import SceneOptions
 
 REACH_FRAC = 0.6
 """A label may change the flow up to this fraction of its box's longer side beyond that box."""

@@ -3,13 +3,20 @@
 import cv2
 import numpy as np
 
-from semraft.drive.objects.instances import connected_parts
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import Box, Map, Positions, Region, close_gaps, dilate
-from semraft.drive.scene.ego_motion.consistency import FOOT_FRAC, MOVING_PX, is_not_static
-from semraft.drive.scene.ego_motion.road import static_matches
-from semraft.drive.scene.foreground.objects import object_masks
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
+    Map,
+    Positions,
+    Region,
+    close_gaps,
+    dilate,
+)
+from semraft.inference.estimator.scene.ego_motion.consistency import FOOT_FRAC, MOVING_PX, is_not_static
+from semraft.inference.estimator.scene.ego_motion.road import static_matches
+from semraft.inference.estimator.scene.foreground.objects import object_masks
+from semraft.sample.geometry.bars import Box
+from semraft.sample.instances import connected_parts
 
 MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
 """A moving camera needs more evidence, because errors of the flow and the road also look like motion."""

@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Integer, UInt8
 
-from semraft.drive.scene.correspondence.matching import Map, Positions, Region, length
-from semraft.drive.scene.kernels import scene_numba
+from semraft.inference.estimator.scene.correspondence.matching import Map, Positions, Region, length
+from semraft.inference.estimator.scene.kernels import scene_numba
 
 REACH_PX = 40.0
 """The distance at which the influence of a pixel has fallen to 1/e in a region of one color."""

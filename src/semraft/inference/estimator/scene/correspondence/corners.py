@@ -6,11 +6,11 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float
 
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.optics.rectification import Rectifier
-from semraft.drive.scene.correspondence.matching import Gray, Region, dilate
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.correspondence.matching import Gray, Region, dilate
+from semraft.inference.lens.rectification import Rectifier
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.matrix import Matrix
 
 type Points = Float[np.ndarray, "_ 2"]
 type Values = Float[np.ndarray, " _"]

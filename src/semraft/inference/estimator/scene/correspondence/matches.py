@@ -6,11 +6,14 @@ import cv2
 import numpy as np
 from jaxtyping import Int32
 
-from semraft.drive.scene.correspondence.affinities import Affinities, cut_outlines, find_affinities
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.affinities import (
+    Affinities,
+    cut_outlines,
+    find_affinities,
+)
+from semraft.inference.estimator.scene.correspondence.matching import (
     EVERYWHERE,
     NEUTRAL_COST,
-    Box,
     ImagePair,
     Map,
     Positions,
@@ -19,8 +22,9 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     to_half_grid,
 )
-from semraft.geometry.derived import once_per_frame
 from semraft.ops.kernels.side_tasks import SideTask
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.derived import once_per_frame
 
 type ObjectIds = Int32[np.ndarray, "_ _"]
 """An instance map with 0 for the background and 1 to N for the objects."""

@@ -6,14 +6,15 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32, UInt8
 
-from semraft.drive.imaging.levels import Levels
-from semraft.drive.scene.kernels import matching_numba
-from semraft.geometry.derived import once_per_frame, to_gray
-from semraft.geometry.sizes import scaling
-from semraft.geometry.types import Region as Region
+from semraft.inference.estimator.imaging.levels import Levels
+from semraft.inference.estimator.scene.kernels import matching_numba
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.sample import Image
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.derived import once_per_frame, to_gray
+from semraft.sample.geometry.sizes import scaling
+from semraft.sample.geometry.types import Region as Region
 
 type Positions = Float32[np.ndarray, "2 _ _"]
 """The x and y coordinates of a grid of points, in pixels."""
@@ -22,8 +23,6 @@ type Map = Float32[np.ndarray, "_ _"]
 type Gray = UInt8[np.ndarray, "_ _"]
 type Features = Float32[np.ndarray, "_ _ 4"]
 """The locally normalized brightness, its gradients in x and y, and the gray level."""
-type Box = tuple[slice, slice]
-"""The rows and columns of a part of a grid."""
 
 HALF = np.s_[::2, ::2]
 """The index of the half grid."""

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32
 
-from semraft.drive.scene.correspondence.matching import Gray
+from semraft.inference.estimator.scene.correspondence.matching import Gray
 
 WINDOW_PX = 9
 """The side of the window in which a corner is matched."""

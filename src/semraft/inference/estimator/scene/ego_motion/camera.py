@@ -6,11 +6,11 @@ import numpy as np
 from jaxtyping import Float, Float32
 from numpy.typing import ArrayLike
 
-from semraft.drive.scene.correspondence.matching import Map, Positions, transform
-from semraft.drive.scene.ego_motion.epipolar import Rays
-from semraft.drive.scene.kernels import scene_numba
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.types import CameraMotion
+from semraft.inference.estimator.scene.correspondence.matching import Map, Positions, transform
+from semraft.inference.estimator.scene.ego_motion.epipolar import Rays
+from semraft.inference.estimator.scene.kernels import scene_numba
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.types import CameraMotion
 
 _MIN_DEPTH_RATIO = np.float32(0.3)
 """Minimum ratio of a point's depth in image 2 to its depth in image 1. It keeps all targets finite."""

@@ -2,15 +2,15 @@
 
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.matching import (
     EVERYWHERE,
-    Box,
     ImagePair,
     Positions,
     Region,
     length,
 )
-from semraft.drive.scene.ego_motion.two_view import TwoView
+from semraft.inference.estimator.scene.ego_motion.two_view import TwoView
+from semraft.sample.geometry.bars import Box
 
 MOVING_PX = 1.0
 """Minimum distance of moving flow from any static flow."""

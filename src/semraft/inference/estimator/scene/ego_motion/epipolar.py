@@ -5,8 +5,8 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.scene.ego_motion.robust import geman_mcclure_loss, geman_mcclure_weight
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.scene.ego_motion.robust import geman_mcclure_loss, geman_mcclure_weight
+from semraft.sample.geometry.matrix import Matrix
 
 type Rays = Float[np.ndarray, "3 N"]
 type Matrices = Float[np.ndarray, "_ 3 3"]

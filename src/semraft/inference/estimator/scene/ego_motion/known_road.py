@@ -8,11 +8,18 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.scene.correspondence.matches import can_distinguish
-from semraft.drive.scene.correspondence.matching import Box, ImagePair, Map, Positions, Region, length
-from semraft.drive.scene.ego_motion.camera import ParallaxModel
-from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.ego_motion.road import find_road
+from semraft.inference.estimator.scene.correspondence.matches import can_distinguish
+from semraft.inference.estimator.scene.correspondence.matching import (
+    ImagePair,
+    Map,
+    Positions,
+    Region,
+    length,
+)
+from semraft.inference.estimator.scene.ego_motion.camera import ParallaxModel
+from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
+from semraft.inference.estimator.scene.ego_motion.road import find_road
+from semraft.sample.geometry.bars import Box
 
 NEAR_FRAC = 0.3
 """The roads are compared where their parallax exceeds this fraction of the lowest row's."""

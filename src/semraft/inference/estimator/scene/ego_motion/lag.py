@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import Positions, Region, length
+from semraft.inference.estimator.scene.correspondence.matching import Positions, Region, length
 
 LAG_PX, LAG_FRAC = 4.0, 0.3
 """Lagging flows lie in a circle through zero around this fraction of the road's flow, with this margin."""

@@ -6,9 +6,9 @@ the ground is nearer than the background, and has more flow.
 
 import numpy as np
 
-from semraft.drive.scene.correspondence.corners import Points
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.scene.correspondence.corners import Points
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.sample.geometry.matrix import Matrix
 
 MIN_SUBJECT_FRAC = 0.03
 """The fraction of the matches that must lie near the center and have less than half of the pan's flow."""

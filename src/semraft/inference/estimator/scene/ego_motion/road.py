@@ -5,8 +5,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Bool, Float
 
-from semraft.drive.scene.correspondence.matching import (
-    Box,
+from semraft.inference.estimator.scene.correspondence.matching import (
     ImagePair,
     Map,
     Positions,
@@ -14,9 +13,10 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     transform,
 )
-from semraft.drive.scene.ego_motion.camera import ParallaxModel
-from semraft.drive.scene.ego_motion.robust import RobustLoss, fit_robustly
-from semraft.geometry.camera import to_homogeneous
+from semraft.inference.estimator.scene.ego_motion.camera import ParallaxModel
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.camera import to_homogeneous
 
 LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""

@@ -9,7 +9,7 @@ from enum import Enum
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.scene.kernels.fitting_numba import fit_reweighted
+from semraft.inference.estimator.scene.kernels.fitting_numba import fit_reweighted
 
 
 class RobustLoss(Enum):

@@ -9,15 +9,15 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.scene.ego_motion.epipolar import (
+from semraft.inference.estimator.scene.ego_motion.epipolar import (
     LINE_PX,
     EpipolarFit,
     Rays,
     rate_distances,
     with_rank_two,
 )
-from semraft.drive.scene.ego_motion.robust import geman_mcclure_loss, geman_mcclure_weight
-from semraft.geometry.matrix import Matrix
+from semraft.inference.estimator.scene.ego_motion.robust import geman_mcclure_loss, geman_mcclure_weight
+from semraft.sample.geometry.matrix import Matrix
 
 DEGREE = 4
 """The degree of the polynomial, which follows about one period of a vibration."""

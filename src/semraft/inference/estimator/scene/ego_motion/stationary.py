@@ -11,7 +11,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Int
 
-from semraft.drive.scene.correspondence.corners import (
+from semraft.inference.estimator.scene.correspondence.corners import (
     MIN_SIDE_PX,
     STILL_PX,
     WORKING_PIXELS,
@@ -23,9 +23,9 @@ from semraft.drive.scene.correspondence.corners import (
     to_regions,
     track_corners,
 )
-from semraft.drive.scene.correspondence.matching import HALF, Gray, ImagePair, Region
-from semraft.geometry.sizes import reduced_size, resize_mask, shrink
+from semraft.inference.estimator.scene.correspondence.matching import HALF, Gray, ImagePair, Region
 from semraft.sample import required
+from semraft.sample.geometry.sizes import reduced_size, resize_mask, shrink
 
 CLEAR_CORNER = 2e-4
 """The minimum corner response. Clouds and frozen compression blocks are fainter."""

@@ -10,8 +10,8 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.hints import Hints, RoadMotion
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.hints import Hints, RoadMotion
+from semraft.inference.estimator.scene.correspondence.matching import (
     ImagePair,
     Map,
     Positions,
@@ -19,7 +19,7 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     transform,
 )
-from semraft.drive.scene.ego_motion.camera import (
+from semraft.inference.estimator.scene.ego_motion.camera import (
     ParallaxModel,
     decompose,
     is_across,
@@ -27,18 +27,18 @@ from semraft.drive.scene.ego_motion.camera import (
     to_fundamental,
     to_parallax_model,
 )
-from semraft.drive.scene.ego_motion.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
-from semraft.drive.scene.ego_motion.known_road import Ground, choose_road
-from semraft.drive.scene.ego_motion.pan import fit_pan
-from semraft.drive.scene.ego_motion.road import find_road, static_matches
-from semraft.drive.scene.ego_motion.shutter import fit_row_shift, row_terms
-from semraft.drive.scene.ego_motion.stationary import find_changed, is_background_stationary
-from semraft.geometry.camera import to_homogeneous
-from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.matrix import Matrix
-from semraft.geometry.types import CameraMotion, SceneOptions, Status
+from semraft.inference.estimator.scene.ego_motion.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
+from semraft.inference.estimator.scene.ego_motion.known_road import Ground, choose_road
+from semraft.inference.estimator.scene.ego_motion.pan import fit_pan
+from semraft.inference.estimator.scene.ego_motion.road import find_road, static_matches
+from semraft.inference.estimator.scene.ego_motion.shutter import fit_row_shift, row_terms
+from semraft.inference.estimator.scene.ego_motion.stationary import find_changed, is_background_stationary
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import required
+from semraft.sample.geometry.camera import to_homogeneous
+from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.types import CameraMotion, SceneOptions, Status
 
 MIN_POINTS = 60
 MAX_POINTS = 2000

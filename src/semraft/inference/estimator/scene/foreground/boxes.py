@@ -3,9 +3,9 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.affinities import Affinities, spread
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.affinities import Affinities, spread
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
     NEUTRAL_COST,
     ImagePair,
     Map,
@@ -13,7 +13,7 @@ from semraft.drive.scene.correspondence.matching import (
     Region,
     length,
 )
-from semraft.drive.scene.foreground.objects import object_masks
+from semraft.inference.estimator.scene.foreground.objects import object_masks
 
 MIN_FILLED_FRAC = 0.97
 """A label is a box if it fills this fraction of its bounding box, together with the labels that cover it."""

@@ -3,12 +3,13 @@
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import Box, Region
-from semraft.drive.scene.foreground.boxes import rate_boxes
-from semraft.drive.scene.foreground.object_motion import fit_affine
-from semraft.drive.scene.foreground.objects import object_masks
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import Region
+from semraft.inference.estimator.scene.foreground.boxes import rate_boxes
+from semraft.inference.estimator.scene.foreground.object_motion import fit_affine
+from semraft.inference.estimator.scene.foreground.objects import object_masks
 from semraft.sample import Flow
+from semraft.sample.geometry.bars import Box
 
 _CLOSED = np.ones((5, 5), np.uint8)
 """The holes that are closed between the targets of an object that grows."""

@@ -7,12 +7,10 @@ in dark paint. The selector trusts the labels, so these parts would get the flow
 import cv2
 import numpy as np
 
-from semraft.drive.objects.instances import connected_parts
-from semraft.drive.scene.correspondence.affinities import find_affinities, spread
-from semraft.drive.scene.correspondence.matches import Matches, can_distinguish, smooth_colors
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.affinities import find_affinities, spread
+from semraft.inference.estimator.scene.correspondence.matches import Matches, can_distinguish, smooth_colors
+from semraft.inference.estimator.scene.correspondence.matching import (
     NEUTRAL_COST,
-    Box,
     ImagePair,
     Map,
     Positions,
@@ -20,7 +18,9 @@ from semraft.drive.scene.correspondence.matching import (
     dilate,
     length,
 )
-from semraft.drive.scene.foreground.object_motion import Motion
+from semraft.inference.estimator.scene.foreground.object_motion import Motion
+from semraft.sample.geometry.bars import Box
+from semraft.sample.instances import connected_parts
 
 REACH_FRAC = 0.6
 """A mask may grow by this fraction of its box on each side."""

@@ -8,7 +8,14 @@ a barrier, is confirmed all over. The matches therefore vote on each connected a
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.matching import Box, ImagePair, Map, Positions, Region, length
+from semraft.inference.estimator.scene.correspondence.matching import (
+    ImagePair,
+    Map,
+    Positions,
+    Region,
+    length,
+)
+from semraft.sample.geometry.bars import Box
 
 RELIABLE_COST = 0.3
 RELIABLE_GAIN = 0.08

@@ -7,9 +7,16 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.drive.body import Body
-from semraft.drive.scene.correspondence.matching import SLOPE_GAIN, Box, Features, Gray, Region, sample
-from semraft.drive.scene.kernels.fitting_numba import align_motion
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.scene.correspondence.matching import (
+    SLOPE_GAIN,
+    Features,
+    Gray,
+    Region,
+    sample,
+)
+from semraft.inference.estimator.scene.kernels.fitting_numba import align_motion
+from semraft.sample.geometry.bars import Box
 
 type Affine = Float[np.ndarray, "2 3"]
 """A matrix that maps (x, y, 1) in image 1 to (x, y) in image 2."""

@@ -7,21 +7,20 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.body import Body
-from semraft.drive.scene.correspondence.matches import Matches, ObjectIds
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.body import Body
+from semraft.inference.estimator.scene.correspondence.matches import Matches, ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import (
     MATCHED_COST,
-    Box,
     Features,
     ImagePair,
     Positions,
     Region,
     contrast_features,
 )
-from semraft.drive.scene.ego_motion.consistency import is_not_static
-from semraft.drive.scene.ego_motion.two_view import TwoView
-from semraft.drive.scene.foreground.completion import complete_mask
-from semraft.drive.scene.foreground.object_motion import (
+from semraft.inference.estimator.scene.ego_motion.consistency import is_not_static
+from semraft.inference.estimator.scene.ego_motion.two_view import TwoView
+from semraft.inference.estimator.scene.foreground.completion import complete_mask
+from semraft.inference.estimator.scene.foreground.object_motion import (
     Motion,
     Points,
     align,
@@ -30,7 +29,8 @@ from semraft.drive.scene.foreground.object_motion import (
     thin_out,
     to_motion,
 )
-from semraft.drive.scene.foreground.rigid_body import NEAR_POINTS, fit_rigid_body
+from semraft.inference.estimator.scene.foreground.rigid_body import NEAR_POINTS, fit_rigid_body
+from semraft.sample.geometry.bars import Box
 
 _SCALES = (3.0, 21), (1.0, 9)
 """The blur and window size of the features at each level of the alignment, from coarse to fine."""

@@ -9,20 +9,20 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.drive.scene.correspondence.dense import dense_inverse_search
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.matching import (
     NEUTRAL_COST,
-    Box,
     ImagePair,
     Positions,
     Region,
     length,
     sample,
 )
-from semraft.drive.scene.ego_motion.camera import ParallaxModel, to_pixels
-from semraft.drive.scene.ego_motion.robust import cauchy_weight
-from semraft.drive.scene.foreground.object_motion import Motion
-from semraft.geometry.camera import to_homogeneous
+from semraft.inference.estimator.scene.ego_motion.camera import ParallaxModel, to_pixels
+from semraft.inference.estimator.scene.ego_motion.robust import cauchy_weight
+from semraft.inference.estimator.scene.foreground.object_motion import Motion
+from semraft.ops.classical_flow import dense_inverse_search
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.camera import to_homogeneous
 
 NEAR_POINTS = 500
 """The size on the half grid from which an object is also fitted as a rigid body."""

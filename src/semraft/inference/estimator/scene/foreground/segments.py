@@ -6,8 +6,8 @@ from collections import defaultdict
 import cv2
 import numpy as np
 
-from semraft.drive.scene.correspondence.matches import ObjectIds
-from semraft.drive.scene.correspondence.matching import Map, Positions, Region, length
+from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
+from semraft.inference.estimator.scene.correspondence.matching import Map, Positions, Region, length
 
 MIN_STEP_FRAC = 0.11
 """Two segments stay apart if the flow changes by this fraction along their border, on average."""

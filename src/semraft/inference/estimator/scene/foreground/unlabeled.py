@@ -12,12 +12,11 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.drive.scene.correspondence.matches import can_distinguish
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.correspondence.matches import can_distinguish
+from semraft.inference.estimator.scene.correspondence.matching import (
     CLEAR_GAIN,
     MATCHED_COST,
     NEUTRAL_COST,
-    Box,
     Features,
     ImagePair,
     Map,
@@ -29,8 +28,8 @@ from semraft.drive.scene.correspondence.matching import (
     local_mean,
     normalize_contrast,
 )
-from semraft.drive.scene.ego_motion.two_view import TwoView
-from semraft.drive.scene.foreground.object_motion import (
+from semraft.inference.estimator.scene.ego_motion.two_view import TwoView
+from semraft.inference.estimator.scene.foreground.object_motion import (
     MAX_SEARCH_PX,
     Affine,
     Points,
@@ -38,10 +37,11 @@ from semraft.drive.scene.foreground.object_motion import (
     fit_affine,
     to_motion,
 )
-from semraft.drive.scene.kernels import matching_numba
-from semraft.drive.scene.kernels.fitting_numba import grow_group
-from semraft.geometry.derived import once_per_frame
+from semraft.inference.estimator.scene.kernels import matching_numba
+from semraft.inference.estimator.scene.kernels.fitting_numba import grow_group
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
+from semraft.sample.geometry.bars import Box
+from semraft.sample.geometry.derived import once_per_frame
 
 MIN_PATCH_CORRELATION = 0.7
 MIN_MATCHES = 6

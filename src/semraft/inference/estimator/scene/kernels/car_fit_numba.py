@@ -1,11 +1,16 @@
-"""The robust Gauss-Newton iteration for a car's state, which `semraft.drive.scene.cars.fit` describes."""
+"""The robust Gauss-Newton iteration for a car's state, which `cars.fit` describes."""
 
 import math
 
 import numpy as np
 
-from semraft.drive.scene.cars.car_state import SIZE
-from semraft.drive.scene.kernels.car_view_numba import Faces, measure_gaps, move_surface, place_car
+from semraft.inference.estimator.scene.cars.car_state import SIZE
+from semraft.inference.estimator.scene.kernels.car_view_numba import (
+    Faces,
+    measure_gaps,
+    move_surface,
+    place_car,
+)
 from semraft.ops.kernels.compiled import kernel
 
 type Arrays = tuple[np.ndarray, ...]

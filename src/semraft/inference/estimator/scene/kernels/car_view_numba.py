@@ -1,14 +1,14 @@
 """The kernels that compute a car's outline and flow from its state, with their derivatives.
 
-`semraft.drive.scene.cars.car_state` describes the state, and `semraft.drive.scene.cars.shape` the faces.
+`cars.car_state` describes the state, and `cars.shape` the faces.
 """
 
 import math
 
 import numpy as np
 
-from semraft.drive.scene.cars import car_state as at
-from semraft.drive.scene.kernels.car_rays_numba import (
+from semraft.inference.estimator.scene.cars import car_state as at
+from semraft.inference.estimator.scene.kernels.car_rays_numba import (
     BACK,
     CLOSEST,
     DEPTH,

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.imaging.copying import rate_copying
-from semraft.drive.imaging.levels import Levels, measure_levels
-from semraft.drive.imaging.noise import Noise, measure_noise, remove_noise
-from semraft.drive.imaging.patches import match_patches
-from semraft.drive.scene.picture.bars import MIN_PICTURE_PX, find_picture
-from semraft.geometry.derived import once_per_frame, once_per_pair, to_gray
+from semraft.inference.estimator.imaging.copying import rate_copying
+from semraft.inference.estimator.imaging.levels import Levels, measure_levels
+from semraft.inference.estimator.imaging.noise import Noise, measure_noise, remove_noise
+from semraft.inference.estimator.imaging.patches import match_patches
 from semraft.sample import Image
+from semraft.sample.geometry.bars import MIN_PICTURE_PX, find_picture
+from semraft.sample.geometry.derived import once_per_frame, once_per_pair, to_gray
 
 
 @once_per_pair

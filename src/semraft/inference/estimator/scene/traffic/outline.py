@@ -8,13 +8,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.drive.objects.instances import connected_parts
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.choice.ratings import CELL_PX, Cells, Match, Rating, compare_images
-from semraft.drive.scene.correspondence.affinities import find_affinities, spread
-from semraft.drive.scene.correspondence.matches import MIN_SINE, smooth_colors
-from semraft.drive.scene.correspondence.matching import (
-    Box,
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.choice.ratings import CELL_PX, Cells, Match, Rating, compare_images
+from semraft.inference.estimator.scene.correspondence.affinities import find_affinities, spread
+from semraft.inference.estimator.scene.correspondence.matches import MIN_SINE, smooth_colors
+from semraft.inference.estimator.scene.correspondence.matching import (
     Map,
     Positions,
     Region,
@@ -24,11 +22,13 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     local_mean,
 )
-from semraft.drive.scene.ego_motion.camera import is_across, to_pixels
-from semraft.drive.scene.ego_motion.consistency import is_not_static
-from semraft.drive.scene.ego_motion.lag import is_lagging
-from semraft.drive.scene.foreground.object_motion import Motion, Points
+from semraft.inference.estimator.scene.ego_motion.camera import is_across, to_pixels
+from semraft.inference.estimator.scene.ego_motion.consistency import is_not_static
+from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
+from semraft.inference.estimator.scene.foreground.object_motion import Motion, Points
 from semraft.sample import required
+from semraft.sample.geometry.bars import Box
+from semraft.sample.instances import connected_parts
 
 REACH_FRAC, REACH_CELLS = 0.4, 10
 """An outline may exceed its seed by this fraction of the seed's box, plus this distance."""

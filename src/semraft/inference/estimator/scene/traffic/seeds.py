@@ -6,9 +6,9 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import Proposals
-from semraft.drive.scene.choice.ratings import Cells
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.choice.proposals import Proposals
+from semraft.inference.estimator.scene.choice.ratings import Cells
+from semraft.inference.estimator.scene.correspondence.matching import (
     NEUTRAL_COST,
     Positions,
     Region,
@@ -16,11 +16,11 @@ from semraft.drive.scene.correspondence.matching import (
     length,
     local_mean,
 )
-from semraft.drive.scene.ego_motion.camera import to_pixels
-from semraft.drive.scene.ego_motion.consistency import MOVING_PX, is_not_static
-from semraft.drive.scene.foreground.object_motion import Points
-from semraft.drive.scene.foreground.unlabeled import Discovery
-from semraft.drive.scene.traffic.outline import APART_PX, MIN_GAIN, ONCOMING_RATIOS, Background
+from semraft.inference.estimator.scene.ego_motion.camera import to_pixels
+from semraft.inference.estimator.scene.ego_motion.consistency import MOVING_PX, is_not_static
+from semraft.inference.estimator.scene.foreground.object_motion import Points
+from semraft.inference.estimator.scene.foreground.unlabeled import Discovery
+from semraft.inference.estimator.scene.traffic.outline import APART_PX, MIN_GAIN, ONCOMING_RATIOS, Background
 from semraft.ops.bounds import in_frame
 
 MIN_SEED_CELLS = 6

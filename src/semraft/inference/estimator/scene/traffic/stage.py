@@ -2,10 +2,10 @@
 
 import numpy as np
 
-from semraft.drive.scene.choice.proposals import Proposals, add_discoveries, find_movable
-from semraft.drive.scene.choice.ratings import CELL_PX, find_cells, to_cells
-from semraft.drive.scene.correspondence.matches import compute_gradient
-from semraft.drive.scene.correspondence.matching import (
+from semraft.inference.estimator.scene.choice.proposals import Proposals, add_discoveries, find_movable
+from semraft.inference.estimator.scene.choice.ratings import CELL_PX, find_cells, to_cells
+from semraft.inference.estimator.scene.correspondence.matches import compute_gradient
+from semraft.inference.estimator.scene.correspondence.matching import (
     close_gaps,
     dilate,
     fill_hull,
@@ -13,11 +13,23 @@ from semraft.drive.scene.correspondence.matching import (
     local_mean,
     sample,
 )
-from semraft.drive.scene.foreground.object_motion import Motion, align, fit_affine, thin_out, to_motion
-from semraft.drive.scene.foreground.objects import LEAVING_BONUS, mean_cost
-from semraft.drive.scene.foreground.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
-from semraft.drive.scene.traffic.outline import Background, Outline, find_outline, mark_cells, to_points
-from semraft.drive.scene.traffic.seeds import (
+from semraft.inference.estimator.scene.foreground.object_motion import (
+    Motion,
+    align,
+    fit_affine,
+    thin_out,
+    to_motion,
+)
+from semraft.inference.estimator.scene.foreground.objects import LEAVING_BONUS, mean_cost
+from semraft.inference.estimator.scene.foreground.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
+from semraft.inference.estimator.scene.traffic.outline import (
+    Background,
+    Outline,
+    find_outline,
+    mark_cells,
+    to_points,
+)
+from semraft.inference.estimator.scene.traffic.seeds import (
     MIN_SEED_CELLS,
     KnownObject,
     Seed,

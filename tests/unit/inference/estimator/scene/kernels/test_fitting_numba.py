@@ -5,13 +5,13 @@ import numpy as np
 import pytest
 from scipy import ndimage
 
-from semraft.drive.scene.ego_motion.robust import (
+from semraft.inference.estimator.scene.ego_motion.robust import (
     RobustLoss,
     cauchy_weight,
     fit_robustly,
     geman_mcclure_weight,
 )
-from semraft.drive.scene.kernels import fitting_numba
+from semraft.inference.estimator.scene.kernels import fitting_numba
 
 
 @pytest.mark.parametrize(

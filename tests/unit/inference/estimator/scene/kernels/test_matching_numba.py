@@ -4,8 +4,8 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from scipy import ndimage
 
-from semraft.drive.scene.kernels import matching_numba
-from semraft.drive.scene.kernels.matching_numba import BLOCK
+from semraft.inference.estimator.scene.kernels import matching_numba
+from semraft.inference.estimator.scene.kernels.matching_numba import BLOCK
 
 
 def test_normalized_contrast(rng):

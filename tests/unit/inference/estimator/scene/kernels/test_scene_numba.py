@@ -4,8 +4,8 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.scene.kernels import scene_numba
-from semraft.drive.scene.kernels.scene_numba import LANES
+from semraft.inference.estimator.scene.kernels import scene_numba
+from semraft.inference.estimator.scene.kernels.scene_numba import LANES
 
 HEIGHT, WIDTH = 5, 7
 

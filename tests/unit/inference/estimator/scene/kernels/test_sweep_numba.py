@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from scipy import ndimage
 
-from semraft.drive.scene.kernels import sweep_numba
+from semraft.inference.estimator.scene.kernels import sweep_numba
 
 HEIGHT, WIDTH, LEVELS = 5, 7, 48
 

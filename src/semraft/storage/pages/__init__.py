@@ -1,0 +1,1 @@
+"""What all web pages share: their rendering, their charts, their scripts and their styles."""

@@ -1,1 +1,0 @@
-"""The path of `ObjectMotion` that stored pickles name. The code is in `semraft.drive`."""

@@ -1,1 +1,0 @@
-"""The documented path of `ObjectMotion`."""
