@@ -10,8 +10,7 @@ import re
 import sys
 from pathlib import Path
 
-from benchmarks.results import collapse_tables, compression, streets
-from benchmarks.results.mask_head import tables as mask_head_tables
+from benchmarks.results import compression, streets
 from benchmarks.results.tables import Cell, Table, load_tables, load_times
 
 ROOT = Path(__file__).parents[2]
@@ -37,9 +36,7 @@ def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
     stored = load_tables() | load_times()
     stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
-    study_tables = streets.build_tables() | compression.build_tables()
-    divergence_tables = collapse_tables.build_tables() | mask_head_tables.build_tables()
-    return stored | study_tables | divergence_tables
+    return stored | streets.build_tables() | compression.build_tables()
 
 
 def fill_page(text: str, tables: dict[str, Table]) -> str:

@@ -1,6 +1,6 @@
 """The divergence studies, which test why training with V1 can get worse where the base loss does not.
 
-docs/findings.md has the conclusions, and benchmarks/results/divergence.py has the other findings.
+docs/findings.md has the conclusions, and benchmarks/results/divergence.md has the other findings.
 """
 
 from dataclasses import replace

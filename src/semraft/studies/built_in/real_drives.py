@@ -1,7 +1,6 @@
 """The study `real-drives`, which tests on real frames whether labels make a better network.
 
-benchmarks/results/side-studies.md has its results, and real_drives.py beside it has the commands that
-prepare its data.
+benchmarks/results/side-studies.md has its results, and the commands that prepare its data.
 """
 
 from semraft.config import ModelConfig, OptimConfig, changed, with_terms
