@@ -15,12 +15,13 @@ import pytest
 from semraft import Instances, SemraftWarning
 from semraft.cli import demo_command, demo_drive
 from semraft.config import changed
+from semraft.inference import drive_targets
 from semraft.inference.objects.pretrained.labeler import Labeler
 from semraft.inference.targets import targets
 from semraft.results.report.viewer import Server
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.study import load_study
-from semraft.training import adaptation as adapt
+from semraft.training import adaptation
 from tests.contract import workspace
 from tests.contract.calls import Call, Result
 from tests.e2e import small_study
@@ -81,7 +82,7 @@ def shrink_commands(patch):
     patch.setattr(demo_command, "SIZE", (64, 72))
     patch.setattr(demo_drive, "FRAMES", 2)
     patch.setattr(demo_drive, "SIZE", (64, 96))
-    for module in (adapt, targets):
+    for module in (adaptation, drive_targets, targets):
         patch.setattr(module, "MIN_PAIRS", 5)
     patch.setattr(Server, "serve_forever", lambda server: None)
 
