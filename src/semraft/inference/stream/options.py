@@ -165,7 +165,7 @@ def _read_with_alpha(path: Path) -> np.ndarray:
     """Read an image as RGB with the file's bit depth, and as RGBA if it has transparency."""
     colors = read_full_depth(path, upright=True)
     with Image.open(path) as image:
-        if "A" not in image.mode and "transparency" not in image.info:
+        if not image.has_transparency_data:
             return colors
         alpha = ImageOps.exif_transpose(image).convert("RGBA").getchannel("A")
     return np.dstack([colors, np.asarray(alpha)])
