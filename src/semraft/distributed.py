@@ -92,7 +92,7 @@ def join_processes(device: torch.device) -> Processes:
         )
     with probing_new_connections():
         patient = torch.distributed.new_group(backend="gloo", timeout=PATIENCE)
-    assert isinstance(patient, torch.distributed.ProcessGroup)  # Every process is a member.
+    assert not isinstance(patient, int)  # A number would mean that this process is not a member.
     return Processes(int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"]), patient)
 
 

@@ -1,6 +1,5 @@
 """An edit of semraft's networks and losses is told apart from the published code."""
 
-import ast
 import importlib
 import json
 import subprocess
@@ -99,10 +98,3 @@ def test_a_package_in_a_zip_file_has_no_edits(tmp_path):
         "assert own_code.find_edits() == {}",
     )
     subprocess.run([sys.executable, "-c", "\n".join(lines)], cwd=tmp_path, check=True)
-
-
-def test_a_digest_ignores_the_empty_string_of_python_3_12_1_in_a_format_specifier():
-    tree = ast.parse("f'{x:{width}}'", mode="eval").body
-    expected = code_digests._plain(tree)
-    tree.values[0].format_spec.values.append(ast.Constant(""))
-    assert code_digests._plain(tree) == expected

@@ -28,7 +28,7 @@ class Server(ThreadingHTTPServer):
         """Return the data of the response to an API call, or None to reject the call."""
         if service == "auth":
             claims = {"exp": time.time() + 86400, "api_version": "2.23"}
-            return {"token": jwt.encode(claims, "k" * 32)}
+            return {"token": jwt.encode(claims, jwt.Key.load("k" * 32, "HS256"))}
         if service not in self.tables:
             return {}
         table, kind = self.tables[service], service[:-1]
