@@ -30,7 +30,7 @@ settings.load_profile("repeatable")
 # Hugging Face's client reads this on import, which is too early for a fixture.
 os.environ.setdefault("HF_HUB_OFFLINE", "1")
 
-TRAINS = re.compile(r"/(training|studies|e2e)/|::test_train_")
+TRAINS = re.compile(r"/(training|studies|e2e)/|::test_train_|test_compared_runs")
 """Matches the ids of the tests that train through the library."""
 KEPT_SCENES = 128
 

@@ -7,7 +7,15 @@ import jaxtyping
 from beartype import BeartypeConf, beartype
 from jaxtyping import _import_hook
 
-typechecked = beartype(conf=BeartypeConf(is_pep484_tower=True))  # An int is a float.
+CHECKS_ITS_OPTIONS = "semraft.models.running.settings"
+"""This module rejects a user's unknown option itself, so the option must reach it."""
+
+
+def typechecked(function):
+    if function.__module__ == CHECKS_ITS_OPTIONS:
+        return function
+    return beartype(conf=BeartypeConf(is_pep484_tower=True))(function)  # An int is a float.
+
 
 # On Windows, NumPy has two types for a 32-bit integer, and jaxtyping knows only one of their names.
 for _kind in (jaxtyping.Int32, jaxtyping.Int, jaxtyping.Integer):

@@ -33,7 +33,7 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
 
     flow = last_flow()
     assert len(calls) == 4
-    for module in ("drive.observation", "drive.optics.pinhole"):
+    for module in ("inference.estimator.observation", "inference.lens.pinhole"):
         monkeypatch.setattr(f"semraft.{module}.enable_cache", lambda *_: None)
     np.testing.assert_array_equal(last_flow(), flow)
     assert len(calls) == 4 + 6

@@ -65,7 +65,7 @@ def test_other_errors_pass(error):
         ("predict a.png b.png --out flow", "models.raft.make_lookup", "--max-side"),
         ("predict a.mp4 --out flow --finish none", "models.raft.make_lookup", "--max-side"),
         ("predict a.mp4 b.mp4 --out flow --finish none --jobs 1", "models.raft.make_lookup", "--max-side"),
-        ("predict a.png b.png --out flow", "inference.loading.load_model", "--device cpu"),
+        ("predict a.png b.png --out flow", "loading.load_model", "--device cpu"),
         ("evaluate small --dataset world --size 64 96 --pairs 1", "models.raft.make_lookup", "--max-side"),
         ("demo", "models.raft.make_lookup", "--device cpu"),
         (TRAIN, "models.raft.make_lookup", "--optim.micro-batch 1"),

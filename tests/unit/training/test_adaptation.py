@@ -38,7 +38,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
 @pytest.fixture(autouse=True)
 def short_drives_suffice(monkeypatch):
-    for owner in (module, targets):
+    for owner in (module, drive_targets, targets):
         monkeypatch.setattr(owner, "MIN_PAIRS", 5)
     data = {"validation_pairs": 2, "workers": 0, "world": {"size": (64, 96)}}
     quick = changed(RECIPES["files-adapt"].config, data=data, num_updates=2, validation_updates=2)

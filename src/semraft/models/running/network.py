@@ -232,6 +232,10 @@ def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
     The result has one value for every 8 x 8 pixels, which is moved along the flow. If several values arrive
     at one location, the largest is kept, because it is usually the nearest to the camera. Holes are filled
     with the nearest value.
+
+    Examples:
+        >>> semraft.carried_forward(np.ones((64, 96, 2), np.float32)).shape
+        (8, 12, 2)
     """
     from scipy import ndimage  # The import takes half a second, and only videos need it.
 

@@ -16,7 +16,7 @@ import torch
 from torch import nn
 
 import semraft
-from semraft import inference
+from semraft import loading
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.evaluation.export import network_export
@@ -139,7 +139,7 @@ def test_onnx(
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(inference, "load", loader)  # Tracing takes a time for each operation.
+    monkeypatch.setattr(loading, "load", loader)  # Tracing takes a time for each operation.
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small", heads=("decoder",)), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--num-updates", "1", *size.split()]) == 0
@@ -231,7 +231,7 @@ def test_the_heads_are_exported(
     heads: str, arguments: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(inference, "load", load_shallow)
+    monkeypatch.setattr(loading, "load", load_shallow)
     model = save_with_heads(tmp_path / "heads.pt", heads)
     assert run(f"export heads.pt {arguments} --heads --num-updates 1".split()) == 0
     out = tmp_path / arguments.split()[0]
