@@ -41,7 +41,8 @@ class Neighborhood:
     def run(self, module: ModuleType) -> None:
         """Run the plugin's file as the body of a module."""
         file = self.code.file
-        module.__spec__ = ModuleSpec(module.__name__, None, origin=str(file), loader_state=self)
+        loader = SourceFileLoader(module.__name__, str(file))  # A traceback asks it for the source.
+        module.__spec__ = ModuleSpec(module.__name__, loader, origin=str(file), loader_state=self)
         with self.code.folders.adding_again(), _hooks() as hooks, self.importing() as undo:
             self.namesakes.set_all_aside(undo)
             code = compile(self.code.read(file), file, "exec", dont_inherit=True)

@@ -75,10 +75,11 @@ def _defines_study(statement: ast.stmt) -> bool:
 
 
 def _plain(node: object) -> object:
-    """Convert a syntax tree to lists. Empty fields are omitted, because new versions of Python add some."""
+    """Convert a syntax tree to lists. Unused fields are omitted, because new versions of Python add some."""
     if isinstance(node, ast.AST):
-        fields = [(name, _plain(value)) for name, value in ast.iter_fields(node) if value not in (None, [])]
-        return [type(node).__name__, *fields]
+        fields = [field for field in ast.iter_fields(node) if field != ("is_lazy", 0)]
+        filled = [(name, _plain(value)) for name, value in fields if value not in (None, [])]
+        return [type(node).__name__, *filled]
     if isinstance(node, list):
         return [_plain(item) for item in node if not _is_docstring(item)]
     return node

@@ -49,7 +49,7 @@ def test_an_edit_between_the_scripts_import_and_the_first_use_takes_effect(monke
     write_fork(1)
     sys.path.append("fork")
     importlib.import_module("fork_net")
-    os.utime(sys.modules["fork_scale"].__cached__, (1, 1))
+    os.utime(sys.modules["fork_scale"].__spec__.cached, (1, 1))
     write_fork(2)
     assert import_plugin(write("fork/plugin.py", "from fork_net import VALUE")).module.VALUE == 2
 

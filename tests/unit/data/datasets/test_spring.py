@@ -91,5 +91,6 @@ def test_without_h5py(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_wrong_root(tmp_path: Path) -> None:
+    pytest.importorskip("h5py")
     with pytest.raises(ValueError, match=r"spring: no folder .*train or .*spring[/\\]train"):
         spring.index(tmp_path, "train")
