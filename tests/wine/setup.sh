@@ -33,3 +33,4 @@ python3 "$checkout/benchmarks/tools/constraints.py" "$folder/constraints.txt"
 "$folder/uv/bin/uv" pip install --quiet --no-config --no-sources --target "$folder/python/Lib/site-packages" \
   --python-platform x86_64-pc-windows-msvc --python-version "$version" --only-binary :all: \
   --requirements "$checkout/pyproject.toml" --extra dev --constraints "$folder/constraints.txt"
+cp "$checkout/tests/wine/sitecustomize.py" "$folder/python/Lib/site-packages"
