@@ -108,6 +108,8 @@ class ValidationDraw(TypedDict, total=False):
     ids: list[str]
     fingerprint: str
     trained_on: int
+    generated: bool
+    """Whether the files only have the layout of their dataset."""
     files: ReadFiles
 
 

@@ -25,6 +25,7 @@ from semraft.data.identity import Identities
 from semraft.data.incomplete import describe_incomplete
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs, validation_draw
+from semraft.evaluation.generated import has_generated_files
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
@@ -261,6 +262,7 @@ def data_record(
         count = sum(identities.of_first_frame(dataset, pair) in trained for pair in pairs)
         use = use_of(config, dataset, "validation")
         draws[split] = {"ids": ids, "trained_on": count} | _digests(dataset, indices, use)
+        draws[split]["generated"] = has_generated_files(dataset)
         validation_truth[split] = truth_checksums(dataset, indices, use.unread)
         overlaps += [f"{split}: {line}" for line in split_overlaps(training, dataset, indices)]
         if split.endswith(TRAIN_SUFFIX):
