@@ -5,7 +5,7 @@ wrong by chance. No course is drawn from the thresholds that judge it.
 """
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from typing import Literal
@@ -90,6 +90,8 @@ class DrawnStudy:
     logs_batches: bool
     release: Release
     keeps_pair_scores: bool
+    boundary_factors: dict[str, float] = field(default_factory=dict)
+    """The ratio of each variant's `epe_boundary` to its `epe`, if the runs have that second metric."""
 
     def runs_of(self, *variants: str) -> list[DrawnRun]:
         return [run for run in self.runs if run.variant in variants]
@@ -219,6 +221,11 @@ def _write_run(
         )
         if not study.logs_batches or at == last_line:
             lines.append({"step": step, "split": "train", "epe": training[at]})
+
+    def near_boundaries(error: float, pixels: int) -> dict[str, float]:
+        factor = study.boundary_factors.get(run.variant)
+        return {"epe_boundary": factor * error, "valid_boundary": pixels // 10} if factor else {}
+
     every = LINES // VALIDATIONS
     for at in range(every if run.course == "no learning" else 0, last_line + 1, every):
         step = at * line_steps
@@ -226,9 +233,19 @@ def _write_run(
         errors = validation[at] * (scene_factors if at else np.ones(len(SCENES)))
         scores = {"valid": 8000, "epe": errors.mean(), "non_finite": 9 * int(np.isnan(validation[at]))}
         scores |= {"zero_flow_epe": ZERO_FLOW_PX} if study.release != "without zero flow" else {}
-        lines += [json_ready({"step": step, "split": split, **scores}) for split in study.splits]
+        lines += [
+            json_ready({"step": step, "split": split, **scores, **near_boundaries(scores["epe"], 8000)})
+            for split in study.splits
+        ]
         rows = [
-            {"split": split, "id": scene, "scene": scene, "valid": 1000, "epe": error}
+            {
+                "split": split,
+                "id": scene,
+                "scene": scene,
+                "valid": 1000,
+                "epe": error,
+                **near_boundaries(error, 1000),
+            }
             for split in study.splits
             for scene, error in zip(SCENES, errors.tolist(), strict=True)
         ]

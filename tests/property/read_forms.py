@@ -93,12 +93,26 @@ def read_markdown(text: str) -> Form:
     return _read_grids(text.replace("\\", ""), grids, "**")
 
 
-def read_latex(text: str) -> Form:
+def unescape_latex(text: str) -> str:
+    text = text.replace(r"\allowbreak{}", "")
     symbols = {r"\texttt{\char34}": '"', r"\texttt{\char18}": "`", "$-$": "\N{MINUS SIGN}", "{}": ""}
     for code, symbol in (symbols | {r"\%": "%", r"\_": "_"}).items():
         text = text.replace(code, symbol)
+    return text
+
+
+def _read_latex_row(line: str) -> list[str]:
+    """Join the lines of each cell, and move the mark from the row's name to a further cell."""
+    line = re.sub(r"\\shortstack\[.\]\{\\strut (.*?)\}(?=\}? [&\\])", lambda cell: cell[1], line)
+    cells = [cell.strip(" \\").replace("-\\\\", "-").replace("\\\\", " ") for cell in line.split("&")]
+    name, mark, _ = cells[0].partition(r"$\dagger$")
+    return [name, *cells[1:], mark]
+
+
+def read_latex(text: str) -> Form:
+    text = unescape_latex(text)
     grids = [
-        (title, [[cell.strip(" \\") for cell in line.split("&")] for line in table.splitlines()])
+        (title, list(map(_read_latex_row, table.splitlines())))
         for title, table in re.findall(r"(?s)\\caption\{([^\n]*)\n.*?\\hline.*?\\hline\n(.*?)\\hline", text)
     ]
     return _read_grids(text, grids, "textbf")
@@ -119,13 +133,13 @@ def read_short_summary(text: str) -> Form:
     return form
 
 
-def _text_of(markup: str) -> str:
+def text_of(markup: str) -> str:
     return plain(html.unescape(re.sub(r"<[^>]+>", " ", markup)))
 
 
 def read_page(page: str) -> Form:
     page = page[page.index("<body") : page.index('<script type="application/json"')]
-    form = Form(_text_of(page))
+    form = Form(text_of(page))
     for split, table in re.findall(r'(?s)<table data-split="([^"]+)">(.*?)</table>', page):
         for name, cells in re.findall(r'<tr class="variant">.*?</span>([^<]+)(.*)', table):
             style, epe = re.search(
@@ -134,7 +148,7 @@ def read_page(page: str) -> Form:
             form.means[split, name] = Mean(in_px(epe), 'class="remark"' in cells, style == "best")
     for split, table in re.findall(r'(?s)<table class="text changes">.*?>on ([\w-]+)<(.*?)</table>', page):
         for row in re.findall(r'<tr><th scope="row">.*', table):
-            name, other, size = re.match(r"(\S+) (\S+) (\S+ %)", _text_of(row)).groups()
+            name, other, size = re.match(r"(\S+) (\S+) (\S+ %)", text_of(row)).groups()
             verdict = re.search(r'class="state \w+">\W*([^<]+)', row)[1]
             form.differences[split, name, other] = Difference(size, verdict, 'class="remark"' in row)
     return form

@@ -140,6 +140,10 @@ def check_breaks(answer, drawn, summary):
             if any(drawn.accidents[name, seed] == "diverged" for seed in drawn.broken_seeds(name)):
                 assert f"step {drawn.middle_step + 1} " in sentence, f"false step: {sentence}"
     assert counts == {name: len(drawn.broken_seeds(name)) for name, _ in expected}
+    runs = [(name, seed) for name in drawn.variants for seed in drawn.study.seeds]
+    if {drawn.accidents.get(run) for run in runs} & {"missing", "interrupted"}:
+        done = sum(len(drawn.finished_seeds(name)) for name in drawn.variants)
+        assert f" {done} of {len(runs)} run" in sentences.pop(0)
     if not expected or not summary["before_break"]["results"]:
         return " ".join(sentences)
     assert re.search(rf"step {drawn.middle_step}\b.*chosen afterwards", sentences[0])
@@ -215,7 +219,8 @@ def check_outcome(drawn, folder, rng):
     short = short_summary(numbers)
     print(drawn.accidents, short, sep="\n")
     answer = summary["verdict"]["headline"]
-    for shown in (short, full_text(numbers), re.search(r'<p class="answer.*', page)[0]):
+    on_page = re.sub("<small>.*?</small>", "", re.search(r'<p class="answer.*', page)[0])
+    for shown in (short, full_text(numbers), on_page):
         assert answer in plain(shown)
     check_changes(check_breaks(answer, drawn, summary), drawn, summary)
     check_labels(answer, drawn, summary)

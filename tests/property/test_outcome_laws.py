@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 from collections import Counter
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -20,7 +21,8 @@ from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.study_selection import select_runs
 from semraft.results.analysis.summary import NothingToCompare, compare, summarize_study
 from semraft.results.report import report
-from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
+from semraft.results.report.tables import tables
+from semraft.results.report.text_forms import format_tables, full_text, short_summary
 from semraft.runs.find import find_compared_runs
 from semraft.runs.outcome import AMBIGUITY
 from semraft.storage.pages.page import render_html
@@ -142,9 +144,9 @@ def check_report(study: DrawnStudy, runs, numbers) -> None:
         read_forms.read_json(numbers, numbers["verdict"]["headline"]),
         read_forms.read_terminal(full_text(numbers)),
         read_forms.read_short_summary(short_summary(numbers)),
-        read_forms.read_csv(TABLE_FORMATS[".csv"](numbers)),
-        read_forms.read_markdown(TABLE_FORMATS[".md"](numbers)),
-        read_forms.read_latex(TABLE_FORMATS[".tex"](numbers)),
+        read_forms.read_csv(format_tables(numbers, tables(numbers), Path("scores.csv"))),
+        read_forms.read_markdown(format_tables(numbers, tables(numbers), Path("scores.md"))),
+        read_forms.read_latex(format_tables(numbers, tables(numbers), Path("scores.tex"))),
     ]
     for form in forms:
         check_form(study, form, numbers)

@@ -65,6 +65,8 @@ class Course(NamedTuple):
     """The first step with a large rise, whether or not that has passed."""
     stays_high: bool = False
     """Whether the error is still above a large rise."""
+    start_step: int = 0
+    """The step of `start`. It is later than 0 if the initial weights were not scored."""
 
     @property
     def onset(self) -> int | None:
@@ -74,10 +76,16 @@ class Course(NamedTuple):
         return self.spike_step if self.stays_high else None
 
     def __str__(self) -> str:
-        text = f"start {self.start:.2f}, best {self.best:.2f} at step {self.best_step}, last {self.last:.2f}"
+        text = describe_start(self.start, self.start_step)
+        text += f", best {self.best:.2f} at step {self.best_step}, last {self.last:.2f}"
         if self.zero_flow_ratio is not None:
             text += f" or {self.zero_flow_ratio:.2f} times zero flow's"
         return text if self.onset is None else f"{text}, above its best from step {self.onset} on"
+
+
+def describe_start(error: float, step: int) -> str:
+    """Format the first error of a curve. Only the error of the initial weights is called the start."""
+    return f"first {error:.2f} at step {step}" if step else f"start {error:.2f}"
 
 
 def find_course(
@@ -90,6 +98,7 @@ def find_course(
     is_lost = steps[-1] > 0 and is_at_zero_flow(errors[-1], zero_flow)
     course = Course(
         start=errors[0],
+        start_step=steps[0],
         best=best,
         best_step=best_step,
         last=errors[-1],

@@ -12,7 +12,7 @@ from semraft.config import RunConfig, changed
 from semraft.config.resumable import NAMES, PLACES, differing_fields, settings_of
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
-from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT
+from semraft.results.analysis.study_file import DEFAULT_METRIC, STUDY_NAME, VARIANT
 from semraft.runs.study_layout import START
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
@@ -43,7 +43,8 @@ class Study:
     about: str
     """A one-line description."""
     variants: Mapping[str, RunConfig]
-    """The configuration of each variant, by name. The study sets `seed` and `output`."""
+    """The configuration of each variant, by a name such as "RAFT + V1". The study sets `seed` and
+    `output`."""
     base: str
     """The variant that the others are compared with."""
     seeds: tuple[int, ...]
@@ -75,10 +76,13 @@ class Study:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
-        for name in (self.name, *self.variants):
+        if not re.fullmatch(STUDY_NAME, self.name):
+            raise ValueError(f"invalid study name {self.name!r}: use only letters, digits and - _ . +")
+        for name in self.variants:
             if not re.fullmatch(VARIANT, name):
                 raise ValueError(
-                    f"invalid study or variant name {name!r}: use only letters, digits and - _ . +"
+                    f"invalid variant name {name!r}: use only letters, digits, single spaces and "
+                    "- _ . + ( ), and do not begin with 'initial weights'"
                 )
         if self.metric != DEFAULT_METRIC:
             from semraft.results.analysis.metric_names import require_deciding_metric  # It imports NumPy.

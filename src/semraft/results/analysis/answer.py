@@ -25,9 +25,10 @@ from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
 from semraft.results.analysis.records import JointComparison, Result, RunOutcome, StepResult, Summary
-from semraft.results.analysis.run_outcomes import find_worsened, is_broken
+from semraft.results.analysis.run_outcomes import find_worsened, is_broken, is_pending
 from semraft.results.analysis.variants import quoted
-from semraft.runs.outcome import AMBIGUITY, TRAINING
+from semraft.runs.course import describe_start
+from semraft.runs.outcome import AMBIGUITY, BROKEN, DOUBTFUL, TRAINING
 from semraft.runs.schema import TRAIN_SUFFIX
 
 Entry = Result | JointComparison
@@ -45,6 +46,9 @@ PREDICATES = {
     "regressed": "ended worse than the start{where}",
     "recovered": "recovered from a large rise of the error at step {step}",
 }
+
+FLAWS = {"broke": BROKEN, "had problems": DOUBTFUL, "are not done": ("unfinished", "missing")}
+"""The words for the outcomes behind a comparison, with the worst first."""
 
 SHOWN_TOGETHER = {METRIC: (METRIC, "fl", "epe_objects"), MIOU: (MIOU, CONSISTENCY), COVERED_F1: COVERED}
 """The metrics that are stated together with a main metric."""
@@ -102,7 +106,9 @@ def describe_row(entry: Entry | StepResult, place: str, is_control: bool = False
                 f", and a separate test finds it {describe_decided([change], reference, names_region=True)}"
             )
     if entry.get("remark") and not ending:
-        ending = "but some of these runs had problems or are missing"
+        kinds = {kind for of_runs in entry["run_outcomes"].values() for kind in of_runs}
+        flaw = next((words for words, flaws in FLAWS.items() if kinds.intersection(flaws)), "are not counted")
+        ending = f"but some of these runs {flaw}"
     return f"On {place}, {text}{f', {ending}' if ending else ''}."
 
 
@@ -129,6 +135,7 @@ def answer_lines(numbers: Summary) -> list[str]:
     if outdated := numbers.get("outdated"):
         return [f"There is no answer: {outdated}.", "All scores are from the earlier code."]
     lines = describe_runs(numbers["run_outcomes"], numbers["split_titles"])
+    lines += describe_progress(numbers["run_outcomes"]) if "missing" in numbers else []
     changes = numbers["initial"]["changes"]
     if numbers["verdict"]["checks_fit"]:
         lines += [change["text"] for change in changes if change["split"].endswith(TRAIN_SUFFIX)]
@@ -141,6 +148,13 @@ def answer_lines(numbers: Summary) -> list[str]:
         if names := [outcome["variant"] for outcome in numbers["run_outcomes"] if outcome["run"] in runs]:
             lines.append(f"{words} of {name_variants(names)} are left out.")
     return lines or ["No score has been measured yet."]
+
+
+def describe_progress(outcomes: Sequence[RunOutcome]) -> list[str]:
+    """Return the sentence that counts the finished runs of a study, or none if no run is left to train."""
+    done = sum(outcome["finished"] for outcome in outcomes)
+    sentence = f"The study is unfinished: {done} of {counted(len(outcomes), 'run')} done."
+    return [sentence] if any(map(is_pending, outcomes)) else []
 
 
 def group_left_out(numbers: Summary) -> dict[str, list[str]]:
@@ -201,7 +215,8 @@ def _describe_worst_curve(runs: Sequence[tuple[RunOutcome, list[str]]], titles: 
     if not curves:
         return ""
     _, name, curve = max(curves, key=itemgetter(0))
-    values = ", ".join(f"{key} {curve[key]:.2f}" for key in keys)
+    values = describe_start(curve["start"], curve["start_step"])
+    values += f", best {curve['best']:.2f}, last {curve['last']:.2f}"
     if ratio := curve["zero_flow_ratio"]:
         values += f" or {ratio:.2f} times zero flow's"
     return f" ({'worst ' * (len(runs) > 1)}error on {titles.get(name, name)}: {values})"

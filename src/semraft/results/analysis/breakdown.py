@@ -1,6 +1,6 @@
 """The outcome of each run of a comparison, and how the variants stood before any of them broke."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple, cast
@@ -20,6 +20,7 @@ from semraft.results.analysis.runs import Run, complete_objects
 from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.variants import variants
 from semraft.runs.outcome import BROKEN, Outcome
+from semraft.runs.study_layout import study_of
 
 type Groups = Mapping[str, Sequence[Run]]
 """The runs of each variant."""
@@ -61,9 +62,38 @@ class Breakdown:
         return [_as_broken_run(outcome) for outcome in outcomes if outcome["kind"] == "recovered"]
 
     def count(self, groups: Groups) -> dict[Path, RunOutcome]:
-        """Return all outcomes, of which only the runs that enter the statistics of `groups` are counted."""
-        counted = {run.path for runs in count_runs(groups).values() for run in runs.values()}
-        return {path: outcome | {"counted": path in counted} for path, outcome in self.run_outcomes.items()}
+        """Return all outcomes, with the runs of `groups` that enter the statistics and the mean curves."""
+        counted = [run for runs in count_runs(groups).values() for run in runs.values()]
+        paths = {run.path for run in counted}
+        done = {run.path for run in counted if run.result_step or self.run_outcomes[run.path]["finished"]}
+        matched = set(self._match_seeds(done or paths))
+        return {
+            path: outcome | {"counted": path in paths, "matched": path in matched}
+            for path, outcome in self.run_outcomes.items()
+        }
+
+    def _match_seeds(self, done: Set[Path]) -> Iterator[Path]:
+        """Yield the runs of the most seeds that the base shares with another variant of the same plan.
+
+        Seeds often differ more than variants do, so a variant that lacks one of these seeds has no such runs.
+        """
+        by_variant: dict[str, list[tuple[Path, RunOutcome]]] = {}
+        for path, outcome in self.run_outcomes.items():
+            by_variant.setdefault(outcome["variant"], []).append((path, outcome))
+        plans: dict[frozenset[int], list[list[tuple[Path, RunOutcome]]]] = {}
+        for name in sorted(by_variant, key=lambda name: name != self.planned_base):
+            plans.setdefault(frozenset(run["seed"] for _, run in by_variant[name]), []).append(
+                by_variant[name]
+            )
+        for plan in plans.values():
+            first, *others = (
+                {run["seed"] for path, run in runs if path in done or is_broken(run)} for runs in plan
+            )
+            shared = max((first & seeds for seeds in others), key=len, default=set())
+            for runs in plan:
+                present = {run["seed"]: path for path, run in runs if path in done}
+                if shared <= present.keys():
+                    yield from (present[seed] for seed in shared or present)
 
     def attach(self, groups: Groups) -> dict[str, list[Run]]:
         """Give each run the outcomes of its variant, which its means and comparisons then carry."""
@@ -101,7 +131,7 @@ def find_breakdown(
     metric: str,
     plan: Plan | None = None,
 ) -> Breakdown:
-    """Decide the outcome of each run, and compare the variants before the first run broke.
+    """Judge each run on its whole records, and compare the variants before the first run broke.
 
     Args:
         against: The reference of each variant that is not compared with `base`.
@@ -109,16 +139,16 @@ def find_breakdown(
     """
     complete_objects(runs, metric)
     groups = variants(runs)
-    plan = plan or Plan(base, dict(_find_lacking_seeds(groups)))
-    outcomes = {path: describe_missing(path.name, *planned) for path, planned in plan.runs.items()}
+    plan = plan or Plan(base, dict(find_lacking_seeds(groups)))
+    outcomes = {path: describe_missing(*planned) for path, planned in plan.runs.items()}
     worse_validations: list[WorseValidation] = []
     judged = []
     for name, group in groups.items():
         for run in group:
-            outcome = judge_run(run)
+            outcome = judge_run(run.whole)
             judged.append(outcome)
-            outcomes[run.path] = describe_outcome(run, name, outcome)
-            worse_validations += find_worse_validations(run, name, outcome)
+            outcomes[run.path] = describe_outcome(run.whole, name, outcome)
+            worse_validations += find_worse_validations(run.whole, name, outcome)
     is_base_planned = any(entry["variant"] == plan.base for entry in outcomes.values())
     breakdown = Breakdown(
         run_outcomes=outcomes,
@@ -126,7 +156,8 @@ def find_breakdown(
         planned_base=plan.base if is_base_planned else None,
         planned_settings=plan.settings,
     )
-    if not (step := _find_step_before_failures(runs, judged)):
+    has_chosen_step = any(run.whole is not run for run in runs)
+    if has_chosen_step or not (step := _find_step_before_failures(runs, judged)):
         return breakdown
     then = {
         name: [at_step(run, step) for run in group if step in validated_steps(run)]
@@ -135,12 +166,15 @@ def find_breakdown(
     return replace(breakdown, step=step, tests=_compare_all(breakdown.attach(then), base, against, metric))
 
 
-def _find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]]:
+def find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]]:
+    """Yield a run for each seed that another variant has beyond a variant's own, except across studies."""
     seeds = {name: {run.seed for run in group} for name, group in groups.items()}
+    studies = {name: study_of(group[0].path) for name, group in groups.items()}
     for name, present in seeds.items():
-        for seed in sorted(
-            {seed for others in seeds.values() if present < others for seed in others - present}
-        ):
+        fuller = [
+            seeds[other] for other in seeds if studies[other] == studies[name] and present < seeds[other]
+        ]
+        for seed in sorted(set().union(*fuller) - present):
             yield groups[name][0].path / f"{name}-seed{seed}", (name, seed)  # No other run has this path.
 
 

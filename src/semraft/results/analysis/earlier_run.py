@@ -22,9 +22,11 @@ def schedule_before(run: Run, extension: int) -> dict[str, Any]:
 
 
 def as_validated_at(run: Run, step: int) -> Run:
-    """Return a run whose result is its validation at `step`, and which ends there."""
-    run = at_step(run, step)
-    return run if step == run.steps else replace(without_later_records(run, step), result_step=step)
+    """Return a run with the scores and the settings that it had at `step`. `Run.whole` keeps the rest."""
+    earlier = at_step(run, step)
+    if step == run.steps:
+        return earlier
+    return replace(without_later_records(earlier, step), result_step=step, _whole=run)
 
 
 def without_later_records(run: Run, step: int) -> Run:

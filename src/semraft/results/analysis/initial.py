@@ -24,7 +24,7 @@ from semraft.runs.directory import METRICS
 from semraft.runs.study_layout import INITIAL, RUNS
 
 NAME = "initial weights"
-"""The name of the initial weights in tables and plots. The space sets it apart from a study's variants."""
+"""The name of the initial weights in tables and plots. No variant of a study can have it."""
 
 
 def scored_starts(study: Path) -> list[Run]:
@@ -43,7 +43,7 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
             return other
     if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
         logged = {split: {0: run.logged[split][0]}}
-        return replace(run, logged=logged, per_sample={}, pair_files={}, _variant_outcomes=None)
+        return replace(run, logged=logged, per_sample={}, pair_files={}, _variant_outcomes=None, _whole=None)
     return None
 
 

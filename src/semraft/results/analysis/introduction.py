@@ -21,6 +21,12 @@ _DATASETS = {"world": "synthetic driving scenes", "shapes": "synthetic shapes", 
 _SETTINGS = {"loss": "the loss", "model": "the network", "data": "the data", "optim": "the optimization"}
 
 
+def title_generated(generated: Mapping[str, bool]) -> dict[str, str]:
+    """Return a title for each validation set whose frames are generated, given that fact for every set."""
+    splits = [split for split in generated if generated[split]]
+    return {split: f"generated {f'{split} ' * (len(generated) > 1)}frames" for split in splits}
+
+
 def default_question(about: str, references: Mapping[str, str]) -> str:
     """Generate a default question for a comparison. Return an empty string if nothing is compared.
 

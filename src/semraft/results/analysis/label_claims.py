@@ -190,14 +190,12 @@ def compare_with_controls(
         names = {test.variant, test.against, *(other.against for other in others)}
         metrics = {METRIC, *(change["metric"] for change in test.changes)}
         has_risen_error = any(
-            _ends_above_rise(from_start(run, split, scored), split, metrics)
-            for name in names
-            for run in counted[name].values()
+            _ends_above_rise(run, split, metrics, scored) for name in names for run in counted[name].values()
         )
         yield ControlTest(others, test, pairing.control_does, lacks_base, has_risen_error)
 
 
-def _ends_above_rise(run: Run, split: str, metrics: Collection[str]) -> bool:
+def _ends_above_rise(run: Run, split: str, metrics: Collection[str], scored: Sequence[Run]) -> bool:
     """Return whether a run has got worse on any set, or is still above a large rise in a compared curve."""
     for outcome in run._variant_outcomes or ():
         curves = outcome["curves"]
@@ -205,9 +203,10 @@ def _ends_above_rise(run: Run, split: str, metrics: Collection[str]) -> bool:
         is_high = split not in curves and any(curve["stays_high"] for curve in curves.values())
         if is_high or find_worsened(outcome):
             return True
+    whole = from_start(run.whole, split, scored)
     for metric in metrics:
-        steps, values = run.curve(split, metric)
-        values = values[(steps <= run.final(split)[0]) & np.isfinite(values)]
+        _, values = whole.curve(split, metric)
+        values = values[np.isfinite(values)]
         if (known := definition(metric)) and known.better == "higher":
             values = 100 - (100 * values if known.unit == "fraction" else values)
         if stays_high(values.tolist()):

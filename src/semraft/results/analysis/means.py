@@ -44,8 +44,12 @@ def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
 def mark_best(means: Sequence[dict[str, Any]]) -> None:
     """Fill in `best_in` for comparable means of one validation set. Means that round alike share the lead.
 
-    A mean with a remark is never the best. It does not pass its lead on to a worse mean either.
+    A mean with a remark is never the best. It does not pass its lead on to a worse mean either. While a
+    variant still lacks some of its seeds, no mean is the best.
     """
+    kinds = {kind for mean in means for of_runs in mean.get("run_outcomes", {}).values() for kind in of_runs}
+    if kinds & {"unfinished", "missing"}:
+        return
     for metric in filter(is_compared, dict.fromkeys(name for mean in means for name in mean["metrics"])):
         rivals = [mean for mean in means if math.isfinite(mean["metrics"].get(metric, math.nan))]
         if len(rivals) < 2 or not covers_same_pixels(metric, [mean["metrics"] for mean in rivals]):

@@ -18,6 +18,8 @@ from semraft.metrics import (
 from semraft.results.analysis.variants import is_compared
 from semraft.runs.scores import EPE, PHOTOMETRIC
 
+IMAGE_MEAN = "epe_image_mean"
+
 _METRIC_LABELS = {
     "epe": "EPE",
     "epe_image_mean": "per-image EPE",
@@ -145,6 +147,11 @@ def require_deciding_metric(metric: str, where: str) -> None:
             f"{where}: {metric!r} cannot decide a comparison. Use one of "
             f"{', '.join(filter(is_compared, METRICS))}, optionally with a region, as in epe_moving"
         )
+
+
+def usual_epe(split: str) -> str:
+    """Return the metric that papers call the EPE on a validation set. On KITTI, it is a mean over images."""
+    return IMAGE_MEAN if split.startswith("kitti") else EPE
 
 
 def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | None:

@@ -11,22 +11,20 @@ from typing import Any, NamedTuple
 
 from semraft.config.run import read_settings
 from semraft.results.analysis.answer import describe_runs
-from semraft.results.analysis.breakdown import Breakdown, find_breakdown
+from semraft.results.analysis.breakdown import Breakdown
 from semraft.results.analysis.caveats import Caveat
 from semraft.results.analysis.comparability import require_one_protocol
-from semraft.results.analysis.inputs import with_common_weights
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_broken
-from semraft.results.analysis.runs import Run, add_conditions, is_finished, load_run
+from semraft.results.analysis.runs import Run, add_conditions
 from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.study_runs import protocol_of
-from semraft.results.analysis.study_selection import Selection, default_metric, select_runs
+from semraft.results.analysis.study_selection import select_folders, select_runs
 from semraft.results.analysis.summary import compare, conclude
 from semraft.results.analysis.variants import variants
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.course import is_at_zero_flow
-from semraft.runs.directory import CONFIG, ENVIRONMENT
-from semraft.runs.find import find_compared_runs
+from semraft.runs.directory import CONFIG
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.runs.study_layout import STUDY
 from semraft.system.notices import join_some
@@ -60,6 +58,7 @@ class NewScores(NamedTuple):
     metrics: Mapping[str, float]
     rows: Sequence[Mapping[str, Any]]
     """The `id`, the `scene` and the metrics of each pair."""
+    is_generated: bool = False
 
 
 class RescoredRuns(NamedTuple):
@@ -80,7 +79,7 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
         if selection.base:  # Otherwise, the variants still have their means.
             require_one_protocol(selection.runs, protocol_of(read_study(folders[0]), selection.runs))
     else:
-        selection = _select_finished(folders)
+        selection = select_folders(folders, only_finished=True)
     runs = selection.runs
     checkpoints = {run.path: file for run in runs if (file := _find_checkpoint(run))}
     without_checkpoint = [run.name for run in runs if run.path not in checkpoints]
@@ -105,27 +104,6 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
         unfinished=selection.missing,
         without_checkpoint=without_checkpoint,
         breakdown=replace(selection.breakdown, step=None, tests=(), worse_validations=[]),
-    )
-
-
-def _select_finished(folders: Sequence[Path]) -> Selection:
-    paths = find_compared_runs(folders)
-    begun = with_common_weights([load_run(path) for path in paths if (path / ENVIRONMENT).is_file()])
-    runs = list(filter(is_finished, begun))
-    # The first variant stays the base even if none of its runs has finished.
-    base = next(iter(variants(begun)), "")
-    metric = default_metric(runs)
-    breakdown = find_breakdown(begun, base, {}, metric)
-    named = {breakdown.run_outcomes[group[0].path]["variant"]: name for name, group in variants(runs).items()}
-    finished = {run.path for run in runs}
-    return Selection(
-        runs=runs,
-        base=named.get(base, base),
-        against={},
-        metric=metric,
-        step=None,
-        breakdown=replace(breakdown, planned_base=named.get(base, base)),
-        missing=[path.name for path in paths if path not in finished],
     )
 
 
@@ -190,7 +168,7 @@ def _with_scores(run: Run, split: str, scores: NewScores) -> Run:
     metrics = dict(scores.metrics)
     add_conditions(per_sample, split, metrics)
     step = _result_step(run)
-    validation = {split: {"ids": [row["id"] for row in scores.rows]}}
+    validation = {split: {"ids": [row["id"] for row in scores.rows], "generated": scores.is_generated}}
     data = run.environment.get("data", {}) | {"validation": validation, "left_out": []}
     return replace(
         run,
@@ -199,4 +177,5 @@ def _with_scores(run: Run, split: str, scores: NewScores) -> Run:
         per_sample=per_sample,
         scenes={(split, row["id"]): row["scene"] for row in scores.rows},
         pair_files={},
+        _whole=None,
     )

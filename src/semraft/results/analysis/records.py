@@ -211,6 +211,7 @@ class CurveResult(TypedDict):
     """What one curve of a run shows. An error that is not finite is None."""
 
     start: float
+    start_step: int
     best: float
     best_step: int
     last: float
@@ -235,6 +236,8 @@ class RunOutcome(TypedDict):
     finished: bool
     counted: bool
     """Whether the run's scores are in the means."""
+    matched: bool
+    """Whether the run is in its variant's mean curve. The curves of one study all have the same seeds."""
     curves: dict[str, CurveResult]
     """The error on the fixed training pairs, under the key `training pairs`, and on each validation set."""
     reason: str
@@ -321,18 +324,20 @@ class Summary(TypedDict):
     """The seeds of each variant."""
     splits: dict[str, ValidationSet]
     split_titles: dict[str, str]
-    """The words for the validation sets whose names would mislead, for the answer and the first screen."""
+    """The words for the validation sets whose names would mislead, because their frames are generated."""
     verdict: Verdict
     runs: list[dict[str, Any]]
     """The final metrics of each run, with its path relative to the study and the `kind` of its outcome."""
     means: list[dict[str, Any]]
     """The mean and the standard deviation (`spread`) of each variant's metrics over the counted seeds.
     An entry also has the fields of `Backing`, and `best_in` lists the metrics in which it is the best."""
+    matched_means: list[dict[str, Any]]
+    """The means over the `matched` runs, for each variant that has finished more seeds than those."""
     comparisons: list[Comparison]
     """An entry per variant, validation set and metric."""
     initial: InitialScores
     pairs: list[dict[str, Any]]
-    """Each pair's mean EPE by variant, and the differences."""
+    """Each pair's mean EPE by variant, and the differences. `deciding` has both in the deciding metric."""
     duplicate_seeds: list[dict[str, Any]]
     unpaired_runs: list[dict[str, Any]]
     without_fingerprints: list[str]

@@ -17,8 +17,6 @@ from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.storage.records import DamagedFile
 
 DOUBTS = {"unlearned": "did not beat zero flow", "suspected": "got worse"}
-FLAWS = {(False, False): "missing", (False, True): "unfinished", (True, False): "not counted"}
-"""The words for a run that did not break, by whether it has finished and whether it is counted."""
 
 
 def judge_run(run: Run) -> Outcome:
@@ -27,10 +25,10 @@ def judge_run(run: Run) -> Outcome:
     return find_outcome(collect_evidence(run.config, run.logged, run.fixed_pairs, halt))
 
 
-def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
+def describe_missing(variant: str, seed: int) -> RunOutcome:
     """Return the record of a planned run that has not begun."""
     return RunOutcome(
-        run=name,
+        run=f"{variant}-seed{seed}",
         variant=variant,
         seed=seed,
         kind="missing",
@@ -38,6 +36,7 @@ def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
         splits=[],
         finished=False,
         counted=False,
+        matched=False,
         curves={},
         reason="",
         cause=None,
@@ -49,7 +48,8 @@ def describe_missing(name: str, variant: str, seed: int) -> RunOutcome:
 def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
     """Return the record of a run that has begun."""
     has_finished = run.result_step is not None or is_finished(run)
-    record = describe_missing(run.name, variant, run.seed)
+    record = describe_missing(variant, run.seed)
+    record["run"] = run.name
     record["kind"] = "unfinished" if outcome.kind == "sound" and not has_finished else outcome.kind
     record["first_step"] = outcome.first_step
     held_out = [split for split in run.splits if not split.endswith(TRAIN_SUFFIX)]
@@ -59,6 +59,7 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
     record["curves"] = {
         name: CurveResult(
             start=course.start,
+            start_step=course.start_step,
             best=course.best,
             best_step=course.best_step,
             last=course.last,
@@ -110,6 +111,11 @@ def is_broken(outcome: RunOutcome) -> bool:
     return outcome["kind"] in BROKEN
 
 
+def is_pending(outcome: RunOutcome) -> bool:
+    """Return whether a run has neither finished nor failed."""
+    return not (outcome["finished"] or is_broken(outcome))
+
+
 def find_worsened(outcome: RunOutcome) -> list[str]:
     """Return the curves of a run that have a rise which overfitting does not explain."""
     return [name for name, curve in outcome["curves"].items() if curve["worsened"]]
@@ -151,8 +157,9 @@ def _count_flaws(planned: Sequence[RunOutcome], step: int) -> Iterator[tuple[int
         if count := sum(outcome["kind"] == kind for outcome in planned):
             yield count, predicate
     states = Counter(
-        FLAWS.get((outcome["finished"], outcome["counted"])) for outcome in planned if not is_broken(outcome)
+        "missing" if outcome["kind"] == "missing" else "not counted" if outcome["finished"] else "unfinished"
+        for outcome in planned
+        if not (is_broken(outcome) or (outcome["finished"] and outcome["counted"]))
     )
-    for word in FLAWS.values():
-        if count := states[word]:
-            yield count, f"{'is' if count == 1 else 'are'} {word}"
+    for word, count in sorted(states.items()):
+        yield count, f"{'is' if count == 1 else 'are'} {word}"

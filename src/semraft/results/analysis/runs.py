@@ -75,11 +75,19 @@ class Run:
     """The step after which the run's records have been left out, if any."""
     fixed_pairs: dict[int, dict[str, float]] = field(default_factory=dict)
     """The scores on the fixed training pairs, by step."""
+    _whole: Run | None = None
+    _variant: str = ""
+    """The name of the run's variant, if it is compared with the runs of another study."""
 
     @property
     def name(self) -> str:
-        """The name of the run directory."""
-        return self.path.resolve().name
+        """The name of the run directory. It begins with the study's if that is needed to tell runs apart."""
+        return f"{self._variant}-seed{self.seed}" if self._variant else self.path.resolve().name
+
+    @property
+    def whole(self) -> Run:
+        """The run with the records that follow a selected step. Outcomes and curves come only from this."""
+        return self._whole or self
 
     @property
     def splits(self) -> tuple[str, ...]:
@@ -217,6 +225,7 @@ def complete_objects(runs: Sequence[Run], deciding: str) -> None:
 
     A finished study of an earlier release is left as it is, because a second test would change its verdicts.
     """
+    runs = [*runs, *(run._whole for run in runs if run._whole)]
     validations = [row for run in runs for split in run.splits for row in run.logged[split].values()]
     is_measured = any(metric_name("valid", OBJECTS) in row for row in validations)
     if is_measured or split_metric_name(deciding)[1] == OBJECTS:

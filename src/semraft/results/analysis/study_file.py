@@ -14,11 +14,12 @@ WITHIN_STUDY = 5
 
 DEFAULT_METRIC = "epe"
 
-SPLIT_TITLES = {name: {"viper-val": "generated frames"} for name in ("viper-demo", "viper-mini")}
-"""The words that replace a validation set's name, for the studies whose data only has a dataset's layout."""
+ON_GENERATED_FRAMES = ("viper-demo", "viper-mini")
+"""The studies that are meant for generated frames. Runs up to release 0.21.0 did not record that."""
 
-VARIANT = r"[A-Za-z0-9][\w.+-]*"
-"""The pattern for the name of a study or variant, which must be a valid file name."""
+STUDY_NAME = r"[A-Za-z0-9][\w.+-]*"
+VARIANT = r"(?!initial weights)[A-Za-z0-9](?: ?[\w.+()-])*"
+"""The patterns for the names of a study and of a variant, which must be valid file names."""
 
 
 Settings = TypedDict("Settings", {"optim.steps": NotRequired[Count]})

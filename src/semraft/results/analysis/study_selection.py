@@ -1,22 +1,23 @@
-"""Select the runs that a study compares, and decide the outcome of every run that it plans."""
+"""Select the runs that a study or some folders compare, and decide the outcome of every planned run."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from semraft.results.analysis.breakdown import Breakdown, Plan, find_breakdown
-from semraft.results.analysis.earlier_run import as_validated_at, without_later_records
+from semraft.results.analysis.breakdown import Breakdown, Plan, find_breakdown, find_lacking_seeds
+from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.initial import scored_starts
-from semraft.results.analysis.inputs import with_study_weights
+from semraft.results.analysis.inputs import with_common_weights, with_study_weights
 from semraft.results.analysis.runs import Run, is_finished, load_run
 from semraft.results.analysis.steps import require_step, validated_steps
 from semraft.results.analysis.study_file import DEFAULT_METRIC, read_study, references_of, selected_variants
 from semraft.results.analysis.study_runs import as_planned, with_moved_starts
-from semraft.results.analysis.variants import variants
+from semraft.results.analysis.variants import variants, with_study_names
 from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.find import find_compared_runs
 from semraft.runs.scores import HEAD_TITLES
-from semraft.runs.study_layout import RUNS
+from semraft.runs.study_layout import RUNS, STUDY
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -46,21 +47,15 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
     """
     described = read_study(study)
     against = references_of(described)
-    begun = begun_runs(study)
-    if step is None:
-        runs = list(filter(is_finished, begun))
-    else:
-        require_step(begun, step)
-        begun = [_as_of(run, step) for run in begun]
-        runs = [run for run in begun if step in validated_steps(run)]
+    begun, runs = _select_step(begun_runs(study), step)
     metric = default_metric(runs or begun) if described["metric"] == DEFAULT_METRIC else described["metric"]
     scored = scored_starts(study)
-    plan = Plan(described["base"], _planned_runs(study, described), described["differences"])
+    plan = Plan(described["base"], _planned_runs(study), described["differences"])
     begun_base = _choose_base(begun, described) or described["base"]
     breakdown = find_breakdown(begun, begun_base, against, metric, plan)
     if not _choose_base(runs, described) and breakdown.step and breakdown.tests:
         step = breakdown.step
-        runs = [as_validated_at(run, step) for run in begun if step in validated_steps(run)]
+        _, runs = _select_step(begun, step)
     selected = {run.path for run in runs}
     return Selection(
         runs=runs,
@@ -75,12 +70,84 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
     )
 
 
-def run_folders(study: Path) -> list[Path]:
-    """Return the folders of the runs that a study plans, whether or not they exist."""
-    return list(_planned_runs(study, read_study(study)))
+def select_folders(
+    folders: Sequence[Path], step: int | None = None, metric: str | None = None, only_finished: bool = False
+) -> Selection:
+    """Select the runs of several studies or of other folders. The first variant is the base.
+
+    A run outside a study counts with its last validation, unless `only_finished` is set.
+    """
+    studies = {folder: read_study(folder) for folder in folders if (folder / STUDY).is_file()}
+    planned = {path: job for study in studies for path, job in _planned_runs(study).items()}
+    loaded: list[Run] = []
+    unbegun: list[Path] = []
+    for folder in folders:
+        if folder in studies:
+            loaded += sorted(
+                begun_runs(folder), key=lambda run: planned[run.path][0] != studies[folder]["base"]
+            )
+        else:
+            paths = find_compared_runs([folder])
+            unbegun += [path for path in paths if only_finished and not (path / ENVIRONMENT).is_file()]
+            loaded += [load_run(path) for path in paths if path not in unbegun]
+    by_place = {run.path.resolve(): run for run in loaded}
+    parents = sorted({place.parents[1] for place in by_place if place.parent.name == RUNS})
+    named = with_common_weights(
+        [*by_place.values(), *(run for each in parents for run in scored_starts(each))]
+    )
+    loose = {run.path for run in loaded if not (only_finished or run.path in planned)}
+    begun, runs = _select_step(with_study_names(named[: len(by_place)]), step, loose)
+    groups = variants(begun)
+    names = {run.path: name for name, group in groups.items() for run in group}
+    jobs = dict(
+        find_lacking_seeds({name: group for name, group in groups.items() if group[0].path not in planned})
+    )
+    renamed = {(path.parent, planned[path][0]): name for path, name in names.items() if path in planned}
+    for path, (variant, seed) in planned.items():
+        name = f"{path.parents[1].resolve().name}/{variant}" if variant in groups else variant
+        jobs[path] = renamed.get((path.parent, variant), name), seed
+    metrics = {study["metric"] for study in studies.values()}
+    metric = metric or (
+        metrics.pop() if len(metrics) == 1 and DEFAULT_METRIC not in metrics else default_metric(runs)
+    )
+    base = next(iter(groups), "")
+    breakdown = find_breakdown(begun, base, {}, metric, Plan(base, jobs))
+    # Runs that are left out can change the names that are derived from the settings.
+    base = next((name for name, group in variants(runs).items() if names[group[0].path] == base), base)
+    selected = {run.path for run in runs}
+    left_out = [
+        job["run"] for path, job in breakdown.run_outcomes.items() if path in {*names, *planned} - selected
+    ]
+    return Selection(
+        runs=runs,
+        base=base,
+        against={},
+        metric=metric,
+        step=step,
+        breakdown=replace(breakdown, planned_base=base),
+        missing=[*left_out, *(path.name for path in unbegun)],
+        scored=named[len(by_place) :],
+        unfinished=[run for run in begun if run.path not in selected],
+    )
 
 
-def _planned_runs(study: Path, described: Mapping[str, Any]) -> dict[Path, tuple[str, int]]:
+def _select_step(
+    runs: list[Run], step: int | None, required: Set[Path] = frozenset()
+) -> tuple[list[Run], list[Run]]:
+    """Return all runs with their scores of a step, or of the end, and the runs that have these scores."""
+    if step is None:
+        return runs, [run for run in runs if is_finished(run) or run.path in required]
+    require_step(runs, step)
+    selected = {
+        run.path: as_validated_at(run, step)
+        for run in runs
+        if step in validated_steps(run) or run.path in required
+    }
+    return [selected.get(run.path, run) for run in runs], list(selected.values())
+
+
+def _planned_runs(study: Path) -> dict[Path, tuple[str, int]]:
+    described = read_study(study)
     return {
         study / RUNS / f"{variant}-seed{seed}": (variant, seed)
         for variant in selected_variants(described)
@@ -90,16 +157,11 @@ def _planned_runs(study: Path, described: Mapping[str, Any]) -> dict[Path, tuple
 
 def begun_runs(study: Path) -> list[Run]:
     """Load the finished and the unfinished runs of a study, as they were at its planned step."""
-    begun = [path for path in run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
+    begun = [
+        path for path in _planned_runs(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))
+    ]
     runs = [with_study_weights(load_run(path)) for path in begun]
     return as_planned(with_moved_starts(runs, study), read_study(study))
-
-
-def _as_of(run: Run, step: int) -> Run:
-    """Return a run as it was after a step. A run that ended earlier keeps the reason for that."""
-    if step in validated_steps(run):
-        return as_validated_at(run, step)
-    return without_later_records(run, step) if run.last_step > step else run
 
 
 def default_metric(runs: Sequence[Run]) -> str:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
-from semraft.results.analysis.answer import answer_lines, describe_runs, write_rows
+from semraft.results.analysis.answer import answer_lines, describe_progress, describe_runs, write_rows
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
 from semraft.results.analysis.caveats import Caveat, store_caveats
 from semraft.results.analysis.comparability import (
@@ -29,7 +29,7 @@ from semraft.results.analysis.further_tests import compare_pairs
 from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.initial import compare_with_initial, direction
 from semraft.results.analysis.inputs import describe_versions, validation_difference
-from semraft.results.analysis.introduction import default_question, describe_setup
+from semraft.results.analysis.introduction import default_question, describe_setup, title_generated
 from semraft.results.analysis.joint_tests import JointTest, find_joint_tests
 from semraft.results.analysis.label_claims import (
     Pairing,
@@ -43,14 +43,15 @@ from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, InitialScores, Result, Summary, ValidationSet
 from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms, is_finished
 from semraft.results.analysis.steps import compare_each_step
-from semraft.results.analysis.study_file import DEFAULT_METRIC, SPLIT_TITLES, read_study
+from semraft.results.analysis.study_file import DEFAULT_METRIC, ON_GENERATED_FRAMES, read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection, begun_runs, select_runs
 from semraft.results.analysis.variants import Counted, comparable, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.schema import TRAIN_SUFFIX
-from semraft.runs.study_layout import read_inputs
+from semraft.runs.study_layout import STUDY, read_inputs, study_of
 from semraft.storage.atomic import json_ready, write_text
+from semraft.storage.pages.places import hide_places
 from semraft.system.notices import warn
 
 SUMMARY = "summary.json"
@@ -81,13 +82,10 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
             protocols.
     """
     described = read_study(study)
-    titles = SPLIT_TITLES.get(described["name"], {})
     runs = selection.runs
     breakdown = selection.breakdown
     if selection.base is None:
-        lack = f"no run of {described['base']!r} to compare with" if runs else "no run has finished yet"
-        broken = " ".join(describe_runs(list(breakdown.run_outcomes.values()), titles))
-        raise NothingToCompare(f"{study}: {lack}. {broken}" if broken else f"{study}: {lack}")
+        raise _explain_lack(str(study), described["base"], selection)
     protocol = protocol_of(described, runs)
     require_one_protocol(runs, protocol)
     numbers = compare(
@@ -98,7 +96,6 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
         selection.metric,
         selection.scored,
         selection.step,
-        titles,
         breakdown,
     )
     earlier = {test.variant: test.against for test in breakdown.tests}
@@ -118,6 +115,41 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
     return runs, numbers
 
 
+def summarize_folders(folders: Sequence[Path], selection: Selection) -> Summary:
+    """Return the summary of the result of `select_folders`, or raise NothingToCompare."""
+    runs, base = selection.runs, selection.base or ""
+    if base not in variants(runs):
+        raise _explain_lack(", ".join(map(str, folders)), base, selection)
+    numbers = compare(
+        runs, {}, base, None, selection.metric, selection.scored, selection.step, selection.breakdown
+    )
+    if studies := [folder for folder in folders if (folder / STUDY).is_file()]:
+        numbers["missing"] = list(selection.missing)
+        numbers["outdated"] = next(
+            filter(None, (read_inputs(study).get("outdated") for study in studies)), ""
+        )
+        conclude(runs, numbers)
+    return numbers
+
+
+def _explain_lack(place: str, base: str, selection: Selection) -> NothingToCompare:
+    lack = f"no run of {base!r} to compare with" if selection.runs else "no run has finished yet"
+    outcomes = list(selection.breakdown.run_outcomes.values())
+    broken = describe_runs(outcomes, _find_titles([*selection.runs, *selection.unfinished]))
+    return NothingToCompare(" ".join([f"{place}: {lack}.", *describe_progress(outcomes), *broken]))
+
+
+def _find_titles(runs: Sequence[Run]) -> dict[str, str]:
+    generated = {}
+    for run in runs:
+        is_meant = (study := study_of(run.path)) is not None and read_study(study)[
+            "name"
+        ] in ON_GENERATED_FRAMES
+        recorded = run.environment.get("data", {}).get("validation", {})
+        generated |= {split: recorded.get(split, {}).get("generated", is_meant) for split in run.splits}
+    return title_generated(generated)
+
+
 def conclude(runs: Sequence[Run], numbers: Summary, *further: Caveat) -> None:
     """Write the answer and the caveats into a summary whose other entries are complete."""
     numbers["verdict"]["headline"] = " ".join(answer_lines(numbers))
@@ -126,7 +158,7 @@ def conclude(runs: Sequence[Run], numbers: Summary, *further: Caveat) -> None:
 
 def _store(path: Path, numbers: Summary) -> None:
     try:
-        write_text(path, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
+        write_text(path, json.dumps(hide_places(numbers), indent=1, allow_nan=False) + "\n")
     except OSError as error:
         if error.errno not in (errno.EACCES, errno.EPERM, errno.EROFS):
             raise
@@ -141,7 +173,6 @@ def compare(
     metric: str = DEFAULT_METRIC,
     scored: Sequence[Run] = (),
     step: int | None = None,
-    titles: Mapping[str, str] | None = None,
     breakdown: Breakdown | None = None,
 ) -> Summary:
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
@@ -151,8 +182,7 @@ def compare(
         base: The variant that the others are compared with.
         against: The reference of each variant that is not compared with `base`.
         scored: Runs that have only scored their initial weights.
-        step: The step that the user has selected. The runs must come from `at_step`.
-        titles: The words that replace the names of validation sets in the headline.
+        step: The step that the user has selected. The runs must come from `as_validated_at`.
         breakdown: The outcomes of all runs of a study, including those that are left out. Default: the
             outcomes of `runs`.
 
@@ -222,15 +252,22 @@ def compare(
         and any(change["split"].endswith(TRAIN_SUFFIX) for change in initial["changes"])
     )
     results = [_result(outcome, pairings[outcome.variant], initial) for outcome in outcomes]
+    titles = _find_titles(runs)
+    run_outcomes = breakdown.count(groups)
+    matched = {
+        name: {seed: run for seed, run in group.items() if run_outcomes[run.path]["matched"]}
+        for name, group in counted.items()
+    }
+    fewer = {name: group for name, group in matched.items() if len(group) < len(counted[name])}
     numbers: Summary = {
         "question": default_question("", references),
-        "setup": describe_setup(groups, metric, outcomes, titles or {}),
+        "setup": describe_setup(groups, metric, outcomes, titles),
         "protocol": dict(protocol),
         "base": base,
         "against": references,
         "variants": {name: [run.seed for run in group] for name, group in groups.items()},
         "splits": splits,
-        "split_titles": dict(titles or {}),
+        "split_titles": titles,
         "verdict": {"metric": metric, "results": results, "checks_fit": checks_fit, "headline": ""},
         "runs": [
             {
@@ -248,9 +285,10 @@ def compare(
             if split in run.splits
         ],
         "means": [mean for split in splits for mean in mean_metrics(split, counted)],
+        "matched_means": [mean for split in splits for mean in mean_metrics(split, fewer)],
         "comparisons": comparisons,
         "initial": initial,
-        "pairs": [entry for split in splits for entry in _pair_entries(split, counted, references)],
+        "pairs": [entry for split in splits for entry in _pair_entries(split, counted, references, metric)],
         "duplicate_seeds": [duplicate._asdict() for duplicate in duplicate_seeds],
         "unpaired_runs": [unpaired._asdict() for unpaired in unpaired_runs],
         "without_fingerprints": without_fingerprints(runs),
@@ -264,7 +302,7 @@ def compare(
         "recovered": breakdown.recovered,
         "worse_validations": breakdown.worse_validations,
         "before_break": breakdown.before_to_json(),
-        "run_outcomes": list(breakdown.count(groups).values()),
+        "run_outcomes": list(run_outcomes.values()),
     }
     for split in splits:
         if splits[split]["comparable"]:
@@ -311,21 +349,23 @@ def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     return [split for split in splits if not validation_difference(runs, split)]
 
 
-def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Yield for each validation pair the mean EPE of every variant and its difference from the reference."""
+def _pair_entries(
+    split: str, counted: Counted, references: Mapping[str, str], deciding: str
+) -> Iterator[dict[str, Any]]:
+    """Yield for each pair the mean score of every variant and its difference from the reference."""
     scored = {name: [run for run in runs.values() if split in run.splits] for name, runs in counted.items()}
     scenes = next((runs[0].scenes for runs in scored.values() if runs), {})
-    for pair in [pair for pair in scenes if pair[0] == split]:
+
+    def average(pair: tuple[str, str], metric: str) -> dict[str, dict[str, float]]:
         mean = {}
         for name, runs in scored.items():
-            values = [run.per_sample.get(pair, {}).get(METRIC, math.nan) for run in runs]
+            values = [run.per_sample.get(pair, {}).get(metric, math.nan) for run in runs]
             if values and all(map(math.isfinite, values)):
                 mean[name] = sum(values) / len(values)
-        difference = {
-            name: mean[name] - mean[reference]
-            for name, reference in references.items()
-            if name in mean and reference in mean
-        }
-        if mean:
-            entry = {"id": pair[1], "split": split, "scene": scenes[pair]}
-            yield {**entry, METRIC: mean, "difference": difference}
+        known = [(name, other) for name, other in references.items() if name in mean and other in mean]
+        return {metric: mean, "difference": {name: mean[name] - mean[other] for name, other in known}}
+
+    for pair in [pair for pair in scenes if pair[0] == split]:
+        if (scores := average(pair, METRIC))[METRIC]:
+            entry = {"id": pair[1], "split": split, "scene": scenes[pair], **scores}
+            yield entry if deciding == METRIC else entry | {"deciding": average(pair, deciding)}

@@ -18,6 +18,8 @@ from semraft.results.analysis.inputs import (
     version_differences,
 )
 from semraft.results.analysis.runs import Run
+from semraft.runs.study_layout import study_of
+from semraft.storage.pages.places import shorten_names
 
 type Counted = Mapping[str, Mapping[int, Run]]
 """The runs that are included in the statistics, by variant and seed."""
@@ -50,7 +52,7 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     each history of the code among different seeds, where the first keeps the name that a study refers to.
     """
     named: dict[str, list[Run]] = {}
-    for name, group in _by_settings(runs).items():
+    for name, group in _by_name(runs).items():
         repeated = ((first, second) for first, second in combinations(group, 2) if first.seed == second.seed)
         if any(any(version_differences(*pair)) for pair in repeated):
             named |= {
@@ -61,6 +63,39 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
             named |= {f"{name} version={n}": version_runs for n, version_runs in enumerate(others, 2)}
         else:
             named[name] = group
+    return named
+
+
+def with_study_names(runs: Sequence[Run]) -> list[Run]:
+    """Fix the names of a study's variants if runs from elsewhere are compared with them.
+
+    Runs with one name are one variant if they have the same settings and different seeds. Otherwise, the
+    name begins with the study's folder, as in `first/base`.
+    """
+    studies = {run.path: study_of(run.path) for run in runs}
+    if len(set(studies.values())) < 2:
+        return list(runs)
+    folders = shorten_names(str(study) for study in studies.values() if study)
+    taken = variants([run for run in runs if not (studies[run.path] or _folder_name(run))])
+    names = {}
+    for name in {_folder_name(run) for run in runs if studies[run.path]}:
+        namesakes = [run for run in runs if _folder_name(run) == name]
+        has_own_seeds = len({run.seed for run in namesakes}) == len(namesakes)
+        is_one = has_own_seeds and name not in taken and len(_group_runs(namesakes, by_folder=False)) == 1
+        for run in namesakes:
+            if is_one:
+                names[run.path] = name
+            elif study := studies[run.path]:
+                names[run.path] = f"{folders[str(study)].removeprefix('.../')}/{name}"
+    return [dataclasses.replace(run, _variant=names.get(run.path, "")) for run in runs]
+
+
+def _by_name(runs: Sequence[Run]) -> dict[str, list[Run]]:
+    derived = _by_settings([run for run in runs if not run._variant])
+    names = {id(run): name for name, group in derived.items() for run in group}
+    named: dict[str, list[Run]] = {}
+    for run in runs:
+        named.setdefault(run._variant or names[id(run)], []).append(run)
     return named
 
 
@@ -80,7 +115,7 @@ def _by_settings(runs: Sequence[Run]) -> dict[str, list[Run]]:
         for run in group:
             methods = [f"{field}={short_setting(run.config.get(field))}" for field in fields]
             named.setdefault(" ".join([run.recipe, *settings, *methods]), []).append(run)
-    return named
+    return {short: named[name] for name, short in shorten_names(named).items()}
 
 
 def _group_runs(runs: Sequence[Run], by_folder: bool) -> list[list[Run]]:

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from typing import NamedTuple, cast
 
 from semraft.results.analysis.answer import Entry, table_rows
-from semraft.results.analysis.conclusion import MAX_LISTED, describe_change
+from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, describe_change
 from semraft.results.analysis.joint_tests import answer_metrics
+from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Change, Comparison, JointDecision, Result, Summary
 from semraft.results.analysis.variants import quoted
 from semraft.system.notices import option
@@ -39,9 +40,26 @@ def tested_changes(numbers: Summary, entry: Entry) -> list[Change]:
     return list({change["metric"]: change for change in (*stated_changes(entry), *beside)}.values())
 
 
-def count_seeds(numbers: Summary, entry: Entry) -> int:
-    """Return the number of paired seeds. An entry that is not among the comparisons has that field itself."""
-    return next(iter(_comparisons_behind(numbers, entry)), cast(Comparison, entry))["seeds"]
+def deciding_comparison(numbers: Summary, entry: Entry) -> Comparison:
+    """Return all statistics of an entry's deciding metric. Only a `Result` does not have them itself."""
+    behind = (each for each in _comparisons_behind(numbers, entry) if each["metric"] == entry["metric"])
+    return cast(Comparison, entry) if "seeds" in entry else next(behind)
+
+
+def describe_sample(comparison: Comparison) -> str:
+    """Count the seeds and the scenes that a comparison covers."""
+    scenes = f" and {counted(comparison['scenes']['count'], 'scene')}" if comparison["scenes"] else ""
+    return counted(comparison["seeds"], "seed") + scenes
+
+
+def describe_evidence(numbers: Summary) -> dict[str, str]:
+    """Return the deciding change with its interval, seeds and scenes, by the answer's sentence on it."""
+    before = numbers["before_break"]
+    evidence = {}
+    for entry in (*table_rows(numbers), *(before["results"] if before else ())):
+        change = f"{capitalize(metric_label(entry['metric']))}: {describe_change(entry['changes'][0])}"
+        evidence[entry["text"]] = f"{change}, over {describe_sample(deciding_comparison(numbers, entry))}."
+    return evidence
 
 
 def _comparisons_behind(numbers: Summary, entry: Entry) -> list[Comparison]:

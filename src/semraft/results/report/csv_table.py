@@ -1,6 +1,6 @@
 """Format the scores of a report as CSV, with the numbers and the rounding of its page."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from decimal import Decimal
 
 from semraft.results.analysis.answer import Entry
@@ -8,22 +8,21 @@ from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import format_value
-from semraft.results.report.changes import count_seeds, tested_changes
+from semraft.results.report.changes import deciding_comparison, tested_changes
 from semraft.results.report.score_grids import verdict_of
-from semraft.results.report.tables import Row, tables
+from semraft.results.report.tables import Row, Table
 from semraft.storage.spreadsheet import Cell, format_csv
 
 TEST_COLUMNS = ("low", "high", "confidence_pct", "verdict")
 """The endings of the CSV columns that describe the test of a difference."""
 
 
-def format_csv_table(numbers: Summary) -> str:
+def format_csv_table(numbers: Summary, score_tables: Sequence[Table]) -> str:
     """Return one row per validation set and variant. A cell is empty if its value is unknown.
 
     A variant's further comparisons follow in columns that are named after their `_roles`. Every row ends with
     the answer and the warnings, so that no selection of rows loses them.
     """
-    score_tables = tables(numbers)
     metrics = list(dict.fromkeys(metric for table in score_tables for metric in table.key_metrics))
     tested = [metric for metric in answer_metrics(numbers["verdict"]["metric"]) if metric in metrics]
     rows = [(table.split, row) for table in score_tables for row in table.variant_rows]
@@ -39,11 +38,12 @@ def format_csv_table(numbers: Summary) -> str:
             *(f"{metric}_{ending}" for metric in tested for ending in TEST_COLUMNS),
             *("remark", "against_remark"),
             *(name for cells in compared for name in cells),
+            *(name for _, row in rows for name in row.costs),
             *closing,
         ]
     )
     records = [
-        _mean_cells(numbers, split, row) | cells | closing
+        _mean_cells(numbers, split, row) | dict(row.costs) | cells | closing
         for (split, row), cells in zip(rows, compared, strict=True)
     ]
     return format_csv([list(columns), *([record.get(name, "") for name in columns] for record in records)])
@@ -67,7 +67,7 @@ def _comparison_cells(numbers: Summary, split: str, variant: str) -> dict[str, C
         if (entry["variant"], entry["split"]) != (variant, split):
             continue
         if role:
-            cells |= {role: entry["against"], f"{role}_seeds": count_seeds(numbers, entry)}
+            cells |= {role: entry["against"], f"{role}_seeds": deciding_comparison(numbers, entry)["seeds"]}
             cells[f"{role}_remark"] = entry.get("remark", "")
         for change in tested_changes(numbers, entry):
             cells |= _test_cells(change, f"{change['metric']}_{role}" if role else change["metric"])

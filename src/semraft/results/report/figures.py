@@ -3,14 +3,18 @@
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import reduce
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from jaxtyping import Float64
 
-from semraft.results.analysis.runs import Run, is_finished
-from semraft.results.analysis.variants import definition
+from semraft.results.analysis.initial import from_start
+from semraft.results.analysis.records import RunOutcome, Summary
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import definition, variants
+from semraft.runs.outcome import TRAINING
 from semraft.storage.pages.charts import Chart, Curve, Mark
 
 MAX_POINTS = 240
@@ -24,35 +28,66 @@ MAX_ITERATION_POINTS = 60
 """The maximum number of points per curve in a chart that has one curve per iteration."""
 
 
-def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) -> list[Curve]:
-    """Return a metric's curve for every run, and each variant's mean at the steps that its runs share.
+class PlottedRun(NamedTuple):
+    """A run with all its records, and its outcome in the summary."""
 
-    If a variant has a finished run, its unfinished runs are left out of the mean, which would end with them.
+    run: Run
+    outcome: RunOutcome
+
+    @property
+    def flaw(self) -> str:
+        """The outcome of a run that is not sound, or else an empty string."""
+        return "" if self.outcome["kind"] in ("sound", "recovered") else self.outcome["kind"]
+
+
+type Plotted = Mapping[str, Sequence[PlottedRun]]
+"""The runs of each variant."""
+
+
+def plot_runs(runs: Sequence[Run], numbers: Summary) -> Plotted:
+    """Group the runs that have begun by their variants, and look up their outcomes."""
+
+    def find(name: str, run: Run) -> RunOutcome:
+        # Runs from different folders can have one name, and unfinished ones can rename a variant.
+        named = [entry for entry in numbers["run_outcomes"] if entry["run"] == run.name]
+        return min(named, key=lambda entry: (entry["variant"], entry["seed"]) != (name, run.seed))
+
+    return {
+        name: [PlottedRun(run.whole, find(name, run)) for run in group]
+        for name, group in variants(runs).items()
+    }
+
+
+def step_curves(groups: Plotted, split: str, metric: str, scored: Sequence[Run] = ()) -> list[Curve]:
+    """Return a metric's curve for every run, and the mean of each variant's matched runs at common steps.
+
+    The split may be TRAINING. A validation set's curves begin with the scores of the initial weights.
     """
     curves: list[Curve] = []
-    for color, (variant, runs) in enumerate(groups.items()):
-        finished = [run for run in runs if run.result_step or is_finished(run)] or runs
+    for color, (variant, group) in enumerate(groups.items()):
         seeds = []
-        for run in runs:
-            curve = Curve(f"{variant} seed {run.seed}", color, *run.curve(split, metric), "seed")
-            if not any(run is other for other in finished):
-                curve = curve._replace(label=f"{curve.label} (unfinished)", kind="unfinished")
-            elif len(finished) == 1:
-                curve = curve._replace(label=variant, kind="variant")
-            if curve.x.size:
-                seeds.append(curve)
-        curves += seeds
-        if len(counted := [seed for seed in seeds if seed.kind == "seed"]) > 1:
-            curves.append(_mean_curve(f"{variant} mean of {len(counted)}", counted))
+        for plotted in group:
+            run, flaw = from_start(plotted.run, split, scored), plotted.flaw
+            x, y = replace(run, logged={TRAINING: run.fixed_pairs} | run.logged).curve(split, metric)
+            name = variant if len(group) == 1 else f"{variant} seed {run.seed}"
+            curve = Curve(f"{name} ({flaw})" if flaw else name, color, x, y, "seed", is_dotted=bool(flaw))
+            if x.size:
+                seeds.append(curve if plotted.outcome["matched"] else curve._replace(kind="apart"))
+        matched = [seed for seed in seeds if seed.kind == "seed"]
+        if len(matched) > 1:
+            curves += [*seeds, _mean_curve(f"{variant} mean of {len(matched)}", matched)]
+        else:
+            curves += [seed._replace(kind="variant") if seed.kind == "seed" else seed for seed in seeds]
     return curves
 
 
 def _mean_curve(label: str, seeds: Sequence[Curve]) -> Curve:
-    """Return the mean and the standard deviation of some curves, at the steps that all of them have."""
+    """Return the mean and the range of some curves, at the steps that all of them have."""
     steps = reduce(np.intersect1d, (seed.x for seed in seeds))
     values = np.array([seed.y[np.intersect1d(seed.x, steps, return_indices=True)[1]] for seed in seeds])
-    with np.errstate(invalid="ignore"):  # A run that has diverged logs infinite values.
-        return Curve(label, seeds[0].color, steps, values.mean(axis=0), spread=values.std(axis=0, ddof=1))
+    band = values.min(axis=0), values.max(axis=0)
+    is_dotted = any(seed.is_dotted for seed in seeds)
+    return Curve(label, seeds[0].color, steps, values.mean(axis=0), interval=band, is_dotted=is_dotted)
 
 
 def refinement_curves(rows: Sequence[tuple[str, int, Mapping[str, float]]], metric: str) -> list[Curve]:
@@ -129,12 +164,12 @@ def make_chart(
 def _average_windows(curves: Sequence[Curve], stretch: int) -> list[Curve]:
     """Average each curve over windows of `stretch` steps, which all curves of a variant share.
 
-    A variant's mean and spread are computed from its averaged seeds, so that they describe what is drawn.
+    A variant's mean and band are computed from its averaged seeds, so that they describe what is drawn.
     """
     averaged: list[Curve] = []
     for curve in curves:
         seeds = [seed for seed in averaged if seed.kind == "seed" and seed.color == curve.color]
-        if seeds and curve.spread.size:
+        if seeds and curve.interval:
             averaged.append(_mean_curve(curve.label, seeds))
             continue
         steps = np.unique(np.concatenate([other.x for other in curves if other.color == curve.color]))

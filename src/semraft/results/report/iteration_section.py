@@ -23,14 +23,14 @@ def errors_by_iteration(tables: Sequence[Table]) -> Iterator[tuple[str, Chart]]:
         curves = refinement_curves(
             [(row.variant, row.color, row.metrics) for row in table.variant_rows], "epe"
         )
-        chart = make_chart(f"EPE on {table.split} by iteration", "iteration", "epe", curves)
+        chart = make_chart(f"EPE on {table.title} by iteration", "iteration", "epe", curves)
         names = [row.variant for row in table.variant_rows if not row.is_initial]
         trained = [curve for curve in curves if curve.label in names]
         if not (chart and trained):
             continue
         first, last = (with_unit("epe", trained[0].y[end]) for end in (0, -1))
         text = (
-            f"On {table.split}, the EPE of {quoted(trained[0].label)} goes from {first} after the first "
+            f"On {table.title}, the EPE of {quoted(trained[0].label)} goes from {first} after the first "
             f"iteration to {last} after iteration {trained[0].x[-1]}."
         )
         early = [f"{quoted(c.label)} (iteration {c.x[c.y.argmin()]})" for c in trained if c.y.min() < c.y[-1]]

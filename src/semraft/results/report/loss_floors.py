@@ -49,7 +49,7 @@ class LossFloor(NamedTuple):
         course = ""
         if self.course:
             first, last = self.course
-            change = f"{'fell' if last < first else 'rose'} by {100 * abs(last / first - 1):.0f} %"
+            change = f"{'fell' if last < first else 'rose'} by {_format_pct(100 * abs(last / first - 1))}"
             change += f", from {first:.3g} to {last:.3g}"
             course = f"The {self.term} loss of {quoted(self.variant)} {change}. "
         when = f"At step {self.steps[0]}"
@@ -61,8 +61,12 @@ class LossFloor(NamedTuple):
         if self.value <= self.floor:
             return f"{start}; {reached}, so even exact flow would not lower the loss."
         fall_pct = 100 * (self.value - self.floor) / max(abs(self.value), abs(self.floor))
-        only = "only " if self.floor >= NEAR_FRAC * self.value else ""
-        return f"{start}; {reached}, so exact flow would lower the loss by {only}{fall_pct:.0f} %."
+        only = "only " if self.floor >= NEAR_FRAC * self.value and fall_pct >= 1 else ""
+        return f"{start}; {reached}, so exact flow would lower the loss by {only}{_format_pct(fall_pct)}."
+
+
+def _format_pct(size_pct: float) -> str:
+    return f"{size_pct:.0f} %" if size_pct >= 1 else "less than 1 %"
 
 
 def loss_floors(groups: Mapping[str, Sequence[Run]]) -> Iterator[LossFloor]:

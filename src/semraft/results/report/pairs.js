@@ -118,7 +118,9 @@ class Pair {
 function sortPairs(list, order) {
   const sign = order === "gain" ? -1 : 1;
   const rank = (pair) => ("gain" in pair.dataset ? sign * pair.dataset.gain : Number.MAX_VALUE);
-  list.append(...[...list.querySelectorAll(".pair")].sort((a, b) => rank(a) - rank(b)));
+  const pairs = [...list.querySelectorAll(".pair")].sort((a, b) => rank(a) - rank(b));
+  list.append(...pairs);
+  for (const pair of pairs) pair.open = pair === pairs[0];
 }
 
 const pairList = document.querySelector(".pair-list");

@@ -2,18 +2,20 @@
 
 import io
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+import textwrap
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from semraft.results.analysis.conclusion import counted
-from semraft.results.analysis.initial import from_start
 from semraft.results.analysis.runs import Run
-from semraft.results.report.figures import make_chart, step_curves
-from semraft.results.report.score_grids import MEANS, paper_label, paper_metrics
+from semraft.results.report.figures import Plotted, PlottedRun, make_chart, step_curves
+from semraft.results.report.score_grids import describe_set, paper_label, paper_metrics
 from semraft.results.report.tables import Table
+from semraft.runs.outcome import TRAINING
 from semraft.runs.scores import EPE
 from semraft.storage.atomic import write_bytes
 from semraft.storage.pages.charts import Curve
@@ -21,6 +23,7 @@ from semraft.system.extras import install_command
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
 
 FIGURE_FORMATS: dict[str, dict[str, None]] = {
     ".pdf": {"CreationDate": None},
@@ -29,8 +32,10 @@ FIGURE_FORMATS: dict[str, dict[str, None]] = {
 }
 """The metadata of each format. Without a date, the same runs give the same file."""
 STYLE: dict[Any, Any] = {
-    "font.size": 8,
-    "axes.titlesize": 8,
+    "font.size": 7,
+    **dict.fromkeys(
+        ("axes.titlesize", "axes.labelsize", "xtick.labelsize", "ytick.labelsize", "legend.fontsize"), 7
+    ),
     "axes.spines.top": False,
     "axes.spines.right": False,
     "pdf.fonttype": 42,  # Publishers reject Type 3 fonts.
@@ -42,9 +47,11 @@ COLORS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#00
 """The palette of Okabe and Ito, which readers with color blindness can distinguish."""
 MARKERS = "os^Dv"
 MAX_MARKERS = 12
-WIDTH_IN, PANEL_HEIGHT_IN, LEGEND_LINE_IN = 6.9, 1.9, 0.18
-"""The figure spans both columns of a paper."""
-COLUMNS = 3
+WIDTH_IN, MAX_HEIGHT_IN = 3.25, 7.0
+"""A figure fits one column of a paper, and leaves room for its caption."""
+PANEL_HEIGHT_IN, LEGEND_LINE_IN = 1.45, 0.15
+LINE_LENGTH = 50
+"""The number of characters that fit into a line of the figure."""
 MAX_TRAINING_POINTS = 100
 
 
@@ -53,114 +60,148 @@ class Panel(NamedTuple):
 
     title: str
     metric: str
+    label: str
     curves: list[Curve]
 
 
 def require_matplotlib(out: Path) -> None:
-    """Raise a ValueError if the figure cannot be drawn."""
-    if find_spec("matplotlib") is None:
+    """Raise a ValueError if a file is a figure, and that cannot be drawn."""
+    if out.suffix.lower() in FIGURE_FORMATS and find_spec("matplotlib") is None:
         raise ValueError(f"{out}: a figure needs the extra `figures`: run `{install_command('figures')}`")
 
 
-def write_figure(
-    groups: Mapping[str, Sequence[Run]], tables: Sequence[Table], scored: Sequence[Run], out: Path
-) -> None:
-    """Write the validation and the training curves of the variants, in the format of the file's suffix.
-
-    Raises:
-        ValueError: No run has logged a value.
-    """
+@contextmanager
+def drawing(out: Path, height_in: float, layout: Any = "constrained") -> Iterator[Figure]:
+    """Yield an empty figure for one column, and then write it in the format of the file's suffix."""
     from matplotlib import rc_context
     from matplotlib.figure import Figure
-    from matplotlib.lines import Line2D
 
-    panels = [panel for panel in _list_panels(groups, tables, scored) if panel.curves]
-    if not panels:
-        raise ValueError(f"{out}: no run has logged a curve yet: wait for the first validation")
-    columns = 2 if len(panels) == 4 else min(len(panels), COLUMNS)
-    rows = math.ceil(len(panels) / columns)
-    curves = [curve for panel in panels for curve in panel.curves]
-    keys = {}
-    for color, name in enumerate(groups):
-        seeds = {curve.label for curve in curves if (curve.color, curve.kind) == (color, "seed")}
-        keys[f"{name} ({counted(len(seeds) or 1, 'seed')})"] = Line2D([], [], **_style_of(color))
-    if any(curve.kind == "unfinished" for curve in curves):
-        keys["failed or unfinished seed"] = Line2D([], [], color="gray", linestyle=":", linewidth=0.8)
-    key_columns = max(1, min(4, 100 // (8 + max(map(len, keys)))))  # About 100 characters fit into a line.
-    height_in = PANEL_HEIGHT_IN * rows + LEGEND_LINE_IN * (1 + math.ceil(len(keys) / key_columns))
     content = io.BytesIO()
+    suffix = out.suffix.lower()
     with rc_context(STYLE):
-        figure = Figure(figsize=(WIDTH_IN, height_in), layout="constrained")
-        for number, panel in enumerate(panels, 1):
-            _draw_panel(figure.add_subplot(rows, columns, number), panel)
-        title = MEANS.capitalize() if any(curve.spread.size for curve in curves) else None
-        labels = list(map(_as_text, keys))
-        figure.legend(keys.values(), labels, loc="outside lower center", ncols=key_columns, title=title)
-        figure.legends[0].set_frame_on(False)
-        suffix = out.suffix.lower()
+        figure = Figure(figsize=(WIDTH_IN, height_in), layout=layout)
+        yield figure
         figure.savefig(content, format=suffix[1:], dpi=300, metadata=FIGURE_FORMATS[suffix])
     write_bytes(out, content.getvalue())
 
 
-def _list_panels(
-    groups: Mapping[str, Sequence[Run]], tables: Sequence[Table], scored: Sequence[Run]
-) -> list[Panel]:
-    """Order the panels so that two validation sets and the training curve each have a column."""
-    panels = []
+def write_figure(
+    groups: Plotted, tables: Sequence[Table], scored: Sequence[Run], step: int | None, out: Path
+) -> None:
+    """Write the whole curves of the variants, with a line at the `step` of the scores if it is not the last.
+
+    Raises:
+        ValueError: No run has logged a value.
+    """
+    from matplotlib.lines import Line2D
+
+    rows = _arrange_panels(groups, tables, scored)
+    if not rows:
+        raise ValueError(f"{out}: no run has logged a curve yet: wait for the first validation")
+    keys = {}
+    for color, (name, group) in enumerate(groups.items()):
+        is_dotted = any(plotted.flaw and plotted.outcome["matched"] for plotted in group)
+        keys[f"{name} ({_describe_seeds(group)})"] = Line2D([], [], **_style_of(color, is_dotted))
+    if any(plotted.flaw for group in groups.values() for plotted in group):
+        keys["failed or unfinished seed"] = Line2D(
+            [], [], color="gray", linestyle=":", marker="x", markersize=3
+        )
+    if step:
+        keys[f"scores of step {step}"] = Line2D([], [], color="gray", linestyle="--", linewidth=0.8)
+    labels = [as_text(textwrap.fill(key, LINE_LENGTH)) for key in keys]
+    columns = 2 if max(map(len, labels)) < LINE_LENGTH / 2 - 2 else 1
+    legend_in = LEGEND_LINE_IN * (2 + sum(1 + label.count("\n") for label in labels) / columns)
+    with drawing(out, min(PANEL_HEIGHT_IN * len(rows) + legend_in, MAX_HEIGHT_IN)) as figure:
+        grid = figure.add_gridspec(len(rows), 2)
+        for number, row in enumerate(rows):
+            for column, panel in enumerate(row):
+                axes = figure.add_subplot(grid[number, column if len(row) > 1 else slice(2)])
+                _draw_panel(axes, panel, LINE_LENGTH // len(row) - 4, step)
+        has_bands = any(curve.interval for row in rows for panel in row for curve in panel.curves)
+        title = "Mean and range over seeds" if has_bands else None
+        figure.legend(
+            keys.values(), labels, loc="outside lower center", ncols=columns, title=title, frameon=False
+        )
+
+
+def _describe_seeds(group: Sequence[PlottedRun]) -> str:
+    """Count the seeds of a variant's mean, or all seeds if it has none, and those that are not sound."""
+    matched = sum(plotted.outcome["matched"] for plotted in group)
+    seeds = f"{matched} of " * (0 < matched < len(group)) + counted(len(group), "seed")
+    flaws = Counter(plotted.flaw for plotted in group if plotted.flaw)
+    return ", ".join(
+        [
+            seeds,
+            *(f"{count} {flaw}" for flaw, count in flaws.items()),
+            *["no mean"] * (not matched and len(group) > 1),
+        ]
+    )
+
+
+def _arrange_panels(groups: Plotted, tables: Sequence[Table], scored: Sequence[Run]) -> list[list[Panel]]:
+    """Return the rows of the figure. Each set's deciding metric comes first, and a lone one is wide."""
+    deciding: list[Panel] = []
+    others: list[Panel] = []
     for table in tables:
-        started = {name: [from_start(run, table.split, scored) for run in groups[name]] for name in groups}
-        for row, metric in enumerate(paper_metrics(table)):
-            panels.append((row, Panel(table.split, metric, step_curves(started, table.split, metric))))
-    ordered = [panel for _, panel in sorted(panels, key=lambda entry: entry[0])]
-    if training := next((panel for panel in _training_panels(groups) if panel.curves), None):
-        ordered.insert(max(len(tables), 2), training)
-    return ordered
+        for at, metric in enumerate(paper_metrics(table)):
+            curves = step_curves(groups, table.split, metric, scored)
+            title = table.title if at else describe_set(table)
+            (others if at else deciding).append(
+                Panel(title, metric, paper_label(metric, table.split), curves)
+            )
+    training = (
+        Panel("training batches", EPE, "EPE (px)", step_curves(groups, "train", EPE)),
+        Panel(TRAINING, EPE, "EPE (px)", step_curves(groups, TRAINING, EPE)),
+        # Runs without ground truth have only their loss.
+        Panel("training batches", "total_loss", "total loss", step_curves(groups, "train", "total_loss")),
+    )
+    panels = [panel for panel in (*deciding, *others) if panel.curves]
+    panels += [panel for panel in training if panel.curves][:1]
+    wide = int(len(deciding) == 1)
+    return [[panel] for panel in panels[:wide]] + [panels[at : at + 2] for at in range(wide, len(panels), 2)]
 
 
-def _training_panels(groups: Mapping[str, Sequence[Run]]) -> Iterator[Panel]:
-    """Yield the choices of a training curve. Runs without ground truth have only their loss."""
-    yield Panel("training batches", EPE, step_curves(groups, "train", EPE))
-    fixed = {
-        name: [replace(run, logged=run.logged | {"": run.fixed_pairs}) for run in groups[name]]
-        for name in groups
-    }
-    yield Panel("training pairs", EPE, step_curves(fixed, "", EPE))
-    yield Panel("training batches", "total_loss", step_curves(groups, "train", "total_loss"))
-
-
-def _draw_panel(axes: Axes, panel: Panel) -> None:
-    from matplotlib.ticker import EngFormatter, LogFormatter, MaxNLocator
+def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None) -> None:
+    from matplotlib.ticker import EngFormatter, LogLocator, MaxNLocator, NullFormatter
 
     chart = make_chart(panel.title, "step", panel.metric, panel.curves, max_points=MAX_TRAINING_POINTS)
-    for curve in chart.curves if chart else panel.curves:
-        style = _style_of(curve.color)
-        if curve.kind == "unfinished":
-            axes.plot(curve.x, curve.y, color=style["color"], linestyle=":", linewidth=0.8)
-        elif curve.kind == "variant":
-            axes.plot(curve.x, curve.y, markevery=math.ceil(curve.x.size / MAX_MARKERS) or 1, **style)
-        if curve.spread.size == 1:
-            axes.errorbar(curve.x, curve.y, curve.spread, color=style["color"], linewidth=0.8, capsize=2)
-        elif curve.spread.size:
-            ends = curve.y - curve.spread, curve.y + curve.spread
-            axes.fill_between(curve.x, *ends, color=style["color"], alpha=0.15, linewidth=0)
-    if chart and chart.logarithmic and axes.dataLim.ymin > 0:
+    curves = chart.curves if chart else panel.curves
+    flawed = {curve.color for curve in curves if curve.is_dotted}
+    for curve in curves:
+        style = _style_of(curve.color, curve.is_dotted)
+        marked: Any = math.ceil(curve.x.size / MAX_MARKERS) or 1
+        if curve.kind != "variant":
+            style |= {"marker": "x" if curve.is_dotted else "", "linewidth": 0.7 if curve.is_dotted else 0.4}
+            marked = [at for at, value in enumerate(curve.y) if math.isfinite(value)][-1:]
+        if curve.kind != "seed" or curve.color in flawed:  # The band stands for the seeds of a sound variant.
+            axes.plot(curve.x, curve.y, markevery=marked, **style)
+        if curve.interval and curve.x.size == 1:
+            axes.vlines(curve.x, *curve.interval, color=style["color"], linewidth=0.8)
+        elif curve.interval:
+            axes.fill_between(curve.x, *curve.interval, color=style["color"], alpha=0.15, linewidth=0)
+    if step:
+        axes.axvline(step, color="gray", linestyle="--", linewidth=0.8)
+    if chart and chart.logarithmic:
         axes.set_yscale("log")
-        axes.yaxis.set_major_formatter("{x:g}")
-        axes.yaxis.set_minor_formatter(LogFormatter(minor_thresholds=(2, 0.4)))
+        is_steep = axes.dataLim.ymax > 100 * axes.dataLim.ymin
+        axes.yaxis.set_major_locator(LogLocator(subs=(1,) if is_steep else (1, 2, 5), numticks=6))
+        axes.yaxis.set_major_formatter("{x:,.10g}")
+        axes.yaxis.set_minor_formatter(NullFormatter())
     averaged = f", means of {chart.stretch}" if chart and chart.stretch > 1 else ""
-    label = "total loss" if panel.metric == "total_loss" else paper_label(panel.metric)
-    axes.set(title=_as_text(panel.title + averaged), xlabel="training step", ylabel=label)
-    axes.xaxis.set_major_locator(MaxNLocator(4, integer=True, steps=[1, 2, 2.5, 5, 10]))
+    title, label = textwrap.fill(panel.title + averaged, title_length), textwrap.fill(panel.label, 18)
+    axes.set(title=as_text(title), xlabel="training step", ylabel=as_text(label))
+    axes.xaxis.set_major_locator(MaxNLocator(3, integer=True, steps=[1, 2, 2.5, 5, 10]))
     axes.xaxis.set_major_formatter(EngFormatter(sep=""))
     axes.grid(linewidth=0.4, alpha=0.4)
 
 
-def _style_of(color: int) -> dict[str, Any]:
+def _style_of(color: int, is_dotted: bool) -> dict[str, Any]:
     """Give each variant a color and a marker, so that a print in gray still tells them apart."""
     marker = MARKERS[color % len(MARKERS)]
-    return {"color": COLORS[color % len(COLORS)], "marker": marker, "markersize": 3, "linewidth": 1.1}
+    line = {"linestyle": ":" if is_dotted else "-", "linewidth": 1.1}
+    return {"color": COLORS[color % len(COLORS)], "marker": marker, "markersize": 3, **line}
 
 
-def _as_text(name: str) -> str:
+def as_text(name: str) -> str:
     """Keep Matplotlib from reading a name as a formula."""
     return name.replace("$", r"\$")

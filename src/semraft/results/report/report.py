@@ -21,14 +21,12 @@ from semraft.results.analysis.conclusion import (
     list_words,
     with_unit,
 )
-from semraft.results.analysis.earlier_run import as_validated_at
-from semraft.results.analysis.initial import NAME, from_start, scored_starts
-from semraft.results.analysis.inputs import with_common_weights
-from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label
+from semraft.results.analysis.initial import NAME
+from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label, usual_epe
 from semraft.results.analysis.records import Summary
-from semraft.results.analysis.runs import Run, load_run
-from semraft.results.analysis.study_selection import default_metric, select_runs
-from semraft.results.analysis.summary import compare, summarize_selection
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.study_selection import select_folders, select_runs
+from semraft.results.analysis.summary import summarize_folders, summarize_selection
 from semraft.results.analysis.variants import (
     definition,
     differences,
@@ -40,8 +38,8 @@ from semraft.results.analysis.variants import (
 )
 from semraft.results.report import forest
 from semraft.results.report.cards import verdict_cards
-from semraft.results.report.changes import change_tables, describe_controls
-from semraft.results.report.figures import INITIAL_COLOR, make_chart, step_curves
+from semraft.results.report.changes import change_tables, describe_controls, describe_evidence
+from semraft.results.report.figures import INITIAL_COLOR, Plotted, make_chart, plot_runs, step_curves
 from semraft.results.report.health import health_rows, outcome_marks
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.hover_data import STEPS_PER_PX, UNKNOWN
@@ -58,15 +56,15 @@ from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotl
 from semraft.results.report.score_grids import curve_grid
 from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
-from semraft.results.report.text_forms import TABLE_FORMATS, full_text, short_summary
-from semraft.results.report.text_layout import unbroken
+from semraft.results.report.text_forms import TABLE_FORMATS, format_tables, full_text, short_summary
+from semraft.results.report.text_layout import mark_commands, unbroken
 from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.directory import scalar_name
-from semraft.runs.find import find_compared_runs
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
 from semraft.storage.pages.charts import Chart, Curve, Mark
 from semraft.storage.pages.page import write_html
+from semraft.storage.pages.places import hide_places
 from semraft.system.notices import option, warn
 
 TEMPLATE = Path(__file__).with_name("report.html.jinja")
@@ -102,14 +100,14 @@ def write_report(
     compared with the variant of the first run. In a folder, variants with `base` in their name come first.
 
     Args:
-        paths: Run directories, folders of runs, or the directory of one study.
+        paths: Run directories, folders of runs, or studies.
         out: The file to write. The suffixes .csv, .md and .tex give tables, .pdf, .svg and .png give the
             figure, and .html gives the page.
         without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
         metric: The deciding metric of runs that are not a study. Default: `epe`, or the main score of the
             heads if the flow is frozen.
         step: Compare the validations at this step instead of the last ones. This includes a study's
-            unfinished runs, and leaves its summary.json unchanged.
+            unfinished runs, and leaves its summary.json unchanged. Every run keeps its outcome.
         details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
         served_from: The folder of the viewer that will serve the page, and with it each run's diagnosis.
 
@@ -127,8 +125,7 @@ def write_report(
             f"{option('out', out)}: a report ends in .html for the page, in {of_tables} for tables, or in "
             f"{of_figures} for a figure"
         )
-    if suffix in FIGURE_FORMATS:
-        require_matplotlib(out)
+    require_matplotlib(out)
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
         if metric:
             raise ValueError(
@@ -137,18 +134,10 @@ def write_report(
             )
         selection = select_runs(paths[0], step)
         runs, numbers = summarize_selection(paths[0], selection, suffix in PAGE_SUFFIXES and step is None)
-        scored, unfinished = selection.scored, selection.unfinished
     else:
-        unfinished = []
-        runs = [load_run(path) for path in find_compared_runs(paths)]
-        studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
-        scored = [start for study in sorted(studies) for start in scored_starts(study)]
-        named = with_common_weights([*runs, *scored])
-        runs, scored = named[: len(runs)], named[len(runs) :]
-        if step is not None:
-            runs = [as_validated_at(run, step) for run in runs]
-        base = next(iter(variants(runs)))
-        numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
+        selection = select_folders(paths, step, metric)
+        runs, numbers = selection.runs, summarize_folders(paths, selection)
+    scored, unfinished = selection.scored, selection.unfinished
     shown = _without_pictures([*runs, *scored], without_pictures)
     out.parent.mkdir(parents=True, exist_ok=True)
     if suffix not in PAGE_SUFFIXES and numbers.get("outdated"):
@@ -156,9 +145,9 @@ def write_report(
     if suffix in TABLE_FORMATS:
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
-        write_text(out, TABLE_FORMATS[suffix](numbers))
+        write_text(out, format_tables(numbers, tables(numbers), out))
     elif suffix in FIGURE_FORMATS:
-        write_figure(variants([*runs, *unfinished]), tables(numbers), scored, out)
+        write_figure(plot_runs([*runs, *unfinished], numbers), tables(numbers), scored, numbers["step"], out)
     else:
         command = read_inputs(paths[0]).get("command", "")
         write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, command)
@@ -193,17 +182,20 @@ def write_page(
     in the curves and in the table of health. `command` continues the study.
     """
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
+    numbers = hide_places(numbers)
     groups, score_tables = variants(runs), tables(numbers)
-    plotted = variants([*runs, *unfinished])
-    health = list(health_rows(plotted, numbers))
-    marks = list(outcome_marks(health, numbers))
+    plotted = plot_runs([*runs, *unfinished], numbers)
+    health = health_rows(plotted, numbers)
+    marks = list(outcome_marks(plotted, numbers))
     split_titles = {split: split for run in runs for split in run.pair_files}
     split_titles |= {split: split for split in numbers["splits"]} | numbers.get("split_titles", {})
-    main_charts = list(_main_charts(plotted, score_tables, split_titles, marks, scored))[:MAIN_CHARTS]
+    main_charts = list(_main_charts(plotted, score_tables, marks, scored))[:MAIN_CHARTS]
     if logits := logit_chart(plotted, marks):
         main_charts[1:] = [logits]
     values: dict[str, Any] = {
-        "setting": short_setting,
+        "title": runs[0].name if len(health) == 1 else ", ".join(groups),
+        "setting": lambda value: hide_places(short_setting(value)),
+        "mark_commands": mark_commands,
         "metric_label": metric_label,
         "unbroken": unbroken,
         "explain_metrics": explain_metrics,
@@ -241,7 +233,7 @@ def write_page(
         "caveats": numbers["warnings"],
         "training": list(_training_charts(plotted, marks)),
         "validation": [
-            (table.split, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
+            (table.title, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
         ],
         "main_charts": main_charts,
         "head_scores": list(describe_heads(score_tables)),
@@ -249,11 +241,12 @@ def write_page(
         "histories": list(step_histories(numbers, marks)),
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
-        "command": command,
+        "command": hide_places(command),
         "health": health,
         "curves": curve_grid(numbers),
         "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],
         "answer": answer_lines(numbers),
+        "evidence": describe_evidence(numbers),
         "highlight": choose_highlight(runs),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
@@ -281,8 +274,10 @@ def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "pairs", f"How do the {'versions' if compared else 'predictions'} look?"
 
 
-def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Iterator[Chart]:
-    rows = [row for group in groups.values() for run in group for row in run.logged.get("train", {}).values()]
+def _training_charts(groups: Plotted, marks: Sequence[Mark]) -> Iterator[Chart]:
+    rows = [
+        row for group in groups.values() for run, _ in group for row in run.logged.get("train", {}).values()
+    ]
     losses = dict.fromkeys(metric for row in rows for metric in row if metric.endswith("_loss"))
     for metric in dict.fromkeys((*TRAINING_CURVES[:2], *losses, *TRAINING_CURVES[2:])):
         if chart := make_chart(metric, "step", metric, step_curves(groups, "train", metric), marks):
@@ -290,9 +285,8 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
 
 
 def _main_charts(
-    groups: dict[str, list[Run]],
+    groups: Plotted,
     score_tables: Sequence[Table],
-    split_titles: dict[str, str],
     marks: Sequence[Mark],
     scored: Sequence[Run],
 ) -> Iterator[Chart]:
@@ -302,7 +296,7 @@ def _main_charts(
         main = main_metric(measured, table.deciding) or table.deciding
         for metric in (MIOU, CONSISTENCY) if main in (MIOU, CONSISTENCY) else (main,):
             measure = "Endpoint error" if metric == "epe" else metric_label(metric)
-            title = f"{measure} on {split_titles[table.split]}"
+            title = f"{measure} on {table.title}"
             curves = _validation_curves(groups, table, metric, scored)
             if chart := make_chart(title, "step", metric, curves, marks):
                 better = f"{'lower' if lower_is_better(metric) else 'higher'} is better"
@@ -310,28 +304,25 @@ def _main_charts(
 
 
 def _validation_charts(
-    groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark], scored: Sequence[Run]
+    groups: Plotted, table: Table, marks: Sequence[Mark], scored: Sequence[Run]
 ) -> Iterator[Chart]:
-    # `kitti-epe` is a mean over pairs, as in RAFT's evaluation.
-    further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
-    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES, *HEAD_METRICS)):
+    for metric in dict.fromkeys((table.deciding, usual_epe(table.split), *VALIDATION_CURVES, *HEAD_METRICS)):
         curves = _validation_curves(groups, table, metric, scored)
         if chart := make_chart(scalar_name(table.split, metric), "step", metric, curves, marks):
             yield chart
 
 
-def _validation_curves(
-    groups: dict[str, list[Run]], table: Table, metric: str, scored: Sequence[Run]
-) -> list[Curve]:
+def _validation_curves(groups: Plotted, table: Table, metric: str, scored: Sequence[Run]) -> list[Curve]:
     """Return a metric's curves from step 0 on, and a level line for the initial weights."""
-    groups = {name: [from_start(run, table.split, scored) for run in group] for name, group in groups.items()}
-    steps = [step for group in groups.values() for run in group for step in run.logged.get(table.split, ())]
+    steps = [
+        step for group in groups.values() for run, _ in group for step in run.logged.get(table.split, ())
+    ]
     ends = np.array([0, max(steps)])
     starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
     if len({row.text(metric) for row in starts}) == 1:  # Starts that differ only in their heads share a line.
         starts = [starts[0]._replace(variant=NAME)]
     levels = [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
-    return [*step_curves(groups, table.split, metric), *levels]
+    return [*step_curves(groups, table.split, metric, scored), *levels]
 
 
 def _short(value: Any) -> str:

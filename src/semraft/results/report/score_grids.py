@@ -1,33 +1,42 @@
 """Arrange the means, the differences and the curves of a summary as grids of text."""
 
 import math
+import re
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
 from semraft.results.analysis.answer import Entry, table_rows
 from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change, format_interval, list_words
-from semraft.results.analysis.metric_names import metric_label
+from semraft.results.analysis.metric_names import IMAGE_MEAN, main_metric, metric_label, usual_epe
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.changes import count_seeds, stated_changes, tested_changes
+from semraft.results.report.changes import deciding_comparison, stated_changes, tested_changes
 from semraft.results.report.grid import BEST, Grid
-from semraft.results.report.tables import Row, Table
+from semraft.results.report.tables import HEAD_METRICS, Row, Table
 from semraft.runs.scores import EPE, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
 """What follows the name of a metric in a heading."""
 MEANS = "mean ± standard deviation over seeds"
+COSTS = {"parameters": ("parameters (M)", 1e6), "time_ms": ("time (ms)", 1)}
+"""The heading and the divisor of each of a row's `costs`."""
 
 
 def paper_metrics(table: Table) -> list[str]:
-    """Return the metrics that the table and the figure for a paper show of a validation set."""
-    of_flow = (EPE, "fl") if EPE in table.metrics else (PHOTOMETRIC,)
-    return [metric for metric in (*of_flow, MIOU) if metric in table.metrics]
+    """Return the metrics of the figure and the first table: the deciding one, and then the overall scores."""
+    epe = usual_epe(table.split) if usual_epe(table.split) in table.metrics else EPE
+    deciding = main_metric(dict.fromkeys(table.metrics, 0), table.deciding)
+    if deciding == EPE and sum(bool(row.seeds) for row in table.variant_rows) < 2:  # Nothing is decided.
+        deciding = epe
+    of_flow = (epe, "fl") if EPE in table.metrics else (PHOTOMETRIC,)
+    return [name for name in dict.fromkeys((deciding, *of_flow, MIOU)) if name and name in table.metrics]
 
 
-def paper_label(metric: str) -> str:
-    """Return the name and the unit of a metric that stands without its regions."""
-    return _heading(metric).removeprefix("overall ")
+def paper_label(metric: str, split: str) -> str:
+    """Return the name and the unit of a metric as in papers, whose EPE depends on the dataset."""
+    if metric == usual_epe(split):
+        return "EPE (px)"
+    return "pooled EPE (px)" if metric == EPE else _heading(metric)
 
 
 def variant_grid(tables: Sequence[Table]) -> Grid:
@@ -37,25 +46,42 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
     for table in tables:
         for row in table.variant_rows:
             by_variant.setdefault(row.variant, {})[table.split] = row
-    steps = sorted({row.step for table in tables for row in table.variant_rows if not row.is_initial})
-    sets = list_words([_describe_set(table) for table in tables])
+    every = [row for table in tables for row in table.variant_rows]
+    steps = [str(step) for step in sorted({row.step for row in every if row.seeds})]
+    costs = [name for name in COSTS if any(name in row.costs for row in every)]
+    cells = []
+    for variant, rows in by_variant.items():
+        shown = {split: row.matched or row for split, row in rows.items()}
+        seeds = [str(max(len(row.seeds) for row in shown.values()) or "-")] if steps else []
+        known = next(iter(rows.values())).costs
+        sizes = [
+            f"{float(f'{known[name] / COSTS[name][1]:.3g}'):g}" if name in known else "-" for name in costs
+        ]
+        means = [
+            _mean(shown[table.split], metric) if table.split in rows else "-" for table, metric in columns
+        ]
+        cells.append([variant, *seeds, *sizes, *means])
+    keys = [*(["variant", "seeds"] if steps else ["method"]), *(COSTS[name][0] for name in costs)]
+    title = f"Scores on {list_words(list(map(describe_set, tables)))}"
+    title += f" at step {list_words(steps, 'or')}: {MEANS}" * bool(steps)
+    title += " that the variants share" * any(row.matched for row in every)
+    title += (
+        ". The best mean is marked, whether or not the difference is significant."
+        if any(row.best for row in every)
+        else "."
+    )
+    if any(usual_epe(table.split) == IMAGE_MEAN for table in tables):
+        title += " KITTI's EPE is the mean over images."
+        if any(metric == EPE != usual_epe(table.split) for table, metric in columns):
+            title += " The pooled EPE is the mean over all pixels."
     return Grid(
-        title=f"Scores on {sets} at step {list_words(list(map(str, steps)), 'or')}: {MEANS}. The best mean "
-        "is marked, whether or not the difference is significant.",
-        heading=["variant", "seeds", *(f"{table.split}\n{paper_label(metric)}" for table, metric in columns)],
-        rows=[
-            [
-                variant,
-                str(max(len(row.seeds) for row in rows.values()) or "-"),
-                *(
-                    _mean(rows[table.split], metric) if table.split in rows else "-"
-                    for table, metric in columns
-                ),
-            ]
-            for variant, rows in by_variant.items()
-        ],
-        key_columns=2,
+        title=title,
+        heading=[*keys, *(paper_label(metric, table.split) for table, metric in columns)],
+        rows=cells,
+        key_columns=len(keys),
         remarks=[_join_remarks(rows) for rows in by_variant.values()],
+        groups=[*[""] * len(keys), *(table.title for table, _ in columns)],
+        label="main",
     )
 
 
@@ -66,23 +92,28 @@ def _join_remarks(rows: dict[str, Row]) -> str:
     return "; ".join(f"on {split}, {row.remark}" for split, row in rows.items() if row.remark)
 
 
-def _describe_set(table: Table) -> str:
-    notes = [counted(table.pairs, "pair")] if table.pairs else []
+def describe_set(table: Table) -> str:
+    """Name a validation set with its number of pairs. Synthetic scenes are called generated."""
+    kind = "generated pair" if re.match(r"(world|shapes)\b", table.split) else "pair"
+    notes = [counted(table.pairs, kind)] if table.pairs else []
     notes += [] if table.comparable else ["the runs are not comparable"]
-    return f"{table.split} ({', '.join(notes)})" if notes else table.split
+    return f"{table.title} ({', '.join(notes)})" if notes else table.title
 
 
 def score_grids(table: Table) -> Iterator[Grid]:
     """Yield each variant's means and standard deviations over seeds, for the flow and for the heads."""
-    keys = ["variant", "seeds", "step"]
+    keys = ["variant", "seeds", "step"] if any(row.seeds for row in table.rows) else ["method"]
     for metrics, every_row in table.parts():
         rows = [row for row in every_row if row.is_variant]
+        part = "heads" if metrics[0] in HEAD_METRICS else "flow"
+        spread = f", as {MEANS}" * any(row.spread for row in rows)
         yield Grid(
-            title=_describe_set(table) + f": {MEANS}" * any(row.spread for row in rows),
+            title=f"{describe_set(table)}: all scores of the {part}{spread}.",
             heading=[*keys, *map(_heading, metrics)],
-            rows=[[*_keys_of(row), *(_mean(row, metric) for metric in metrics)] for row in rows],
+            rows=[[*_keys_of(row)[: len(keys)], *(_mean(row, metric) for metric in metrics)] for row in rows],
             key_columns=len(keys),
             remarks=[row.remark for row in rows],
+            label=f"{table.split} {part}",
         )
 
 
@@ -112,7 +143,7 @@ def curve_grid(numbers: Summary) -> Grid:
         for outcome in numbers["run_outcomes"]
         for name, curve in outcome["curves"].items()
     ]
-    heading = ["run", "outcome", "curve", "start", "best", "last", "best at", "rise from", "last / zero flow"]
+    heading = ["run", "outcome", "curve", "first", "best", "last", "best at", "rise from", "last / zero flow"]
     return Grid("The error on each curve", heading, rows, key_columns=3, name_columns=3)
 
 
@@ -149,15 +180,21 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     heading = ["variant", "against", "seeds", "difference", "relative", "95 % interval", "verdict"]
     for metric, changes in by_metric.items():
         yield Grid(
-            title=f"{split}: paired differences in {_heading(metric)}",
+            title=f"{numbers['split_titles'].get(split, split)}: paired differences in {_heading(metric)}.",
             heading=heading,
             rows=[
-                [entry["variant"], entry["against"], str(count_seeds(numbers, entry)), *_describe(change)]
+                [
+                    entry["variant"],
+                    entry["against"],
+                    str(deciding_comparison(numbers, entry)["seeds"]),
+                    *_describe(change),
+                ]
                 for entry, change in changes
             ],
             key_columns=len(heading),
             name_columns=2,
             remarks=[entry.get("remark", "") for entry, _ in changes],
+            label=f"{split} {metric}",
         )
 
 

@@ -39,16 +39,17 @@ def step_histories(numbers: Summary, marks: Sequence[Mark]) -> Iterator[StepHist
             Curve(label, color, steps, differences, interval=(low, high)),
             Curve("no difference", INITIAL_COLOR, steps, np.zeros(len(steps))),
         ]
-        title = f"{metric_label(metric)} on {split}: {label}"
+        place = numbers["split_titles"].get(split, split)
+        title = f"{metric_label(metric)} on {place}: {label}"
         if chart := make_chart(title, "step", metric, curves, marks, len(steps)):
             unit = f"{chart.unit}, {'below' if lower_is_better(metric) else 'above'} 0 is better"
-            yield StepHistory(entries, chart._replace(unit=unit), _describe(entries))
+            yield StepHistory(entries, chart._replace(unit=unit), _describe(entries, place))
 
 
-def _describe(entries: Sequence[StepResult]) -> str:
+def _describe(entries: Sequence[StepResult], place: str) -> str:
     """State the comparison at the step at which the variant's mean was best."""
     best = (min if lower_is_better(entries[0]["metric"]) else max)(entries, key=lambda e: e["difference"])
-    text = describe_row(best, f"{best['split']} at its most favorable step, {best['step']}")
+    text = describe_row(best, f"{place} at its most favorable step, {best['step']}")
     if any(entry["interval"] and entry["interval"]["basis"] == ONLY_SEEDS for entry in entries):
         text += " Where a step has no scores per scene, its interval covers only the seeds."
     return text

@@ -41,6 +41,8 @@ class Row(NamedTuple):
         differences: The differences from the reference variant, over the seeds that both share.
         is_initial: Whether the row has the scores of the initial weights, which count as a variant.
         remark: Which of a variant's runs broke or are missing, or the outcome of a run that is not sound.
+        costs: The network's `parameters` and its `time_ms` for a pair, if `evaluate` has measured them.
+        matched: The row over only the seeds that the other variants have finished, if those are fewer.
     """
 
     variant: str
@@ -55,6 +57,8 @@ class Row(NamedTuple):
     differences: Mapping[str, float] = {}
     is_initial: bool = False
     remark: str = ""
+    costs: Mapping[str, float] = {}
+    matched: Row | None = None
 
     def text(self, metric: str) -> str:
         """Format the value of a metric, or return "-" if it is missing."""
@@ -70,6 +74,8 @@ class Table(NamedTuple):
     metrics: list[str]
     rows: list[Row]
     deciding: str = DEFAULT_METRIC
+    title: str = ""
+    """The name of the validation set for a reader."""
 
     @property
     def key_metrics(self) -> list[str]:
@@ -118,7 +124,7 @@ def describe_heads(score_tables: Sequence[Table]) -> Iterator[str]:
     for table in score_tables:
         for row in table.variant_rows:
             if not row.is_initial and (texts := head_texts(row.metrics)):
-                yield f"On {table.split}, {quoted(row.variant)} has {'; '.join(texts)}."
+                yield f"On {table.title}, {quoted(row.variant)} has {'; '.join(texts)}."
 
 
 def _table(numbers: Summary, split: str) -> Table:
@@ -153,9 +159,16 @@ def _table(numbers: Summary, split: str) -> Table:
         seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
         differences = {entry["metric"]: entry["difference"] for entry in compared}
         variant_row = mean_row(mean, color, seeds, step)._replace(differences=differences)
+        for fewer in numbers["matched_means"]:
+            if (fewer["variant"], fewer["split"]) == (variant, split):
+                runs_behind = [entry for entry in numbers["run_outcomes"] if entry["variant"] == variant]
+                shared = [entry["seed"] for entry in runs_behind if entry["matched"]]
+                variant_row = variant_row._replace(matched=mean_row(fewer, color, shared, step))
         run_rows = [_run_row(run, color) for run in runs]
         rows += [variant_row, *(run_rows if len(runs) > 1 else [])]
-    return Table(split, pairs, is_comparable, metrics, rows, deciding)
+    return Table(
+        split, pairs, is_comparable, metrics, rows, deciding, numbers["split_titles"].get(split, split)
+    )
 
 
 def _run_row(run: Mapping[str, Any], color: int) -> Row:

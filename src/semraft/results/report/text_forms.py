@@ -1,8 +1,9 @@
 """The text forms of a report: the short and the full text of the terminal, Markdown and LaTeX."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
+from pathlib import Path
 
 from semraft.metrics import split_metric_name
 from semraft.results.analysis.answer import Entry, answer_lines, select_rows, table_rows
@@ -13,7 +14,8 @@ from semraft.results.analysis.variants import quoted
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import describe_controls
 from semraft.results.report.csv_table import format_csv_table
-from semraft.results.report.grid import Grid, escape_latex, escape_markdown
+from semraft.results.report.grid import Grid, escape_markdown
+from semraft.results.report.latex import format_latex
 from semraft.results.report.score_grids import (
     change_grid,
     curve_grid,
@@ -21,12 +23,11 @@ from semraft.results.report.score_grids import (
     score_grids,
     variant_grid,
 )
-from semraft.results.report.tables import describe_heads, tables
+from semraft.results.report.tables import Table, describe_heads, tables
 from semraft.results.report.text_layout import WIDTH, wrap, wrap_each
+from semraft.storage.pages.places import hide_places
 
-LATEX_OPENING = "% Include this file with \\input, or copy its tables. They need no package.\n"
-MAX_FLOATS = 18
-"""The number of tables that every LaTeX can hold back for later pages."""
+TABLE_FORMATS = (".csv", ".md", ".tex")
 
 
 def short_summary(numbers: Summary) -> str:
@@ -69,8 +70,8 @@ def full_text(numbers: Summary) -> str:
     starts = [change["text"] for change in numbers["initial"]["changes"]]
     opening = [wrap(numbers["question"], "Question: "), wrap(numbers["setup"], "Setup:    ")]
     blocks = ["\n".join(filter(None, [*opening, wrap_each(starts, "Start:    ")]))]
-    blocks += [grid.to_text() for grid in (*_grids(numbers), curve_grid(numbers)) if grid.rows]
     score_tables = tables(numbers)
+    blocks += [grid.to_text() for grid in (*_grids(numbers, score_tables), curve_grid(numbers)) if grid.rows]
     legend = " ".join(_explain_metrics([metric for table in score_tables for metric in table.key_metrics]))
     blocks.append(wrap(legend, "Columns:  ") if score_tables else "No validation yet.")
     for result, _, remarks in verdict_cards(numbers):
@@ -82,43 +83,35 @@ def full_text(numbers: Summary) -> str:
     return "\n\n".join(filter(None, blocks))
 
 
-def _grids(numbers: Summary) -> Iterator[Grid]:
+def _grids(numbers: Summary, score_tables: Sequence[Table]) -> Iterator[Grid]:
     """Yield the table for a paper, and then all scores and differences of each validation set."""
-    if score_tables := tables(numbers):
+    if score_tables:
         yield variant_grid(score_tables)
     for table in score_tables:
         yield from score_grids(table)
         yield from difference_grids(numbers, table.split)
 
 
-def _closing_paragraphs(numbers: Summary) -> list[str]:
-    """Return what follows the tables: the answer, the changes from the initial weights and the warnings."""
+def format_tables(
+    numbers: Summary, score_tables: Sequence[Table], out: Path, notes: Sequence[str] = ()
+) -> str:
+    """Return the tables, the answer and the warnings of a summary, in the format of a file's suffix."""
+    numbers = hide_places(numbers)
+    if out.suffix.lower() == ".csv":
+        return format_csv_table(numbers, score_tables)
     first, *rest = answer_lines(numbers)
-    starts = [change["text"] for change in numbers["initial"]["changes"]]
-    warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
-    return [f"Answer: {first}", *rest, *(text for text in starts if text not in (first, *rest)), *warnings]
-
-
-def format_markdown(numbers: Summary) -> str:
-    """Return the tables and the answer as Markdown."""
-    paragraphs = [f"{escape_markdown(text)}\n" for text in _closing_paragraphs(numbers)]
-    return "\n".join([*(grid.to_markdown() for grid in _grids(numbers)), *paragraphs])
-
-
-def format_latex(numbers: Summary) -> str:
-    """Return the tables and the answer as LaTeX."""
-    floats = [table for grid in _grids(numbers) for table in grid.to_latex()]
-    floats = [table + "\\clearpage\n" * (n % MAX_FLOATS == 0) for n, table in enumerate(floats, 1)]
-    paragraphs = [
-        rf"{{\footnotesize\raggedright\noindent {escape_latex(text)}\par}}\smallskip" + "\n"
-        for text in _closing_paragraphs(numbers)
+    starts = [
+        change["text"] for change in numbers["initial"]["changes"] if change["text"] not in (first, *rest)
     ]
-    return "\n".join([LATEX_OPENING, *floats, *paragraphs])
+    warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
+    paragraphs = [f"Answer: {first}", *rest, *starts, *filter(None, [numbers.get("note")]), *notes, *warnings]
+    return format_document(list(_grids(numbers, score_tables)), paragraphs, out)
 
 
-TABLE_FORMATS: dict[str, Callable[[Summary], str]] = {
-    ".csv": format_csv_table,
-    ".md": format_markdown,
-    ".tex": format_latex,
-}
-"""The function that formats a summary, by the suffix of the file."""
+def format_document(grids: Sequence[Grid], paragraphs: Sequence[str], out: Path) -> str:
+    """Format tables and the paragraphs below them as LaTeX or Markdown, by a file's suffix."""
+    if out.suffix.lower() == ".tex":
+        return format_latex(grids, paragraphs, out.stem)
+    return "\n".join(
+        [*(grid.to_markdown() for grid in grids), *(f"{escape_markdown(text)}\n" for text in paragraphs)]
+    )

@@ -1,7 +1,10 @@
 """Wrap sentences and align tables for the terminal."""
 
+import re
 import textwrap
 from collections.abc import Sequence
+
+from markupsafe import Markup
 
 WIDTH = 110
 
@@ -21,6 +24,15 @@ def align(cells: Sequence[Sequence[str]], to_left: bool = False) -> str:
 def unbroken(text: str) -> str:
     """Join numbers to their units with no-break spaces, so that a line is never wrapped between them."""
     return text.replace(" %", f"{_NO_BREAK}%").replace(" px", f"{_NO_BREAK}px")
+
+
+def mark_commands(text: str) -> Markup:
+    """Escape a text for a page, and set each command in backticks as code that wraps only between words."""
+    parts = re.split("`(semraft [^`]*)`", text)
+    for at in range(1, len(parts), 2):
+        words = Markup(" ").join(Markup("<span>{}</span>").format(word) for word in parts[at].split(" "))
+        parts[at] = Markup("<code>{}</code>").format(words)
+    return Markup().join(parts)
 
 
 def wrap(text: str, prefix: str = "") -> str:

@@ -1,21 +1,23 @@
 """The chart of the upsampling's logits, which a report draws below the error if they are in question."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.record import read_record
 from semraft.results.diagnosis.upsampling import COLLAPSE, RISING, TOP_LOGIT
-from semraft.results.report.figures import make_chart, step_curves
+from semraft.results.report.figures import Plotted, make_chart, step_curves
 from semraft.storage.pages.charts import Chart, Mark
 from semraft.storage.records import DamagedFile
 
 
-def logit_chart(groups: Mapping[str, Sequence[Run]], marks: Sequence[Mark]) -> Chart | None:
+def logit_chart(groups: Plotted, marks: Sequence[Mark]) -> Chart | None:
     """Chart the top logit of every run, if one of them ran away or has the alteration that tests this."""
-    if not any(_is_in_question(run) for runs in groups.values() for run in runs):
+    if not any(_is_in_question(run) for runs in groups.values() for run, _ in runs):
         return None
-    with_logits = {name: [_with_logits(run) for run in runs] for name, runs in groups.items()}
+    with_logits = {
+        name: [each._replace(run=_with_logits(each.run)) for each in runs] for name, runs in groups.items()
+    }
     curves = step_curves(with_logits, "train", TOP_LOGIT)
     chart = make_chart("Top logit of the upsampling", "step", TOP_LOGIT, curves, marks)
     return chart and chart._replace(unit="mean over the pixels")

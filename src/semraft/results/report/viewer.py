@@ -16,9 +16,7 @@ from werkzeug import Request, Response
 from werkzeug.exceptions import Forbidden, HTTPException, NotFound
 from werkzeug.utils import send_file
 
-from semraft.results.analysis.study_file import read_study
-from semraft.results.analysis.summary import SUMMARY, finished_runs
-from semraft.results.analysis.variants import variants
+from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report import diagnosis_section
 from semraft.results.report.drive_index import address_of, find_drives, find_tables, render_index
@@ -210,12 +208,10 @@ class Pages:
         return self._report() if links and not files else gallery_page(self.folder, kinds, number, links)
 
     def _report(self) -> str:
-        folder = self.folder
-        if (folder / STUDY).is_file():  # Until a base run has finished, show the folder of its runs.
-            study = read_study(folder)
-            references = {study["base"], *study["against"].values()}
-            folder = folder if references & variants(finished_runs(folder)).keys() else folder / RUNS
-        return _read_back(partial(write_report, [folder], served_from=self.folder))
+        try:
+            return _read_back(partial(write_report, [self.folder], served_from=self.folder))
+        except NothingToCompare:  # Until a base run has finished, show the folder of a study's runs.
+            return _read_back(partial(write_report, [self.folder / RUNS], served_from=self.folder))
 
 
 def _send(file: Path, request: Request) -> Response:

@@ -29,16 +29,15 @@ function movingMean(values) {
   });
 }
 
-// A variant's mean and spread are computed from its smoothed seeds, so that they describe what is drawn.
+// A variant's mean and band are computed from its smoothed seeds, so that they describe what is drawn.
 function smoothLines(lines) {
   const smooth = lines.map((line) => (line.interval ? line : { ...line, y: movingMean(line.y) }));
   return smooth.map((line) => {
     const seeds = smooth.filter((seed) => seed.kind === "seed" && seed.color === line.color);
-    if (!line.spread.length || !seeds.length) return line;
+    if (!line.interval || !seeds.length) return line;
     const points = line.x.map((step) => seeds.map((seed) => seed.y[seed.x.indexOf(step)]));
-    const y = points.map((values) => (values.includes(null) ? null : sum(values) / values.length));
-    const deviation = (values, i) => Math.sqrt(sum(values.map((value) => (value - y[i]) ** 2)) / (values.length - 1));
-    return { ...line, y, spread: points.map(deviation) };
+    const each = (reduce) => points.map((values) => (values.includes(null) ? null : reduce(...values)));
+    return { ...line, y: each((...values) => sum(values) / values.length), interval: [each(Math.min), each(Math.max)] };
   });
 }
 
@@ -66,16 +65,11 @@ function clock(seconds) {
 }
 
 // A line takes one data column. A line with a band takes three: the upper edge, the lower edge and the line.
-function columnsOf(lines, logarithmic) {
-  const lowest = Math.min(...lines.flatMap((line) => line.y.filter((value) => value !== null)));
-  const tables = lines.map((line) => {
-    if (line.interval) return [line.x, line.interval[1], line.interval[0], line.y];
-    const { y } = line;
-    if (!line.spread.length) return [line.x, y];
-    // The lower edge of a band can be zero or negative, which a logarithmic axis cannot show.
-    const inside = (value) => (logarithmic ? Math.max(value, lowest) : value);
-    const edge = (sign) => y.map((value, i) => (value === null ? null : inside(value + sign * line.spread[i])));
-    return [line.x, edge(1), edge(-1), y];
+function columnsOf(lines) {
+  const tables = lines.map(({ x, y, spread, interval }) => {
+    if (interval) return [x, interval[1], interval[0], y];
+    const edge = (sign) => y.map((value, i) => (value === null ? null : value + sign * spread[i]));
+    return spread.length ? [x, edge(1), edge(-1), y] : [x, y];
   });
   return uPlot.join(tables); // A line is interrupted by non-finite values, but not by missing steps.
 }
@@ -87,7 +81,7 @@ function rowOf(line, index) {
   const interval = ends?.[0] ? ` (${ends.join(" to ")})` : "";
   const row = make("div", { className: line.kind === "variant" ? "" : "seed" });
   row.append(
-    make("span", { className: `key c${line.color % 7} d${Math.floor(line.color / 7)}` }),
+    make("span", { className: `key c${line.color % 7} d${line.dotted ? 2 : Math.floor(line.color / 7)}` }),
     line.label,
     make("b", { textContent: value === null ? "-" : `${+value.toPrecision(5)}${spread}${interval}` }),
   );
@@ -106,7 +100,7 @@ class Chart {
     for (const line of this.lines) this.addLine(line);
     this.drawn = this.lines;
     this.tip = make("div", { className: "tip", hidden: true });
-    this.plot = new uPlot(this.options(), columnsOf(this.drawn, this.logarithmic), figure);
+    this.plot = new uPlot(this.options(), columnsOf(this.drawn), figure);
     figure.classList.add("drawn");
     figure.append(this.tip);
     new ResizeObserver(() => this.plot.setSize({ width: figure.clientWidth, height: this.height() })).observe(figure);
@@ -144,12 +138,12 @@ class Chart {
       for (let edge = 0; edge < 2; edge++) this.series.push({ variant: line.color, points: { show: false } });
     }
     const seed = line.kind !== "variant";
-    const color = () => css(`--c${line.color % 7}`) + Math.round(255 * (seed ? 0.45 : (line.opacity ?? 1))).toString(16);
+    const color = () => css(`--c${line.color % 7}`) + Math.round(255 * (seed && !line.dotted ? 0.45 : (line.opacity ?? 1))).toString(16);
     this.series.push({
       variant: line.color,
       stroke: color,
       width: seed ? 1 : line.opacity < 1 ? 1.25 : 2,
-      dash: DASHES[Math.floor(line.color / 7) % 3],
+      dash: DASHES[line.dotted ? 2 : Math.floor(line.color / 7) % 3],
       points: { show: line.x.length <= 12, size: seed ? 3 : 5, fill: color, width: 0 },
     });
   }
@@ -258,7 +252,7 @@ class Chart {
   smooth() {
     const zoom = this.zoom();
     this.drawn = smoothed && this.canSmooth ? smoothLines(this.lines) : this.lines;
-    this.plot.setData(columnsOf(this.drawn, this.logarithmic), true);
+    this.plot.setData(columnsOf(this.drawn), true);
     if (zoom) this.plot.setScale("x", zoom);
   }
 

@@ -13,21 +13,23 @@ TABLE_STEPS = 4
 
 
 class Curve(NamedTuple):
-    """The values of one metric in one run (kind `seed` or `unfinished`), or their mean (kind `variant`).
+    """One metric of a mean (kind `variant`), of a run in that mean (`seed`), or of another run (`apart`).
 
-    `color` is the index of the variant. `spread` is the standard deviation over seeds, and is empty for a
-    single run. `opacity` tells apart the curves of one variant's iterations. `interval` holds the lower and
-    the upper ends of a band.
+    `color` is the index of the variant. `opacity` tells apart the curves of one variant's iterations.
+    `interval` holds the lower and the upper ends of a band, which are the extreme seeds of a mean.
     """
 
     label: str
     color: int
     x: Shaped[np.ndarray, " points"]
     y: Float64[np.ndarray, " points"]
-    kind: Literal["seed", "unfinished", "variant"] = "variant"
+    kind: Literal["seed", "apart", "variant"] = "variant"
     spread: Float64[np.ndarray, " points"] = np.empty(0)
+    """The standard deviation of a measurement, which is drawn as a band too."""
     opacity: float = 1.0
     interval: tuple[Float64[np.ndarray, " points"], ...] = ()
+    is_dotted: bool = False
+    """Whether it shows a run that has failed or is unfinished."""
 
 
 class Mark(NamedTuple):
@@ -62,6 +64,7 @@ class Chart(NamedTuple):
                 "x": [float(f"{step:.6g}") for step in curve.x],
                 "y": [_rounded(value) for value in curve.y],
                 "spread": [_rounded(value) for value in curve.spread] if curve.spread.any() else [],
+                **({"dotted": True} if curve.is_dotted else {}),
                 **({"interval": [[*map(_rounded, end)] for end in curve.interval]} if curve.interval else {}),
             }
             for curve in self.curves

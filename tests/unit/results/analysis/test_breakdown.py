@@ -57,7 +57,8 @@ def test_v1_led_and_then_diverged(tmp_path):
     assert "no significant" not in end
     assert [entry["reason"] for entry in summary["by_step"]] == [None, None, None, "broken-runs"]
     earlier = summarize_study(tmp_path, 50_000)[1]
-    assert not earlier["broken"]
+    assert earlier["broken"] == summary["broken"]
+    assert earlier["verdict"]["headline"].startswith(broken)
     assert summary["before_break"]["results"][0]["changes"] == earlier["verdict"]["results"][0]["changes"]
 
 
@@ -140,6 +141,14 @@ def test_a_study_without_any_validation_still_names_its_broken_runs(tmp_path):
     early = [((), diagnosis("diverged", non_finite=7))] * 3
     text = report(write_study(tmp_path, base=early, v1=early), STUDY)
     assert all(part in text for part in ("3 of 3", '"base" and "v1"', "step 7"))
+
+
+@pytest.mark.parametrize("v1", [((*LEADING[:2], 5, 9), None), (LEADING[:2], DIVERGED), (LEADING[:2], None)])
+def test_an_earlier_step_earns_no_credit_for_runs_that_did_not_end_sound(v1, tmp_path):
+    write_study(tmp_path, base=STABLE, v1=[v1] * 3, v1_no_labels=STABLE)
+    summary = summarize_study(tmp_path, 50_000)[1]
+    assert [(test["state"], test["claim"]) for test in summary["controls"]] == [("better", "undecided")]
+    assert [bool(mean["remark"]) for mean in summary["means"]] == [False, True, False]
 
 
 def test_a_later_step_names_the_runs_that_broke_before_it(tmp_path):

@@ -8,12 +8,13 @@ from typing import Any
 import numpy as np
 
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.variants import variants
+from semraft.results.analysis.summary import compare
 from semraft.results.report.figures import (
     MAX_POINTS,
     iteration_charts,
     losses_by_iteration,
     make_chart,
+    plot_runs,
     refinement_curves,
     step_curves,
 )
@@ -26,6 +27,10 @@ def curve(values: list[float], label: str = "a") -> Curve:
     y = np.array(values, dtype=np.float64)
     x = np.arange(y.size, dtype=np.float64) * 100
     return Curve(label, 0, x, y)
+
+
+def plotted(runs):
+    return plot_runs(runs, compare(runs, {}, "world-base"))
 
 
 def lines(chart: Chart | None) -> list[dict[str, Any]]:
@@ -90,16 +95,16 @@ def test_a_long_curve_is_drawn_as_means_that_keep_its_mean() -> None:
     np.testing.assert_allclose(line["y"], np.reshape(values, (-1, 5)).mean(axis=1), rtol=1e-4)
 
 
-def test_the_spread_of_long_curves_is_the_spread_of_their_drawn_seeds(tmp_path: Path) -> None:
+def test_the_band_of_long_curves_is_the_range_of_their_drawn_seeds(tmp_path: Path) -> None:
     runs = [load_run(make_run(tmp_path / str(seed), seed=seed)) for seed in (0, 1)]
     random = np.random.default_rng(0)
     for run, last in zip(runs, (5 * MAX_POINTS, 503), strict=True):
         run.logged["train"] = {step: {"epe": random.random()} for step in range(last)}
-    first, second, mean = lines(make_chart("epe", "step", "epe", step_curves(variants(runs), "train", "epe")))
+    first, second, mean = lines(make_chart("epe", "step", "epe", step_curves(plotted(runs), "train", "epe")))
     assert mean["x"] == second["x"] == first["x"][:101]
     seeds = np.array([first["y"][:101], second["y"]])
     np.testing.assert_allclose(mean["y"], seeds.mean(axis=0), atol=1e-4)
-    np.testing.assert_allclose(mean["spread"], seeds.std(axis=0, ddof=1), atol=1e-4)
+    np.testing.assert_allclose(mean["interval"], [seeds.min(axis=0), seeds.max(axis=0)], atol=1e-4)
 
 
 def test_a_variant_is_drawn_as_its_seeds_and_their_mean(tmp_path: Path) -> None:
@@ -107,17 +112,17 @@ def test_a_variant_is_drawn_as_its_seeds_and_their_mean(tmp_path: Path) -> None:
         load_run(make_run(tmp_path / "a", seed=0, epe=2.0)),
         load_run(make_run(tmp_path / "b", seed=42, epe=3.0, validated=(400,))),
         load_run(make_run(tmp_path / "stopped", seed=7, epe=9.0, steps=(200,), validated=(200,))),
-        load_run(make_run(tmp_path / "c", "world-semantic-v1", epe=1.0)),
+        load_run(make_run(tmp_path / "c", "world-semantic-v1", seed=5, epe=1.0)),
     ]
-    curves = {curve.label: curve for curve in step_curves(variants(runs), SPLIT, "epe")}
+    curves = {curve.label: curve for curve in step_curves(plotted(runs), SPLIT, "epe")}
     assert {label: (c.kind, c.color, c.y.tolist()) for label, c in curves.items()} == {
         "world-base seed 0": ("seed", 0, [3.0, 2.0]),
         "world-base seed 42": ("seed", 0, [3.0]),
-        "world-base seed 7 (unfinished)": ("unfinished", 0, [9.0]),
+        "world-base seed 7 (unfinished)": ("apart", 0, [9.0]),
         "world-base mean of 2": ("variant", 0, [2.5]),  # Only steps that both seeds have.
         "world-semantic-v1": ("variant", 1, [2.0, 1.0]),
     }
-    assert step_curves(variants(runs), "kitti", "epe") == []
+    assert step_curves(plotted(runs), "kitti", "epe") == []
 
 
 def test_refinements_are_counted_from_one() -> None:

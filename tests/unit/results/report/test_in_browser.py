@@ -61,10 +61,10 @@ def read_tip(chart, presses):
     rows = chart.locator(".tip div:has(b)").evaluate_all(
         "rows => rows.map((row) => [row.childNodes[1].data, row.lastChild.textContent])"
     )
-    return {label: [float(number) for number in text.split("±")] for label, text in rows}
+    return {label: [float(number) for number in re.findall(r"[\d.]+", text)] for label, text in rows}
 
 
-def test_smoothed_means_and_spreads_are_those_of_the_smoothed_seeds(browser, report):
+def test_smoothed_means_and_bands_are_those_of_the_smoothed_seeds(browser, report):
     for page in opened(browser, report):
         charts = [
             page.locator(f"#curves .chart[aria-label^='{name} ']") for name in ("total_loss", f"{SPLIT}-epe")
@@ -75,12 +75,13 @@ def test_smoothed_means_and_spreads_are_those_of_the_smoothed_seeds(browser, rep
             rows = read_tip(chart, 2)
             assert rows["v1 seed 0"] != before["v1 seed 0"]
             seeds = [rows[f"v1 seed {seed}"][0] for seed in range(4)]
-            mean, spread = statistics.mean(seeds), statistics.stdev(seeds)
-            assert rows["v1 mean of 4"] == pytest.approx([mean, spread], abs=2e-3)
+            mean, *ends = rows["v1 mean of 4"]
+            assert mean == pytest.approx(statistics.mean(seeds), abs=2e-3)
+            assert ends == pytest.approx([min(seeds), max(seeds)], rel=5e-3)  # They have three digits.
             band = chart.evaluate(
                 "({chart}) => chart.plot.bands[1].series.map((column) => chart.plot.data[column][1])"
             )
-            assert band == pytest.approx([mean + spread, mean - spread], abs=2e-3)
+            assert band == pytest.approx([max(seeds), min(seeds)], abs=2e-3)
 
 
 @pytest.mark.parametrize(("width", "height"), [(1280, 800), (390, 700)])

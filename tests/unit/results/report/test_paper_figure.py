@@ -27,7 +27,10 @@ def figures(monkeypatch):
 
 
 def panels_of(figure):
-    return {(axes.get_title(), axes.get_ylabel()): axes for axes in figure.axes}
+    return {
+        (axes.get_title().partition(" (")[0], " ".join(axes.get_ylabel().split())): axes
+        for axes in figure.axes
+    }
 
 
 def logged(study, variant, split, metric):
@@ -54,7 +57,7 @@ def test_the_same_command_gives_the_same_figure(tmp_path, suffix, start):
     assert not (study / "summary.json").exists()
 
 
-def test_each_panel_has_the_mean_and_the_spread_of_the_seeds(tmp_path, figures):
+def test_each_panel_has_the_mean_and_the_range_of_the_seeds(tmp_path, figures):
     study = make_study(tmp_path, {"base": [0, 0.2, 0.1], "v1": [-0.5, -0.1, -0.3]})
     write_report([study], tmp_path / "curves.svg")
     panels = panels_of(figures[0])
@@ -67,9 +70,9 @@ def test_each_panel_has_the_mean_and_the_spread_of_the_seeds(tmp_path, figures):
     for name, axes in panels.items():
         for variant, line, band in zip(("base", "v1"), axes.lines, axes.collections, strict=True):
             values = logged(study, variant, *sources[name])
-            mean, spread = values.mean(axis=0), values.std(axis=0, ddof=1)
-            assert line.get_ydata() == pytest.approx(mean)
-            assert band.get_paths()[0].vertices[:, 1].max() == pytest.approx((mean + spread).max())
+            assert line.get_ydata() == pytest.approx(values.mean(axis=0))
+            heights = band.get_paths()[0].vertices[:, 1]
+            assert (heights.min(), heights.max()) == pytest.approx((values.min(), values.max()))
 
 
 def test_curves_begin_at_the_initial_weights_and_show_an_unfinished_seed(tmp_path, figures):
@@ -78,14 +81,36 @@ def test_curves_begin_at_the_initial_weights_and_show_an_unfinished_seed(tmp_pat
     log.write_text(log.read_text("utf-8").replace('"step": 400', '"step": 250'), "utf-8")
     write_report([study], tmp_path / "curves.svg")
     lines = panels_of(figures[0])[SPLIT, "EPE (px)"].lines
-    assert [(line.get_linestyle(), line.get_xdata()[-1]) for line in lines] == [
-        ("-", 400),
-        (":", 250),
-        ("-", 400),
-    ]
+    assert [line.get_xdata()[-1] for line in lines if line.get_linestyle() == ":"] == [250]
+    means = [line.get_ydata()[-1] for line in lines if line.get_marker() in ("o", "s")]
+    assert means == pytest.approx([logged(study, name, SPLIT, "epe")[:2].mean() for name in ("base", "v1")])
     assert {tuple(line.get_xydata()[0]) for line in lines} == {(0, 2.5)}
     labels = [text.get_text() for text in figures[0].legends[0].get_texts()]
-    assert labels == ["base (3 seeds)", "v1 (2 seeds)", "failed or unfinished seed"]
+    assert labels == ["base (2 of 3 seeds)", "v1 (2 of 3 seeds, 1 unfinished)", "failed or unfinished seed"]
+
+
+def test_a_study_that_broke_is_drawn_beyond_the_step_of_its_scores(tmp_path, figures):
+    study = make_study(
+        tmp_path, {"base": [0, 0.1], "v1": [-0.5, -0.3]}, steps=(100, 200, 300), validated=(100, 200, 300)
+    )
+    for run in (study / "runs").iterdir():
+        (run / "verdict.json").write_text('{"state": "diverged", "first_step": 250}', "utf-8")
+    write_report([study], tmp_path / "curves.svg")
+    *curves, mark = figures[0].axes[0].lines
+    assert {(line.get_linestyle(), line.get_xdata()[-1]) for line in curves} == {(":", 300)}
+    assert mark.get_xdata()[0] == 200
+    assert figures[0].legends[0].get_texts()[1].get_text() == "v1 (2 seeds, 2 diverged)"
+
+
+def test_a_logarithmic_axis_has_plain_numbers(tmp_path, figures):
+    write_report(
+        [make_run(tmp_path / "run", epe=0.15, validated=(100, 200, 300, 400))], tmp_path / "curves.svg"
+    )
+    axes = figures[0].axes[0]
+    ticks = {label.get_text() for label in axes.get_yticklabels(which="both")}
+    assert axes.get_yscale() == "log"
+    assert {"0.2", "0.5", "1", "2"} <= ticks
+    assert not any("e" in tick for tick in ticks)
 
 
 def test_names_stay_text(tmp_path):

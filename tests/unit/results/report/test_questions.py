@@ -72,17 +72,16 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
         [line for line in map(json.loads, failed.read_text("utf-8").splitlines()) if line["step"] < 400],
     )
     page = render(study, step=200)
-    assert page.summary["verdict"]["headline"].startswith(
-        f'On {SPLIT} at step 200, "{V1}" is better than "base" by 10.0 %'
-    )
+    answer = page.summary["verdict"]["headline"]
+    assert f'On {SPLIT} at step 200, "{V1}" is better than "base" by 10.0 %' in answer
+    assert "5 of 6 runs done" in answer
     assert page.summary["variants"][V1] == [0, 1, 2]
     assert "not a fair test" in page.html.partition("</header>")[0]
     assert (study / "summary.json").read_text("utf-8") == summary
 
 
 @pytest.mark.extended
-@pytest.mark.extended
-def test_later_records_do_not_change_the_report_of_an_earlier_step(study):
+def test_a_later_failure_keeps_the_scores_of_an_earlier_step_and_is_named(study):
     run = study / "runs" / f"{V1}-seed0"
     write_lines(run / "health.jsonl", [{"step": 60, f"floor_{V1}": 0.2, f"value_{V1}": 0.3}])
     write_lines(run / "verdict.json", [{"state": "healthy"}])
@@ -97,9 +96,14 @@ def test_later_records_do_not_change_the_report_of_an_earlier_step(study):
     environment["warnings"] = [*environment.get("warnings", []), "plugin mine.py has changed after step 200"]
     write_lines(run / "environment.json", [environment])
     after = render(study, step=200)
-    assert after.summary == before.summary
-    assert after.tags == before.tags
-    assert after.text == before.text
+    for key, field in (("means", "metrics"), ("comparisons", "interval")):
+        assert [entry[field] for entry in after.summary[key]] == [
+            entry[field] for entry in before.summary[key]
+        ]
+    assert "At step 60" in " ".join(after.text.split())
+    assert "mine.py" not in after.text
+    assert f'1 of 3 seeds of "{V1}" diverged from step 300' in after.summary["verdict"]["headline"]
+    assert not after.summary["means"][1]["best_in"]
 
 
 def test_an_earlier_step_shows_no_images_of_the_last_step(study):

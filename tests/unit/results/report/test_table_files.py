@@ -3,8 +3,6 @@
 import csv
 import json
 import re
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -13,7 +11,7 @@ from semraft.cli import main
 from semraft.results.analysis.summary import summarize_study
 from semraft.results.analysis.variants import format_value
 from semraft.results.report.report import write_report
-from tests.patience import PATIENCE_S
+from tests.latex import compile_paper, needs_latex
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run, make_study
 from tests.unit.results.analysis.fake_studies import plant
 
@@ -87,14 +85,16 @@ def test_the_first_table_has_the_main_scores_of_every_set(tmp_path, scores):
     caption, heading, base, variant = (lines[at].strip("| ").split(" | ") for at in (0, 2, 4, 5))
     metrics = ["EPE (px)", "Fl (%)", *["mIoU (%)"] * len(scores)]
     assert all(word in caption[0] for word in (SPLIT, "kitti", "step 400", "standard deviation"))
-    assert heading[2:] == [f"{split} {metric}" for split in (SPLIT, "kitti") for metric in metrics]
+    of_kitti = ["pooled EPE (px)", *metrics]
+    assert heading[2:] == [*(f"{SPLIT} {name}" for name in metrics), *(f"kitti {name}" for name in of_kitti)]
+    assert base[heading.index("kitti EPE (px)")].startswith(f"{1.01 * 2.055:.3f} ± ")  # The mean over images.
     means = {mean["variant"]: mean["metrics"]["epe"] for mean in summarize_study(study)[1]["means"]}
     assert base[2].startswith(f"{means['base']:.3f} ± ")
     assert variant[2].startswith(f"**{means['temporal-consistency']:.3f} ± ")
     assert (base[-1], variant[-1]) == (("-", "41.00 ± 0.00") if scores else ("**12.50 ± 0.00**",) * 2)
     latex = written(study, tmp_path / "t.tex")
-    first = latex.partition(r"\end{table}")[0]
-    assert [first.count(word) for word in (r"\caption{", "EPE (px)", "mIoU")] == [1, 2, 2 * len(scores)]
+    captions, labels = (re.findall(rf"\\{command}\{{.*", latex) for command in ("caption", "label"))
+    assert len(set(captions)) == len(set(labels)) == len(captions)
     assert latex.count(r"\caption{") == latex.count(r"\begin{tabular}")
 
 
@@ -109,20 +109,24 @@ def test_names_stay_text(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.skipif(not shutil.which("pdflatex"), reason="pdflatex is not installed")
-def test_the_latex_table_compiles_without_packages(tmp_path):
+@needs_latex
+@pytest.mark.parametrize("layout", ["twocolumn", "onecolumn"])
+def test_the_tables_fit_a_paper_without_packages(tmp_path, layout):
     written(odd_runs(tmp_path), tmp_path / "odd.tex")
     written(plant(tmp_path, 2.5, base=0, v1=-0.3, control=-0.1), tmp_path / "scores.tex")
     written(with_one_survivor(tmp_path / "broken"), tmp_path / "broken.tex")
     written(with_two_sets(tmp_path / "wide", miou_pct=41.0), tmp_path / "wide.tex")
-    for name in ("odd", "scores", "broken", "wide"):
-        paper = rf"\documentclass{{article}}\begin{{document}}\input{{{name}}}\end{{document}}"
-        (tmp_path / "paper.tex").write_text(paper, "utf-8")
-        command = ["pdflatex", "-interaction=nonstopmode", "-halt-on-error", "paper.tex"]
-        log = subprocess.run(
-            command, cwd=tmp_path, capture_output=True, check=True, timeout=PATIENCE_S
-        ).stdout
-        assert name == "odd" or b"Overfull" not in log
+    names = ["base", "W" * 60, *(f"RAFT + V{number} (with a LONG name)" for number in range(22))]
+    written(make_study(tmp_path / "long", dict.fromkeys(names, (900,)), scenes=2), tmp_path / "long.tex")
+    compile_paper(tmp_path, ["odd", "scores", "broken", "wide", "long"], layout=layout)
+
+
+@pytest.mark.extended
+@needs_latex
+def test_the_figure_is_legible_in_one_column(tmp_path):
+    pytest.importorskip("matplotlib")
+    write_report([with_two_sets(tmp_path, miou_pct=41.0)], tmp_path / "curves.pdf")
+    compile_paper(tmp_path, [], ["curves.pdf"])
 
 
 @pytest.mark.parametrize(("name", "code"), [("scores.xlsx", 2), ("page.HTM", 0), ("page", 0)])
