@@ -34,7 +34,9 @@ from semraft.cli.spellings import translate_spellings
 from semraft.cli.streams import accept_any_text
 from semraft.cli.train_command import train
 from semraft.config import TermConfig
+from semraft.runs.study_layout import STUDY
 from semraft.storage.output_file import open_output
+from semraft.storage.paths import is_same_path
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.lost_output import NO_READER, tolerating_lost_output
 from semraft.system.signals import TERMINATING_SIGNALS, free_signals, listen_for_stop
@@ -55,21 +57,24 @@ def report(
     """Compare runs and write a self-contained HTML report, tables of their scores, or a figure.
 
     Args:
-        runs: Run directories, folders of runs, or one study. The first run's variant is the base.
+        runs: Run directories, folders of runs, or studies. The first run's variant is the base.
         out: The file to write: a page (.html), tables (.csv, .md or .tex), or a figure of the curves (.pdf,
             .svg or .png). Default: report.html.
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
             still shown.
         metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.
             Default: epe.
-        step: Compare the validations at this step instead of the last ones. A step that was chosen after
-            looking at the curves is not a fair test.
+        step: Compare the validations at this step instead of the last ones. A run that failed later is still
+            marked. A step that was chosen after looking at the curves is not a fair test.
     """
     from semraft.results.report.report import write_report
+    from semraft.studies.own_page import refresh_page
 
     file = out or Path("report.html")
     with open_output(file, "report", runs, overwrite).writing():
         print(write_report(list(runs), file, without_pictures, metric or None, step))
+    if len(runs) == 1 and (runs[0] / STUDY).is_file() and not is_same_path(file, runs[0] / "report.html"):
+        refresh_page(runs[0], without_pictures)
     print(f"report: {file.resolve()}")
 
 
