@@ -27,6 +27,7 @@ from semraft.studies.job import Job, is_done
 from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
 from semraft.studies.outdated import find_outdated, set_aside
+from semraft.studies.own_page import refresh_page
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import Study, override
@@ -89,7 +90,12 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         def run(part: Sequence[Job]) -> dict[str, str]:
             return run_jobs(part, study.base, lambda: choose_engine()(), announced)
 
-        failed = _run_with_extensions(jobs, extensions, run)
+        refresh_page(folder)  # The process may be killed before it writes the next page.
+        try:
+            failed = _run_with_extensions(jobs, extensions, run)
+        except KeyboardInterrupt:
+            refresh_page(folder)
+            raise
         record_started_runs(folder)
         text = report(folder, study, execution.details, execution.overwrite)
         # A start shows only the path of its report, so that the command prints one answer.
