@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Annotated, Literal
 
 import tyro
-from tyro.conf import Positional
+from tyro.conf import Positional, UseAppendAction
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import CarShape, Fast, ObjectFlags, object_options
@@ -49,8 +49,10 @@ def evaluate(
     label_table: LabelTable = None,
     size: Annotated[tuple[int, int] | None, tyro.conf.arg(metavar="HEIGHT WIDTH")] = None,
     photographs: bool = False,
-    flow: Annotated[Path | None, tyro.conf.arg(metavar="DIR")] = None,
+    flow: Annotated[UseAppendAction[tuple[Path, ...]], tyro.conf.arg(metavar="DIR")] = (),
     *,
+    out: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
+    ids: Annotated[tuple[str, ...], tyro.conf.arg(metavar="ID ...")] = (),
     objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect|decoder")] = "",
     fast: Fast = False,
     arch: Arch = "",
@@ -85,7 +87,10 @@ def evaluate(
         missing: What to do with a missing file: `skip` drops the pair, `refuse` exits with an error.
         held_out: Score the pairs that a training run held out. Pass the value of its --data.split.
         flow: A folder of flow files that are named after the first frames (.flo, .pfm, .npy, .npz or KITTI's
-            PNG). They are refined only with --finish or --objects.
+            PNG). Repeat the option for several folders. They are refined only with --finish or --objects.
+        out: Write tables (.csv, .md or .tex) with each network's parameters and time for a pair, or a figure
+            (.pdf, .svg or .png) of each method's flow and error on the pairs of --ids, or on the first pair.
+        ids: Score only the pairs with these ids, as --per-sample lists them.
         size: Height and width of the scenes of `world` or `shapes`.
         photographs: Render the scenes of `world` with the blur, noise and exposure of a camera.
         objects: The objects that may move: `dataset` for the dataset's labels, masks or detections as for
@@ -99,6 +104,7 @@ def evaluate(
         from semraft.evaluation import evaluate_command, score_table
         from semraft.evaluation.baselines import BASELINES
         from semraft.evaluation.compared_runs import compare_evaluations, expand_folders
+        from semraft.evaluation.paper_files import write_paper_file
         from semraft.evaluation.score_files import ScoreFiles
         from semraft.models.custom import CUSTOM_ARCHITECTURES
         from semraft.models.kernel_choice import use_kernels
@@ -109,7 +115,7 @@ def evaluate(
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     names = [spell_weights(name, BASELINES) for name in checkpoints]
     files = ScoreFiles(
-        json, per_sample, [*names, str(flow or ""), f"{dataset} {split}", root, objects], overwrite
+        json, per_sample, [*names, *map(str, flow), f"{dataset} {split}", root, objects], overwrite, out
     )
     methods, runs = expand_folders({name: name for name in names})
     runtime.keep_freed_memory()
@@ -128,6 +134,7 @@ def evaluate(
             held_out=held_out,
             label_table=label_table,
             flow=flow,
+            ids=ids,
             start=start,
             finish=finish,
             world=world,
@@ -150,6 +157,7 @@ def evaluate(
     elif json != STANDARD_OUTPUT:
         print(table)
     files.write(evaluations, compared.to_json() if compared else None)
+    write_paper_file(files, evaluations, compared)
 
 
 def weights(json: Json = False) -> None:

@@ -18,6 +18,7 @@ from semraft.data.torch_data import is_augmented
 from semraft.evaluation import evaluate_command
 from semraft.evaluation.baselines import BASELINES
 from semraft.evaluation.compared_runs import compare_evaluations, expand_folders, warn_of_runs
+from semraft.evaluation.paper_files import write_paper_file
 from semraft.evaluation.score_files import ScoreFiles
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.network import FlowNetwork
@@ -27,7 +28,7 @@ from semraft.plugins.registry import use_plugins
 from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
-from semraft.storage.paths import PathName, expand_home, optional_path
+from semraft.storage.paths import PathName, expand_home, optional_path, user_paths
 from semraft.system.notices import warn
 
 type Method = nn.Module | PathName
@@ -54,7 +55,7 @@ def evaluate(
     label_table: IdTable | None = None,
     size: tuple[int, int] | None = None,
     photographs: bool = False,
-    flow: PathName | None = None,
+    flow: PathName | Sequence[PathName] | None = None,
     arch: str = "",
     max_side: int | None = None,
     object_options: ObjectOptions | None = None,
@@ -65,6 +66,8 @@ def evaluate(
     classes: ScoredClasses = "auto",
     car_shape: bool = True,
     overwrite: bool = False,
+    out: PathName = "",
+    ids: Sequence[str] = (),
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -95,8 +98,8 @@ def evaluate(
         label_table: The table of the ids in the label files, if it is not the dataset's usual one.
         size: Height and width of the scenes of "world" or "shapes".
         photographs: Render the scenes of "world" with the blur, noise and exposure of a camera.
-        flow: A folder of flow files that are named after the first frames. They are refined only with
-            `finish` or `objects`.
+        flow: One or several folders of flow files that are named after the first frames. They are refined
+            only with `finish` or `objects`.
         arch: The plugin's architecture that a file of a plain state dict belongs to.
         max_side: The working resolution of the networks, as for `predict`.
         object_options: How the objects are read or detected. If it is given, `label_table` applies only
@@ -109,7 +112,10 @@ def evaluate(
         classes: The classes on which a decoder is scored. "auto" matches its classes with the dataset's
             classes, and "common" converts both to the twelve common classes.
         car_shape: Give each near car among the objects the flow of a car's shape.
-        overwrite: Replace the two files, even if you have changed them or they hold other scores.
+        overwrite: Replace the files, even if you have changed them or they hold other scores.
+        out: Write tables (.csv, .md or .tex) with each network's parameters and time for a pair, or a figure
+            (.pdf, .svg or .png) of each method's flow and error on the pairs of `ids`, or on the first pair.
+        ids: Score only the pairs with these ids.
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
@@ -138,21 +144,23 @@ def evaluate(
         raise ValueError("label_table cannot change a dataset that is already open: pass it to open_dataset")
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
+    folders = user_paths(() if flow is None else flow)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
         named = _name_methods(model)
         inputs = [method if isinstance(method, str) else f"module {name}" for name, method in named.items()]
         scored = f"{dataset} {split}" if isinstance(dataset, str) else f"{dataset.name} {dataset.split}"
-        inputs += [str(optional_path(flow) or ""), scored, expand_home(root or ""), expand_home(objects)]
+        inputs += [*map(str, folders), scored, expand_home(root or ""), expand_home(objects)]
         inputs += [method.source for method in named.values() if isinstance(method, FlowNetwork)]
         if not isinstance(dataset, str):
             inputs += [str(file.parent) for pair in dataset.pairs[:1] for file in frame_files(pair)]
-        files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs, overwrite)
+        files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs, overwrite, expand_home(out))
         methods, runs = expand_folders(named)
         results = evaluate_command.score(
             methods,
             dataset,
             root=optional_path(root),
-            flow=optional_path(flow),
+            flow=folders,
+            ids=[ids] if isinstance(ids, str) else ids,
             objects=expand_home(objects),
             device=str(device),
             split=split,
@@ -182,7 +190,9 @@ def evaluate(
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
     if runs:
         warn_of_runs(runs)
-    files.write(results, compare_evaluations(runs, results).to_json() if runs and files.json else None)
+    compared = compare_evaluations(runs, results) if runs and (files.json or files.out) else None
+    files.write(results, compared.to_json() if compared else None)
+    write_paper_file(files, results, compared)
     return results if is_several or runs or len(results) > 1 else first
 
 

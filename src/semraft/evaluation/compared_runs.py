@@ -1,8 +1,9 @@
 """Score the weights of a study or a folder of runs, and let `results` compare the scores."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from statistics import median
 from typing import Any, NamedTuple
 
 from semraft.evaluation.baselines import BASELINES
@@ -12,6 +13,7 @@ from semraft.evaluation.score_table import remarks_on_runs
 from semraft.models.custom_weights import names_plugin_network
 from semraft.results.analysis.answer import answer_lines, describe_runs
 from semraft.results.analysis.caveats import warning_texts
+from semraft.results.analysis.means import mark_best
 from semraft.results.analysis.other_data import (
     ChosenRuns,
     NewScores,
@@ -22,9 +24,10 @@ from semraft.results.analysis.other_data import (
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run
 from semraft.results.report.score_grids import difference_grids, score_grids
-from semraft.results.report.tables import Row, tables
+from semraft.results.report.tables import Row, Table, tables
 from semraft.results.report.text_layout import wrap_each
 from semraft.runs.find import holds_runs, is_built_in_name
+from semraft.storage.pages.places import hide_places, shorten_names
 from semraft.system.notices import warn
 
 SUMMARY_KEYS = (
@@ -55,21 +58,80 @@ class ComparedRuns(NamedTuple):
             "answer": self.numbers["verdict"]["headline"],
         }
 
+    @property
+    def others(self) -> dict[str, Evaluation]:
+        """The evaluations of the methods that are not runs."""
+        paths = {str(run.path) for run in self.runs}
+        return {name: evaluation for name, evaluation in self.evaluations.items() if name not in paths}
+
+    def score_table(self) -> Table:
+        """Return the means of the variants, followed by the scores of the other methods."""
+        (table,) = tables(self.numbers)
+        rows = []
+        for row in table.variant_rows:
+            paths = [run["path"] for run in self.numbers["runs"] if run["variant"] == row.variant]
+            rows.append(
+                row._replace(
+                    costs=_median_costs(
+                        [self.evaluations[path] for path in paths if path in self.evaluations]
+                    )
+                )
+            )
+        return table._replace(rows=method_rows(self.others, rows))
+
+    def list_remarks(self) -> list[str]:
+        """List the settings and the warnings of the evaluations."""
+        return remarks_on_runs(self.evaluations, {str(run.path): run.name for run in self.runs})
+
     def table(self) -> str:
         """Format the means and the differences, followed by what a reader must know about them."""
-        names = {str(run.path): run.name for run in self.runs}
-        (table,) = tables(self.numbers)
-        others = [
-            Row(name, 0, [], 0, _finite(logged_metrics(evaluation)), is_variant=True)
-            for name, evaluation in self.evaluations.items()
-            if name not in names
+        table = self.score_table()
+        blocks = [
+            grid.to_text() for grid in (*score_grids(table), *difference_grids(self.numbers, table.split))
         ]
-        means = score_grids(table._replace(rows=[*table.rows, *others]))
-        blocks = [grid.to_text() for grid in (*means, *difference_grids(self.numbers, table.split))]
-        lines = remarks_on_runs(self.evaluations, names)
+        lines = self.list_remarks()
         lines += [f"! {text}" for text in warning_texts(self.numbers)]
         lines.append(wrap_each(answer_lines(self.numbers), "Answer: "))
         return "\n\n".join([*blocks, "\n".join(lines)])
+
+
+def method_rows(evaluations: Mapping[str, Evaluation], of_variants: Sequence[Row] = ()) -> list[Row]:
+    """Add a row for each method to those of any variants. A variant stays the best only if it beats them."""
+    rows = list(of_variants)
+    for name, short in shorten_names(evaluations).items():
+        of = evaluations[name]
+        flaws = filter(None, [of.training_overlap, of.like_zero_flow * (name != "zero")])
+        remark = "; ".join(f"{short}: {hide_places(flaw)}" for flaw in flaws)
+        metrics = _finite(logged_metrics(of))
+        rows.append(
+            Row(
+                short,
+                0,
+                [],
+                0,
+                metrics,
+                is_variant=True,
+                best=metrics,
+                remark=remark,
+                costs=_median_costs([of]),
+            )
+        )
+    means: list[dict[str, Any]] = [
+        {"metrics": row.metrics, "remark": row.remark, "best_in": []} for row in rows
+    ]
+    mark_best(means)
+    return [
+        row._replace(best={*row.best} & {*mean["best_in"]}) for row, mean in zip(rows, means, strict=True)
+    ]
+
+
+def _median_costs(evaluations: Sequence[Evaluation]) -> dict[str, float]:
+    costs = [evaluation.costs for evaluation in evaluations if evaluation.costs]
+    return (
+        {"parameters": costs[0].parameters, "time_ms": median(each.time_ms for each in costs)}
+        if costs
+        else {}
+    )
 
 
 def expand_folders(methods: Mapping[str, Any]) -> tuple[dict[str, Any], ChosenRuns | None]:
@@ -104,7 +166,9 @@ def compare_evaluations(chosen: ChosenRuns, evaluations: dict[str, Evaluation]) 
         # A run's log has no infinite values either.
         metrics = logged_metrics(evaluation)
         scores[run.path] = NewScores(
-            dict.fromkeys(metrics, math.nan) | _finite(metrics), evaluation.per_sample
+            dict.fromkeys(metrics, math.nan) | _finite(metrics),
+            evaluation.per_sample,
+            evaluation.is_generated,
         )
     first = next(iter(evaluations.values()))
     return ComparedRuns(evaluations, chosen, *compare_on(f"{first.dataset} {first.split}", chosen, scores))

@@ -5,8 +5,8 @@ read ahead and predictions are scored in background threads. The metrics are def
 """
 
 import math
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Literal, NamedTuple
 
@@ -21,7 +21,8 @@ from semraft.evaluation.strata import measure_sample
 from semraft.metrics import ALL, Ratio, Record, metric_name, pair_metrics, pixels_name, pool
 from semraft.metrics.one_pass import sum_endpoint_errors
 from semraft.ops.classes import SKY
-from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
+from semraft.runs.course import is_at_zero_flow
+from semraft.runs.scores import EPE, PHOTOMETRIC, error_text, zero_flow_name
 from semraft.sample import ClassList, Estimate, Flow, FlowDataset, FlowSample, Problem
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import json_ready
@@ -31,6 +32,15 @@ from semraft.system.progress_bar import ProgressBar
 type Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
 optional. It returns an `Estimate` if the outputs of heads are to be scored too."""
+
+
+class Costs(NamedTuple):
+    """The number of a network's parameters, and the time of one prediction."""
+
+    parameters: int
+    time_ms: float
+    conditions: str
+    """How the time was measured, as a sentence."""
 
 
 @accepts_old_pickles
@@ -88,6 +98,21 @@ class Evaluation:
     """A warning if the IoU leaves out most pixels because their labels are ignored, or else empty."""
     native_classes: ClassList = ()
     """The dataset's classes on which the flow was scored, in addition to the common classes."""
+    is_generated: bool = False
+    """Whether the frames are generated, and only have the layout of the dataset."""
+    costs: Costs | None = None
+    """The size and the speed of the network. They are measured only for the tables of `out`."""
+    kept: tuple[tuple[FlowSample, Flow], ...] = field(default=(), repr=False, compare=False)
+    """The samples that the figure of `out` shows, each with its predicted flow."""
+
+    @property
+    def like_zero_flow(self) -> str:
+        """A warning if the flow is hardly better than no motion, or worse."""
+        metric = PHOTOMETRIC if self.photometric_errors else EPE
+        error, of_zero = self.photometric_errors or (self.metrics.get(EPE, math.nan), self.zero_flow_epe)
+        if not is_at_zero_flow(error, of_zero):
+            return ""
+        return f"does not beat zero flow: {error_text(metric, error)}, and {of_zero:.2f} for zero flow"
 
     def to_json(self) -> dict[str, Any]:
         """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
@@ -109,6 +134,7 @@ class Evaluation:
             "class_names": list(self.class_names),
             "class_notes": list(self.class_notes),
             "mostly_ignored": self.mostly_ignored,
+            "like_zero_flow": self.like_zero_flow,
         }
 
 
@@ -136,17 +162,20 @@ def evaluate(
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: bool = False,
     title: str = "",
+    keep: Collection[str] = (),
 ) -> Evaluation:
     """Score a predictor on the pairs at `indices`, or on all pairs, and pool the results.
 
-    `title` precedes the name of the dataset in the progress bar.
+    `title` precedes the name of the dataset in the progress bar. `keep` has the ids of `Evaluation.kept`.
 
     Raises:
         DamagedFile: A pair cannot be read and `damaged` is "refuse".
         ValueError: There is no pair to score, or a prediction has the wrong shape.
     """
     indices = range(len(dataset)) if indices is None else indices
-    scores = score_pairs(predict, dataset, indices, damaged=damaged, progress=progress, title=title)
+    scores = score_pairs(
+        predict, dataset, indices, damaged=damaged, progress=progress, title=title, keep=keep
+    )
     return pooled(dataset, [scores])
 
 
@@ -158,6 +187,7 @@ def score_pairs(
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: bool = False,
     title: str = "",
+    keep: Collection[str] = (),
 ) -> Scores:
     """Score a predictor on each of the pairs at `indices`.
 
@@ -180,7 +210,7 @@ def score_pairs(
                 yield from zip(batch, predictor.predict_batch(batch), strict=True)
                 bar.update(len(batch))
 
-        score = partial(_score, dataset=dataset)
+        score = partial(_score, dataset=dataset, keep=keep)
         return Scores(list(map_in_background(score, predictions(), ahead=scorers())), skipped)
 
 
@@ -229,6 +259,7 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         class_notes=matching.notes if matching else (),
         mostly_ignored=ignored_warning([score.heads.label_pixels for score in scores]),
         native_classes=dataset.classes,
+        kept=tuple(score.kept for score in scores if score.kept),
     )
 
 
@@ -243,9 +274,10 @@ class _Score(NamedTuple):
     """The errors of the prediction and of zero flow, for a pair without ground truth."""
     heads: HeadScores
     is_still: bool
+    kept: tuple[FlowSample, Flow] | None
 
 
-def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset) -> _Score:
+def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset, keep: Collection[str]) -> _Score:
     sample, estimate = predicted
     flows = estimate.flows
     if (shapes := {flow.shape for flow in flows}) != {sample.flow.shape}:
@@ -275,8 +307,17 @@ def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset) -> _Sco
         zero_flow = np.zeros_like(sample.flow)
         photometric_errors = photometric_error(*images, flows[-1]), photometric_error(*images, zero_flow)
     occlusion_derived = "occluded" in masks and sample.occluded1 is None
+    kept = (sample, flows[-1]) if sample.id in keep else None
     return _Score(
-        row, record, means, occlusion_derived, zero_flow_error_px, photometric_errors, heads, is_still(sample)
+        row,
+        record,
+        means,
+        occlusion_derived,
+        zero_flow_error_px,
+        photometric_errors,
+        heads,
+        is_still(sample),
+        kept,
     )
 
 

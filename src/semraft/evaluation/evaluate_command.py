@@ -19,10 +19,13 @@ from semraft.data.input_files import input_files
 from semraft.data.merged_splits import merge_splits
 from semraft.data.objects.files.file_source import FileSource
 from semraft.evaluation.baselines import BASELINES, baseline
+from semraft.evaluation.costs import measure_costs
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
+from semraft.evaluation.generated import has_generated_files
 from semraft.evaluation.geometry import score_other_method, score_with_finish
 from semraft.evaluation.pair_choice import (
+    find_pairs,
     held_out_rule,
     holds_out_of_both_splits,
     required_roles_of,
@@ -59,7 +62,8 @@ def score(
     missing: Literal["skip", "refuse"] = "skip",
     held_out: str = "",
     label_table: IdTable | None = None,
-    flow: Path | None = None,
+    flow: Sequence[Path] = (),
+    ids: Sequence[str] = (),
     start: NamedStart = "as-validated",
     finish: Finish = "as-validated",
     world: WorldConfig,
@@ -77,7 +81,7 @@ def score(
     car_shape: bool = True,
     compares_runs: bool = False,
 ) -> dict[str, Evaluation]:
-    """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
+    """Score networks, baselines and folders of flow files on the same pairs, and list the skipped pairs.
 
     `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name. `files`
     are checked against the inputs before the work starts, and the caller writes them. With `compares_runs`,
@@ -89,7 +93,9 @@ def score(
     for name, choice in (("damaged", damaged), ("missing", missing)):
         require_one_of(name, choice, Literal["refuse", "skip"])
     methods = dict(checkpoints) if isinstance(checkpoints, Mapping) else {name: name for name in checkpoints}
-    if not methods and flow is None:
+    if ids and pairs is not None:
+        raise ValueError(f"{option('ids')} and {option('pairs')} both choose the pairs: omit one")
+    if not methods and not flow:
         raise ValueError(f"pass weights, a baseline ({', '.join(BASELINES)}), or {option('flow', 'FOLDER')}")
     names = [method for method in methods.values() if isinstance(method, str)]
     sources = [*names, *(method.source for method in methods.values() if isinstance(method, FlowNetwork))]
@@ -126,16 +132,18 @@ def score(
     other_pairs = dataset.pairs
     open_other = partial(find_split, dataset.name, root, "val" if dataset.split == "train" else "train")
     dataset, indices = select_pairs(dataset, sources, held_out, pairs, len(methods) > 1)
-    if flow is not None and root is not None and (other := open_other()):
+    indices = find_pairs(dataset, ids) if ids else indices
+    shown = [dataset.pairs[index].id for index in indices[: len(ids) or 1]] if files.has_figure else []
+    if flow and root is not None and (other := open_other()):
         other_pairs += other.pairs
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
     torch_device = runtime.choose_device(device if needs_device else "cpu")
     reading = object_options or ObjectOptions(
         label_table=label_table, model=label_model, mask_model=mask_model
     )
-    if kind_of(dataset.name) == "files" or flow is not None:
+    if kind_of(dataset.name) == "files" or flow:
         warn_of_stored_grid(dataset.pairs[index] for index in indices)
-    file_predictor = None if flow is None else flow_files(flow, dataset, indices, other_pairs)
+    file_predictors = {str(folder): flow_files(folder, dataset, indices, other_pairs) for folder in flow}
     networks, network_settings = {}, {}
     for name, method in methods.items():
         if isinstance(method, str) and method in BASELINES:
@@ -170,7 +178,7 @@ def score(
         source = open_sample_objects(objects, dataset, torch_device, reading)
         if source and isinstance(source.source, FileSource):
             files.require_writable(source.source.inputs)
-    elif flow is not None or len(networks) < len(methods):
+    elif flow or len(networks) < len(methods):
         raise ValueError(
             f"{option('objects', 'decoder')}: baselines and flow files have no decoder; score them separately"
         )
@@ -178,8 +186,11 @@ def score(
         decoders = {name: decoder_objects(networks[name], settings[name], reading) for name in networks}
 
     def score_all_pairs(title: str, predict: Predict) -> Evaluation:
-        evaluation = evaluate(predict, dataset, indices, damaged=damaged, progress=progress, title=title)
-        return replace(evaluation, skipped=[*dataset.problems, *evaluation.skipped])
+        evaluation = evaluate(
+            predict, dataset, indices, damaged=damaged, progress=progress, title=title, keep=shown
+        )
+        skipped = [*dataset.problems, *evaluation.skipped]
+        return replace(evaluation, skipped=skipped, is_generated=has_generated_files(dataset))
 
     evaluations = {}
     for number, (name, method) in enumerate(methods.items(), 1):
@@ -194,8 +205,14 @@ def score(
         predict = predictor_with(network, used, partial(predict_processed, network, used, network_objects))
         evaluation = score_with_finish(scored, predict, used.finish, network_objects, car_shape)
         scenes = [row["scene"] for row in evaluation.per_sample]
+        costs = None
+        if files.out and not files.has_figure:
+            alone = predictor_with(network, used, partial(predict_processed, network, used, None))
+            first = find_pairs(dataset, [evaluation.per_sample[0]["id"]])[0]
+            costs = measure_costs(network, alone, dataset[first])
         evaluations[name] = replace(
             evaluation,
+            costs=costs,
             precision=used.precision,
             num_updates=used.num_updates,
             start=str(used.start),
@@ -205,10 +222,10 @@ def score(
             unlike_validation=unlike_validation(network, used, compares_runs),
             training_overlap=training_overlap(network.source, dataset, root, scenes),
         )
-    if file_predictor is not None:  # The folder may have the same name as a baseline.
-        name = f"{flow}/" if str(flow) in evaluations else str(flow)
+    for folder, predict in file_predictors.items():
+        name = f"{folder}/" if folder in evaluations else folder  # A baseline may have its name.
         evaluations[name] = score_other_method(
-            partial(score_all_pairs, ""), file_predictor, finish, source, car_shape
+            partial(score_all_pairs, ""), predict, finish, source, car_shape
         )
     return evaluations
 

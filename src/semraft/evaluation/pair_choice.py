@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
+from difflib import get_close_matches
 from typing import Any
 
 from semraft.config import DataConfig
@@ -38,6 +39,18 @@ def select_pairs(
     if pairs is None:
         return dataset, range(len(dataset))
     return dataset, validation_draw(dataset, pairs, draw_seeds_of(checkpoints)[0])
+
+
+def find_pairs(dataset: FlowDataset, ids: Sequence[str]) -> list[int]:
+    """Return the indices of the pairs with some ids, or raise a ValueError if there is no such pair."""
+    indices = {pair.id: index for index, pair in enumerate(dataset.pairs)}
+    if unknown := [pair_id for pair_id in ids if pair_id not in indices]:
+        similar = get_close_matches(unknown[0], indices, cutoff=0)
+        raise ValueError(
+            f"{option('ids')}: {dataset.name} {dataset.split} has no pair {unknown[0]}: choose ids such as "
+            f"{', '.join(similar)}, all of which {option('per_sample')} lists"
+        )
+    return [indices[pair_id] for pair_id in dict.fromkeys(ids)]
 
 
 def holds_out_of_both_splits(checkpoints: Sequence[str]) -> bool:

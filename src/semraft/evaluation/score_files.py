@@ -1,14 +1,17 @@
-"""The files that `evaluate` writes: the metrics as JSON, and the rows of the pairs as CSV."""
+"""The files that `evaluate` writes: the metrics as JSON, the rows of the pairs as CSV, and a paper's file."""
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from itertools import combinations
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.per_sample import format_per_sample
+from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotlib
+from semraft.results.report.text_forms import TABLE_FORMATS
 from semraft.storage.atomic import is_device, write_text
-from semraft.storage.output_file import OutputFile
+from semraft.storage.output_file import Kind, OutputFile
 from semraft.storage.output_inputs import Sources
 from semraft.storage.paths import STANDARD_OUTPUT
 from semraft.system.notices import option
@@ -22,24 +25,36 @@ class ScoreFiles(NamedTuple):
     inputs: Sequence[str] = ()
     """The methods and the dataset."""
     overwrite: bool = False
+    out: str = ""
+    """The tables or the figure for a paper."""
+
+    @property
+    def has_figure(self) -> bool:
+        """Whether `out` is a figure."""
+        return Path(self.out).suffix.lower() in FIGURE_FORMATS
 
     @property
     def exist(self) -> bool:
         """Whether writing would replace a file."""
-        return any(Path(text).is_file() for text in (self.json, self.per_sample))
+        return any(Path(text).is_file() for text in (self.json, self.per_sample, self.out))
 
     def require_writable(self, inputs: Collection[object]) -> None:
         """Raise a ValueError if a file cannot be written, or would replace an input or the other file."""
-        is_same = (
-            self.json and self.per_sample and Path(self.json).resolve() == Path(self.per_sample).resolve()
-        )
-        if is_same and not is_device(Path(self.json)):
+        if self.out and Path(self.out).suffix.lower() not in (*TABLE_FORMATS, *FIGURE_FORMATS):
             raise ValueError(
-                f"{option('json')} and {option('per_sample')} both write to {self.json}: use different files"
+                f"{option('out', self.out)}: use {', '.join(TABLE_FORMATS)} for tables, or "
+                f"{', '.join(FIGURE_FORMATS)} for a figure"
             )
-        for name in ("json", "per_sample"):
-            if getattr(self, name) not in ("", STANDARD_OUTPUT):
-                self._open(name).check(*inputs)
+        require_matplotlib(Path(self.out))
+        paths = {name: Path(text) for name in ("json", "per_sample", "out") if (text := getattr(self, name))}
+        for (name, path), (other, other_path) in combinations(paths.items(), 2):
+            if path.resolve() == other_path.resolve() and not is_device(path):
+                raise ValueError(
+                    f"{option(name)} and {option(other)} both write to {path}: use different files"
+                )
+        for name in paths:
+            if getattr(self, name) != STANDARD_OUTPUT:
+                self.open(name).check(*inputs)
 
     def write(self, evaluations: dict[str, Evaluation], comparison: Mapping[str, Any] | None = None) -> None:
         """Write the files. The `comparison` of some runs replaces the usual content of the JSON file."""
@@ -51,15 +66,17 @@ class ScoreFiles(NamedTuple):
             line_end = "\n" if self.per_sample == STANDARD_OUTPUT else "\r\n"
             self._write("per_sample", format_per_sample(evaluations, line_end))
 
-    def _open(self, name: str) -> OutputFile:
+    def open(self, name: str) -> OutputFile:
+        """Return the output of one of the three options."""
+        kind: Kind = "report" if name == "out" else "scores"
         path = Path(getattr(self, name))
-        return OutputFile(path, "scores", self.overwrite, Sources.of(self.inputs, path), argument=name)
+        return OutputFile(path, kind, self.overwrite, Sources.of(self.inputs, path), argument=name)
 
     def _write(self, name: str, text: str) -> None:
         if getattr(self, name) == STANDARD_OUTPUT:
             print(text, end="")
             return
-        with self._open(name).writing() as path:
+        with self.open(name).writing() as path:
             write_text(path, text)
 
 

@@ -40,7 +40,7 @@ def table(evaluations: dict[str, Evaluation]) -> str:
         lines += _object_lines(evaluations)
     else:
         lines.append(NO_FLOW)
-    lines += _warnings(evaluations)
+    lines += [f"! {text}" for text in _warnings(evaluations)]
     if published := PUBLISHED.get(first.dataset):
         lines.append(f"  published for all training pairs, trained on other data: {published}")
     if has_flow:
@@ -59,7 +59,8 @@ def table(evaluations: dict[str, Evaluation]) -> str:
 def _title(evaluation: Evaluation) -> str:
     scored = count_text(len(evaluation.per_sample), evaluation.stills)
     skipped = f", {len(evaluation.skipped)} skipped" if evaluation.skipped else ""
-    return f"{evaluation.dataset} {evaluation.split}, {scored}{skipped}"
+    generated = " (generated frames)" * evaluation.is_generated
+    return f"{evaluation.dataset} {evaluation.split}, {scored}{skipped}{generated}"
 
 
 def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:
@@ -92,14 +93,20 @@ def _object_lines(evaluations: dict[str, Evaluation]) -> list[str]:
     return [f"{reason}: {advice}" if advice else reason]
 
 
+def list_warnings(evaluations: dict[str, Evaluation]) -> list[str]:
+    """List the warnings of the printed table for a file, with the number of pairs that it leaves out."""
+    skipped = next(iter(evaluations.values())).skipped
+    return [*_warnings(evaluations), *[f"Pairs that could not be scored: {len(skipped)}."] * bool(skipped)]
+
+
 def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:
     """List the settings and circumstances that a reader must know to interpret the scores."""
     lines = _common_lines(evaluations)
-    lines += [f"! {name}: {text}" for name, of in evaluations.items() for text in _circumstances(of)]
+    lines += [f"{name}: {text}" for name, of in evaluations.items() for text in _circumstances(name, of)]
     fused = [name for name, of in evaluations.items() if of.finish == "fused"]
     if fused and len(evaluations) > 1:
-        lines.append(f"! {' and '.join(fused)}: {FUSED}")
-    lines += [f"! {name}: {text}" for name, of in evaluations.items() for text in _geometry_texts(of)]
+        lines.append(f"{' and '.join(fused)}: {FUSED}")
+    lines += [f"{name}: {text}" for name, of in evaluations.items() for text in _geometry_texts(of)]
     return lines
 
 
@@ -114,7 +121,7 @@ def remarks_on_runs(evaluations: dict[str, Evaluation], run_names: Mapping[str, 
         remarks = (
             [(" ", f"iterations: {of.num_updates}, precision: {of.precision}")] if of.num_updates else []
         )
-        warnings = [*_circumstances(of), *_geometry_texts(of), *of.class_notes, of.mostly_ignored]
+        warnings = [*_circumstances(key, of), *_geometry_texts(of), *of.class_notes, of.mostly_ignored]
         warnings.append(FUSED if of.finish == "fused" else "")
         for remark in (*remarks, *(("!", text) for text in warnings if text)):
             keys_by_remark.setdefault(remark, []).append(key)
@@ -125,16 +132,14 @@ def remarks_on_runs(evaluations: dict[str, Evaluation], run_names: Mapping[str, 
         if len(run_names) > 1 and run_names.keys() <= set(keys):
             names = ["every run", *(key for key in keys if key not in run_names)]
         lines.append(f"{mark} {', '.join(names)}: {text}")
-    return [*lines, *_common_lines(evaluations), *_skipped_lines(first)]
+    return [*lines, *(f"! {text}" for text in _common_lines(evaluations)), *_skipped_lines(first)]
 
 
 def _common_lines(evaluations: dict[str, Evaluation]) -> list[str]:
     common = next((of.common_settings for of in evaluations.values() if of.common_settings), "")
     advice = "pass other values, or evaluate each by itself"
     return (
-        [f"! the weights store different settings, so all are scored with {common}; {advice}"]
-        if common
-        else []
+        [f"the weights store different settings, so all are scored with {common}; {advice}"] if common else []
     )
 
 
@@ -145,7 +150,9 @@ def _skipped_lines(evaluation: Evaluation) -> list[str]:
     ]
 
 
-def _circumstances(evaluation: Evaluation) -> Iterator[str]:
+def _circumstances(name: str, evaluation: Evaluation) -> Iterator[str]:
+    if evaluation.like_zero_flow and name != "zero":
+        yield evaluation.like_zero_flow
     yield from filter(None, [evaluation.training_overlap, evaluation.unlike_validation])
     if evaluation.max_side is not None:
         yield f"predicted with --max-side {evaluation.max_side}, and scored at the full size"

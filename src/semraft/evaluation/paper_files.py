@@ -1,0 +1,116 @@
+"""The file that `evaluate` writes for a paper: tables of the scores, or a figure of some pairs."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from semraft.data import MADE
+from semraft.evaluation.compared_runs import ComparedRuns, method_rows
+from semraft.evaluation.evaluate import Evaluation
+from semraft.evaluation.score_files import ScoreFiles
+from semraft.evaluation.score_table import list_warnings
+from semraft.results.analysis.introduction import title_generated
+from semraft.results.analysis.runs import SavedPair
+from semraft.results.report.pair_figure import ScoredPair, write_pair_figure
+from semraft.results.report.pair_pictures import shown_runs
+from semraft.results.report.score_grids import score_grids, variant_grid
+from semraft.results.report.tables import KEY_METRICS, Table
+from semraft.results.report.text_forms import format_document, format_tables
+from semraft.storage.atomic import write_text
+from semraft.storage.pages.places import hide_places, shorten_names
+from semraft.storage.spreadsheet import Cell, format_csv
+from semraft.system.notices import option
+
+
+def write_paper_file(
+    files: ScoreFiles, evaluations: dict[str, Evaluation], compared: ComparedRuns | None
+) -> None:
+    """Write the tables or the figure of `files.out`, if it is set."""
+    if not files.out:
+        return
+    with files.open("out").writing() as out:
+        if files.has_figure:
+            _write_figure(out, _choose_shown(evaluations, compared))
+        else:
+            write_text(out, _format_tables(out, evaluations, compared))
+
+
+def _format_tables(out: Path, evaluations: dict[str, Evaluation], compared: ComparedRuns | None) -> str:
+    notes = list(dict.fromkeys(of.costs.conditions for of in evaluations.values() if of.costs))
+    if compared:
+        notes += hide_places([line.removeprefix("! ").strip() for line in compared.list_remarks()])
+        return format_tables(compared.numbers, [compared.score_table()], out, notes)
+    evaluations = {short: evaluations[name] for name, short in shorten_names(evaluations).items()}
+    table = _tabulate(evaluations)
+    notes += [
+        f"{name}: {of.num_updates} iterations in {of.precision}."
+        for name, of in evaluations.items()
+        if of.num_updates
+    ]
+    notes += hide_places(list_warnings(evaluations))
+    if out.suffix.lower() == ".csv":
+        return _format_csv(table, " ".join(notes))
+    return format_document([variant_grid([table]), *score_grids(table)], notes, out)
+
+
+def _tabulate(evaluations: Mapping[str, Evaluation]) -> Table:
+    first = next(iter(evaluations.values()))
+    split = f"{first.dataset} {first.split}"
+    rows = method_rows(evaluations)
+    metrics = [metric for metric in KEY_METRICS if any(metric in row.metrics for row in rows)]
+    title = title_generated({split: first.is_generated}).get(split, split)
+    return Table(split, len(first.per_sample), True, metrics, rows, title=title)
+
+
+def _format_csv(table: Table, warnings: str) -> str:
+    costs = list(dict.fromkeys(name for row in table.rows for name in row.costs))
+    lines: list[list[Cell]] = [["split", "variant", *table.metrics, *costs, "remark", "warnings"]]
+    for row in table.rows:
+        scores = [row.text(metric) if metric in row.metrics else "" for metric in table.metrics]
+        lines.append(
+            [
+                table.title,
+                row.variant,
+                *scores,
+                *(row.costs.get(name, "") for name in costs),
+                row.remark,
+                warnings,
+            ]
+        )
+    return format_csv(lines)
+
+
+def _choose_shown(
+    evaluations: Mapping[str, Evaluation], compared: ComparedRuns | None
+) -> dict[str, Evaluation]:
+    """Title the methods of a figure. A variant is shown by one seed, as in its report."""
+    shown = {}
+    if compared:
+        for run, _, variant in shown_runs(compared.runs):
+            kind = compared.chosen.breakdown.run_outcomes[run.path]["kind"]
+            shown[f"{variant}, seed {run.seed}" + f" ({kind})" * (kind != "sound")] = evaluations[
+                str(run.path)
+            ]
+    others = compared.others if compared else evaluations
+    return shown | {short: others[name] for name, short in shorten_names(others).items()}
+
+
+def _write_figure(out: Path, evaluations: Mapping[str, Evaluation]) -> None:
+    pairs: dict[str, dict[str, ScoredPair]] = {}
+    for name, evaluation in evaluations.items():
+        rows = {row["id"]: row for row in evaluation.per_sample}
+        for sample, flow in evaluation.kept:
+            pair = SavedPair(
+                id=hide_places(sample.id)
+                + " (generated)" * (evaluation.is_generated or evaluation.dataset in MADE),
+                image1=sample.image1,
+                image2=sample.image2,
+                flow_gt=sample.flow,
+                valid=sample.valid,
+                flow=flow,
+            )
+            pairs.setdefault(sample.id, {})[name] = ScoredPair(pair, rows[sample.id])
+    if not pairs:
+        raise ValueError(
+            f"{out}: none of the pairs to draw could be read: choose others with {option('ids')}"
+        )
+    write_pair_figure(list(pairs.values()), out)

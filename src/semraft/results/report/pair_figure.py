@@ -1,0 +1,98 @@
+"""Draw the flow and the error of several methods on some pairs, as a figure for one column of a paper."""
+
+import math
+import textwrap
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import numpy as np
+
+from semraft.ops.color import color_wheel_legend
+from semraft.results.analysis.conclusion import with_unit
+from semraft.results.analysis.runs import SavedPair
+from semraft.results.report.pair_pictures import (
+    error_colors,
+    error_picture,
+    error_scale_px,
+    flow_picture,
+    flow_scale_px,
+    shrink,
+)
+from semraft.results.report.paper_figure import MAX_HEIGHT_IN, WIDTH_IN, as_text, drawing
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+MAX_ROWS = 18
+"""The number of rows that fit on a page. A pair has one row for its frame, and one for each method."""
+LINE_IN, GAP_IN, SCALES_IN = 0.115, 0.04, 0.4
+CELL_IN = (WIDTH_IN - GAP_IN) / 2
+TITLE_LENGTH = 27
+
+
+class ScoredPair(NamedTuple):
+    """A pair with the flow of one method, and the scores of that flow."""
+
+    pair: SavedPair
+    scores: Mapping[str, float]
+
+
+class _Cell(NamedTuple):
+    title: str
+    picture: np.ndarray
+
+
+def write_pair_figure(pairs: Sequence[Mapping[str, ScoredPair]], out: Path) -> None:
+    """Write the figure, given the result of each method on each pair. All images share one scale."""
+    every = [scored.pair for by_method in pairs for scored in by_method.values()]
+    flow_px, error_px = max(map(flow_scale_px, every)), error_scale_px(every)
+    rows = []
+    for by_method in pairs:
+        first = next(iter(by_method.values())).pair
+        truth = flow_picture(first.flow_gt, first.valid, flow_px)
+        rows.append([_Cell(first.id, shrink(first.image1)), _Cell("ground truth", truth)])
+        for name, (pair, scores) in by_method.items():
+            flow = flow_picture(pair.flow, np.isfinite(pair.flow).all(axis=2), flow_px)
+            rows.append([_Cell(name, flow), _Cell(_describe(scores), error_picture(pair, error_px))])
+    if len(rows) > MAX_ROWS:
+        raise ValueError(
+            f"{out} would have {len(rows)} rows of images, but a page holds {MAX_ROWS}: choose fewer pairs "
+            "or methods"
+        )
+    rows = [[cell._replace(title=textwrap.fill(cell.title, TITLE_LENGTH)) for cell in row] for row in rows]
+    titles_in = [GAP_IN + LINE_IN * (1 + max(cell.title.count("\n") for cell in row)) for row in rows]
+    heights_in = np.array([CELL_IN * row[0].picture.shape[0] / row[0].picture.shape[1] for row in rows])
+    # On a full page, the images shrink and the text keeps its size.
+    heights_in *= np.clip((MAX_HEIGHT_IN - SCALES_IN - sum(titles_in)) / heights_in.sum(), 0.05, 1)
+    bottom_in = SCALES_IN + sum(titles_in) + heights_in.sum()
+    with drawing(out, bottom_in, layout="none") as figure:
+        for row, title_in, height_in in zip(rows, titles_in, heights_in, strict=True):
+            bottom_in -= title_in + height_in
+            for left_in, cell in zip((0, CELL_IN + GAP_IN), row, strict=True):
+                _draw_cell(figure, cell, (left_in, bottom_in, CELL_IN, height_in))
+        ramp = error_colors(np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(12, 0))
+        _draw_cell(
+            figure,
+            _Cell(f"error: 0 to {error_px:g} px or more", ramp),
+            (CELL_IN + GAP_IN, 0.1, CELL_IN, 0.08),
+        )
+        _draw_cell(figure, _Cell("", color_wheel_legend(96)), (0, 0.02, 0.32, 0.32))
+        legend = f"flow: up to {flow_px:g} px\ngray: no ground truth"
+        figure.text(0.38, 0.18, legend, va="center", transform=figure.dpi_scale_trans)
+
+
+def _describe(scores: Mapping[str, float]) -> str:
+    if not scores.get("valid"):
+        return "no ground truth"
+    epe = with_unit("epe", scores["epe"]) if math.isfinite(scores["epe"]) else "infinite"
+    return f"EPE {epe}, Fl {with_unit('fl', scores['fl'])}"
+
+
+def _draw_cell(figure: Figure, cell: _Cell, box_in: tuple[float, float, float, float]) -> None:
+    """Draw an image below its title, given the left edge, the bottom, the width and the height."""
+    left, bottom, width, height = np.divide(box_in, np.tile(figure.get_size_inches(), 2))
+    axes = figure.add_axes((left, bottom, width, height), anchor="SW")
+    axes.imshow(cell.picture, interpolation="none")
+    axes.set_title(as_text(cell.title), loc="left", pad=2)
+    axes.set_axis_off()
