@@ -73,8 +73,8 @@ def _read_grids(text: str, grids: Iterable[tuple[str, list[list[str]]]], bold: s
     """Read tables with the columns of Markdown. A row with a further cell is marked."""
     form = Form(plain(text))
     for title, rows in grids:
-        split = re.match(r"[\w-]+", title)[0]
-        for name, *cells in rows if split not in ("Scores", "The") else ():
+        split = re.search(r" on ([\w-]+)", title)[1]
+        for name, *cells in rows if title.startswith(("All scores", "Paired")) else ():
             if "differences" in title:
                 form.differences[split, name, cells[0]] = Difference(
                     in_px(cells[2]), cells[5], any(cells[6:])
@@ -139,6 +139,7 @@ def text_of(markup: str) -> str:
 
 def read_page(page: str) -> Form:
     page = page[page.index("<body") : page.index('<script type="application/json"')]
+    page = re.sub("<code>(<span>.*?)</code>", lambda code: f"`{text_of(code[1])}`", page)
     form = Form(text_of(page))
     for split, table in re.findall(r'(?s)<table data-split="([^"]+)">(.*?)</table>', page):
         for name, cells in re.findall(r'<tr class="variant">.*?</span>([^<]+)(.*)', table):

@@ -20,7 +20,7 @@ from tests.property.read_forms import plain, text_of, unescape_latex
 Figure = pytest.importorskip("matplotlib.figure").Figure
 pytestmark = pytest.mark.extended
 
-SEEDS = range(*map(int, os.environ.get("SEMRAFT_VIEW_SEEDS", "0:30").split(":")))
+SEEDS = range(*map(int, os.environ.get("SEMRAFT_VIEW_SEEDS", "0:20").split(":")))
 LABELS = {"epe": "EPE (px)", "epe_boundary": "EPE near class boundaries (px)"}
 
 

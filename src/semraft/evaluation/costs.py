@@ -23,7 +23,7 @@ def measure_costs(network: nn.Module, predict: Predict, sample: FlowSample) -> C
     device = "a GPU" if any(tensor.device.type != "cpu" for tensor in parameters) else "the CPU"
     conditions = (
         f"The time is the median of {REPEATS} predictions of one pair of {height} x {width} pixels on "
-        f"{device}, with the post-processing, but without objects."
+        f"{device}, with any post-processing, but without objects."
     )
     return Costs(
         sum(tensor.numel() for tensor in parameters), round(1000 * median(times_s[1:]), 1), conditions

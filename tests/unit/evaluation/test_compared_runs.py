@@ -81,6 +81,17 @@ def test_other_data_gives_the_mean_of_the_single_runs_beside_a_baseline(capsys):
     assert len(list(csv.DictReader(Path("rows.csv").read_text("utf-8").splitlines()))) == 5 * 2
 
 
+def test_the_table_of_a_study_has_the_size_of_its_networks_beside_another_method():
+    assert run(["evaluate", "st", "zero", *DATA, "--out", "scores.csv"]) == 0
+    rows = {row["variant"]: row for row in csv.DictReader(Path("scores.csv").read_text("utf-8").splitlines())}
+    parameters = sum(tensor.numel() for tensor in semraft.load("st/runs/base-seed0").parameters())
+    assert {name: row["parameters"] for name, row in rows.items()} == {
+        **dict.fromkeys(("base", "weighted"), str(parameters)),
+        "zero": "",
+    }
+    assert rows["weighted"]["against"] == "base"
+
+
 def test_training_pairs_are_named_once(capsys):
     assert run(["evaluate", "st", *DATA, "--split", "train"]) == 0
     (line,) = (line for line in capsys.readouterr().out.splitlines() if "training errors" in line)

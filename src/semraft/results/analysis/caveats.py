@@ -158,8 +158,9 @@ def _start_caveats(numbers: Summary) -> Iterable[Caveat]:
     for split in numbers["splits"]:
         changes = [change for change in numbers["initial"]["changes"] if change["split"] == split]
         if names := [change["variant"] for change in changes if change["state"] == "worse"]:
+            title = numbers["split_titles"].get(split, split)
             yield Caveat(
-                "warning", f"On {split}, the initial weights are better than {name_variants(names)}."
+                "warning", f"On {title}, the initial weights are better than {name_variants(names)}."
             )
 
 

@@ -14,8 +14,8 @@ WITHIN_STUDY = 5
 
 DEFAULT_METRIC = "epe"
 
-ON_GENERATED_FRAMES = ("viper-demo", "viper-mini")
-"""The studies that are meant for generated frames. Runs up to release 0.21.0 did not record that."""
+ON_GENERATED_FRAMES = {"viper-demo": "viper-val", "viper-mini": "viper-val"}
+"""The set of each study that is meant to be generated. Runs up to release 0.21.0 did not record that."""
 
 STUDY_NAME = r"[A-Za-z0-9][\w.+-]*"
 VARIANT = r"(?!initial weights)[A-Za-z0-9](?: ?[\w.+()-])*"

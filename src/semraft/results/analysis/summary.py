@@ -142,11 +142,12 @@ def _explain_lack(place: str, base: str, selection: Selection) -> NothingToCompa
 def _find_titles(runs: Sequence[Run]) -> dict[str, str]:
     generated = {}
     for run in runs:
-        is_meant = (study := study_of(run.path)) is not None and read_study(study)[
-            "name"
-        ] in ON_GENERATED_FRAMES
+        study = study_of(run.path)
+        assumed = ON_GENERATED_FRAMES.get(read_study(study)["name"]) if study else None
         recorded = run.environment.get("data", {}).get("validation", {})
-        generated |= {split: recorded.get(split, {}).get("generated", is_meant) for split in run.splits}
+        generated |= {
+            split: recorded.get(split, {}).get("generated", split == assumed) for split in run.splits
+        }
     return title_generated(generated)
 
 

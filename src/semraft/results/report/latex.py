@@ -4,23 +4,32 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import batched, groupby
+from itertools import groupby
 
 from semraft.results.report.grid import BEST, MARK, Grid
 
-COLUMN_PT, LINE_PT = 228, 343
-"""The widths of a column and of a one-column page in the class `article`. Two columns are wider than both."""
+GAP_PT = 6
+COLUMN_PT, LINE_PT = 228 + GAP_PT, 343 + GAP_PT
+"""The widths of a column and of a one-column page in the class `article`, which two columns exceed. They
+include the gap that the last column of a table lacks."""
 LAYOUTS = (
     *((COLUMN_PT, length) for length in (40, 16, 12)),
     *((LINE_PT, length) for length in (40, 16, 12, 7)),
 )
 """The width of a table and the length of a line in its cells. The first layout that fits is used."""
-GAP_PT = 6
 HEADING_LENGTH, WORD_LENGTH = 14, 24
-MAX_ROWS = 20
+MAX_LINES = 32
+"""The lines of a table's rows that leave room on a page for its caption and its footnotes."""
 MAX_FLOATS = 18
 """The number of tables that every LaTeX can hold back for later pages."""
-WIDTHS_PT = {" .,:;'il": 2.9, "()-fjrst": 3.4, "0123456789/_acegoz": 4.3, "bdhknpquvxy": 4.8, "@MW": 8.8}
+WIDTHS_PT = {
+    " .,:;'il": 2.9,
+    "()-fjrst": 3.4,
+    "0123456789/_acegoz": 4.3,
+    "bdhknpquvxy": 4.8,
+    "±": 6,
+    "@MW": 8.8,
+}
 """The widths of characters in Computer Modern at 8 pt, which is wider than Times. No other exceeds 7.1 pt."""
 SYMBOLS = {
     **{symbol: f"\\{symbol}" for symbol in "_&%#{}$"},
@@ -63,11 +72,16 @@ def _divide(grid: Grid) -> Iterator[Grid]:
     """Yield a grid, or its numbered parts if it is too wide or too long for a page."""
     is_narrow = sum(_measure(_wrap(grid, LAYOUTS[-1][1]))) <= LINE_PT
     by_columns = [grid] if is_narrow else grid.split(LINE_PT, _measure(_wrap(grid, HEADING_LENGTH)))
-    parts = [
-        part._replace(rows=part.rows[rows[0] : rows[-1] + 1], remarks=part.remarks[rows[0] : rows[-1] + 1])
-        for part in by_columns
-        for rows in batched(range(len(grid.rows)), MAX_ROWS, strict=False)
-    ]
+    parts = []
+    for part in by_columns:
+        wrapped = _wrap(part, _choose_layout(part)[1])
+        count = (
+            MAX_LINES // max((1 + cell.count("\n") for row in wrapped.rows for cell in row), default=1) or 1
+        )
+        for at in range(0, len(part.rows), count):
+            parts.append(
+                part._replace(rows=part.rows[at : at + count], remarks=part.remarks[at : at + count])
+            )
     for number, part in enumerate(parts, 1):
         yield part._replace(title=part.title + f" Part {number} of {len(parts)}." * (len(parts) > 1))
 
@@ -85,7 +99,9 @@ def _wrap(grid: Grid, length: int) -> Grid:
         row[0] += MARK * bool(remark)
     heading = [wrap(cell, min(length, HEADING_LENGTH)) for cell in grid.heading]
     return grid._replace(
-        heading=heading, groups=[wrap(group, HEADING_LENGTH) for group in grid.groups], rows=rows
+        heading=heading,
+        groups=[wrap(group, HEADING_LENGTH * grid.groups.count(group)) for group in grid.groups],
+        rows=rows,
     )
 
 
@@ -107,9 +123,13 @@ def _measure_cell(cell: str) -> float:
     return 1.16 * width if cell.startswith(BEST) else width
 
 
-def _format_float(grid: Grid, label: str) -> str:
+def _choose_layout(grid: Grid) -> tuple[int, int]:
     fitting = (layout for layout in LAYOUTS if sum(_measure(_wrap(grid, layout[1]))) <= layout[0])
-    width, length = next(fitting, LAYOUTS[-1])
+    return next(fitting, LAYOUTS[-1])
+
+
+def _format_float(grid: Grid, label: str) -> str:
+    width, length = _choose_layout(grid)
     grid = _wrap(grid, length)
     environment = "table" if width == COLUMN_PT else "table*"
     sides = f"{'l' * grid.name_columns:r<{len(grid.heading)}}"
@@ -131,7 +151,7 @@ def _format_float(grid: Grid, label: str) -> str:
         rf"\caption{{{_escape_prose(grid.title)}}}",
         rf"\label{{tab:{label}}}",
         rf"\smallskip\centering\fontsize{{8}}{{10}}\selectfont\setlength{{\tabcolsep}}{{{GAP_PT // 2}pt}}",
-        rf"\begin{{tabular}}{{{sides}}}",
+        rf"\begin{{tabular}}{{@{{}}{sides}@{{}}}}",
         r"\hline",
         *([" & ".join(spans) + r" \\"] if spans else []),
         *(heading, r"\hline", *body, r"\hline"),

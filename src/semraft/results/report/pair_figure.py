@@ -4,6 +4,7 @@ import math
 import textwrap
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from statistics import median_low
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -46,7 +47,11 @@ class _Cell(NamedTuple):
 def write_pair_figure(pairs: Sequence[Mapping[str, ScoredPair]], out: Path) -> None:
     """Write the figure, given the result of each method on each pair. All images share one scale."""
     every = [scored.pair for by_method in pairs for scored in by_method.values()]
-    flow_px, error_px = max(map(flow_scale_px, every)), error_scale_px(every)
+    flow_px = max(map(flow_scale_px, every))
+    # The middle method sets the scale, so that a poor one does not hide the differences between the others.
+    error_px = median_low(
+        error_scale_px([each[name].pair for each in pairs if name in each]) for name in pairs[0]
+    )
     rows = []
     for by_method in pairs:
         first = next(iter(by_method.values())).pair
@@ -95,4 +100,5 @@ def _draw_cell(figure: Figure, cell: _Cell, box_in: tuple[float, float, float, f
     axes = figure.add_axes((left, bottom, width, height), anchor="SW")
     axes.imshow(cell.picture, interpolation="none")
     axes.set_title(as_text(cell.title), loc="left", pad=2)
-    axes.set_axis_off()
+    axes.set(xticks=[], yticks=[], frame_on=bool(cell.title))
+    axes.spines[:].set(visible=True, color="lightgray", linewidth=0.4)  # A slow flow is as white as the page.

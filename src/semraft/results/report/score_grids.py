@@ -54,9 +54,7 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
         shown = {split: row.matched or row for split, row in rows.items()}
         seeds = [str(max(len(row.seeds) for row in shown.values()) or "-")] if steps else []
         known = next(iter(rows.values())).costs
-        sizes = [
-            f"{float(f'{known[name] / COSTS[name][1]:.3g}'):g}" if name in known else "-" for name in costs
-        ]
+        sizes = [_format_cost(known[name] / COSTS[name][1]) if name in known else "-" for name in costs]
         means = [
             _mean(shown[table.split], metric) if table.split in rows else "-" for table, metric in columns
         ]
@@ -85,6 +83,10 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
     )
 
 
+def _format_cost(value: float) -> str:
+    return f"{value:.1f}" if value >= 1 else f"{value:.2g}"
+
+
 def _join_remarks(rows: dict[str, Row]) -> str:
     """Return a variant's remark, which names the set if the sets have different ones."""
     if len(remarks := {row.remark for row in rows.values()}) == 1:
@@ -108,7 +110,7 @@ def score_grids(table: Table) -> Iterator[Grid]:
         part = "heads" if metrics[0] in HEAD_METRICS else "flow"
         spread = f", as {MEANS}" * any(row.spread for row in rows)
         yield Grid(
-            title=f"{describe_set(table)}: all scores of the {part}{spread}.",
+            title=f"All scores of the {part} on {describe_set(table)}{spread}.",
             heading=[*keys, *map(_heading, metrics)],
             rows=[[*_keys_of(row)[: len(keys)], *(_mean(row, metric) for metric in metrics)] for row in rows],
             key_columns=len(keys),
@@ -180,7 +182,7 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     heading = ["variant", "against", "seeds", "difference", "relative", "95 % interval", "verdict"]
     for metric, changes in by_metric.items():
         yield Grid(
-            title=f"{numbers['split_titles'].get(split, split)}: paired differences in {_heading(metric)}.",
+            title=f"Paired differences on {numbers['split_titles'].get(split, split)} in {_heading(metric)}.",
             heading=heading,
             rows=[
                 [

@@ -352,7 +352,7 @@ def test_curves_are_read_and_looked_at_closely(page: Any) -> None:
     tip = chart.locator(".tip").inner_text()
     assert "step 200" in tip
     assert "base mean of 3" in tip
-    assert "4.01 ± 0.01" in tip
+    assert "4.01 (4.00 to 4.02)" in tip
     before, low_before = scale(page, 0, "x"), scale(page, 0, "y")[0]
     drawn = ink(page, 0, 1)
     page.mouse.move(at[0], middle)
@@ -418,8 +418,9 @@ def test_bands_lie_around_means_of_seeds(page: Any) -> None:
     assert len(edges) == 2
     for upper, lower in edges:
         mean = lower + 1
-        assert series[upper] - series[mean] == pytest.approx(series[mean] - series[lower])
-        assert series[upper] > series[mean]
+        seeds = series[upper - 3 : upper]
+        assert (series[lower], series[upper]) == (min(seeds), max(seeds))
+        assert series[mean] == pytest.approx(sum(seeds) / 3)
     figure = titled(page, "world-val-1px over step")
     pale = "(part, i) => i % 4 == 3 && part > 30 && part < 50"
     light = f"(figure) => ({PIXELS})(figure).data.filter({pale}).length"
@@ -432,7 +433,7 @@ def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any, marked_report:
     page.goto(marked_report.as_uri())
     rows = [" ".join(row.split()) for row in page.locator("#health > div tbody tr").all_inner_texts()]
     assert len(rows) == 6
-    assert rows[4] == "v1-seed1 diverged 400 of 400 300 gradient conflict <cosine> -0.4"
+    assert rows[4] == "v1-seed1 diverged 400 of 400 300 Cause: gradient conflict. <cosine> -0.4"
     assert rows[5] == "v1-seed2 sound 400 of 400 - -"
     assert marks_of(page) > 4
     page.evaluate("charts[0].pickOut(2)")  # This fades both variants, but not the marker.

@@ -14,7 +14,6 @@ import pytest
 from semraft.results.analysis import study_selection
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare
-from semraft.results.report import report
 from semraft.results.report.pair_pictures import data_uri
 from semraft.results.report.report import write_report
 from semraft.results.report.text_forms import full_text
@@ -236,8 +235,7 @@ def test_the_report_of_a_study_reads_every_run_once(tmp_path: Path, monkeypatch:
         read.append(path.name)
         return load_run(path)
 
-    for module in (study_selection, report):
-        monkeypatch.setattr(module, "load_run", counted)
+    monkeypatch.setattr(study_selection, "load_run", counted)
     write_report([study], tmp_path / "report.html")
     assert read == ["base-seed0", "base-seed1", "v1-seed0", "v1-seed1"]
 
@@ -250,7 +248,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     lines = text.splitlines()
     assert lines[0] == 'Question: Is "world-semantic-v1" better than "world-base"?'
     assert lines[1].startswith("Setup:")
-    title = next(index for index, line in enumerate(lines) if line.startswith("world-val (2 pairs)"))
+    title = next(index for index, line in enumerate(lines) if line.startswith("All scores"))
     columns, base, variant = (re.split("  +", line) for line in lines[title + 1 : title + 4])
     assert columns[:4] == ["variant", "seeds", "step", "overall EPE (px)"]
     assert base[:4] == ["world-base", "2", "400", "2.500 ± 0.707"]

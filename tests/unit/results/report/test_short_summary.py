@@ -7,7 +7,7 @@ import pytest
 
 from semraft.config import with_terms
 from semraft.results.analysis import records
-from semraft.results.analysis.answer import table_rows
+from semraft.results.analysis.answer import answer_lines, table_rows
 from semraft.results.analysis.summary import compare, finished_runs
 from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import short_summary
@@ -65,7 +65,7 @@ def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equa
     write_page(runs, numbers, tmp_path / "report.html")
     page = Page((tmp_path / "report.html").read_text("utf-8"))
     assert page.text.count("EPE on car pixels5.025 → 4.020 px") == 2
-    assert numbers["verdict"]["headline"] in " ".join(page.text.split())
+    assert all(line in " ".join(page.text.split()) for line in answer_lines(numbers))
 
 
 @pytest.mark.extended
