@@ -5,6 +5,7 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 from operator import attrgetter
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -13,6 +14,8 @@ import semraft
 from semraft.cli.main import run
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.results.analysis.summary import summarize_study
+from semraft.results.report.report import write_report
+from semraft.studies import runner
 from semraft.studies.data_checks import check_data
 from semraft.studies.plan import jobs_of, prepare_initial
 from semraft.studies.status import states
@@ -132,6 +135,14 @@ def test_an_unavailable_metric_is_named_before_the_first_run(capsys, monkeypatch
     monkeypatch.setattr("semraft.studies.runner.run_jobs", lambda *_: {})
     assert run_study(file=edit_study("crane.py", '"epe"', '"epe_crane"')) == 0
     assert "epe_crane" in capsys.readouterr().err
+
+
+def test_the_page_of_a_stopped_study_counts_its_runs(monkeypatch):
+    monkeypatch.setattr(runner, "write_report", write_report)
+    assert run_study() == 0
+    monkeypatch.setattr(runner, "run_jobs", Mock(side_effect=KeyboardInterrupt))
+    assert run_study("--seeds", "0", "1") == 1
+    assert "2 of 4 runs done" in Path("st/report.html").read_text("utf-8")
 
 
 def test_a_study_reports_its_plan_until_all_runs_are_extended():
