@@ -128,7 +128,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         for name, split, metric in named:
             logged = {line["step"]: line[metric] for line in lines if line["split"] == split}
             assert {event.step: event.value for event in board.Scalars(run, name)} == pytest.approx(logged)
-            curves = {line["label"]: line for line in drawn[f"{name} over step"]["lines"]}
+            curves = {line["label"].partition(" (")[0]: line for line in drawn[f"{name} over step"]["lines"]}
             assert curves[run.replace("-seed", " seed ")]["x"] == list(logged) == [1, 2]
             assert curves[run.replace("-seed", " seed ")]["y"] == pytest.approx(
                 list(logged.values()), rel=1e-4

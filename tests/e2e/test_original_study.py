@@ -175,7 +175,7 @@ def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     summary = read(toy / "overfit" / "summary.json")
     (start,) = [mean for mean in summary["initial"]["means"] if mean["split"] == "viper-train"]
     first_sentence = next(text for text in summary["verdict"]["headline"].split(". ") if "px" in text)
-    assert first_sentence.startswith("On viper-train")
+    assert first_sentence.startswith("On generated viper-train")
     assert f"{start['metrics']['epe']:.3f} px" in first_sentence
     assert "too few seeds" not in summary["verdict"]["headline"]
     assert "only 2 training pairs" in summary["setup"]

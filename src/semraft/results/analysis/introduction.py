@@ -23,8 +23,8 @@ _SETTINGS = {"loss": "the loss", "model": "the network", "data": "the data", "op
 
 def title_generated(generated: Mapping[str, bool]) -> dict[str, str]:
     """Return a title for each validation set whose frames are generated, given that fact for every set."""
-    splits = [split for split in generated if generated[split]]
-    return {split: f"generated {f'{split} ' * (len(generated) > 1)}frames" for split in splits}
+    needs_name = len(generated) > 1 or not all(split.endswith("val") for split in generated)
+    return {split: f"generated {f'{split} ' * needs_name}frames" for split in generated if generated[split]}
 
 
 def default_question(about: str, references: Mapping[str, str]) -> str:

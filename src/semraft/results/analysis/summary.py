@@ -140,7 +140,7 @@ def _explain_lack(place: str, base: str, selection: Selection) -> NothingToCompa
 
 
 def _find_titles(runs: Sequence[Run]) -> dict[str, str]:
-    generated = {}
+    generated: dict[str, bool] = {}
     for run in runs:
         study = study_of(run.path)
         assumed = ON_GENERATED_FRAMES.get(read_study(study)["name"]) if study else None

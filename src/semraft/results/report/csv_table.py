@@ -17,7 +17,7 @@ TEST_COLUMNS = ("low", "high", "confidence_pct", "verdict")
 """The endings of the CSV columns that describe the test of a difference."""
 
 
-def format_csv_table(numbers: Summary, score_tables: Sequence[Table]) -> str:
+def format_csv_table(numbers: Summary, score_tables: Sequence[Table], notes: Sequence[str]) -> str:
     """Return one row per validation set and variant. A cell is empty if its value is unknown.
 
     A variant's further comparisons follow in columns that are named after their `_roles`. Every row ends with
@@ -27,7 +27,10 @@ def format_csv_table(numbers: Summary, score_tables: Sequence[Table]) -> str:
     tested = [metric for metric in answer_metrics(numbers["verdict"]["metric"]) if metric in metrics]
     rows = [(table.split, row) for table in score_tables for row in table.variant_rows]
     compared = [_comparison_cells(numbers, split, row.variant) for split, row in rows]
-    closing = {"answer": numbers["verdict"]["headline"], "warnings": " ".join(warning_texts(numbers))}
+    closing = {
+        "answer": numbers["verdict"]["headline"],
+        "warnings": " ".join([*notes, *warning_texts(numbers)]),
+    }
     columns = dict.fromkeys(
         [
             *("split", "variant", "seeds", "step"),

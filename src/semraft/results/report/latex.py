@@ -91,7 +91,7 @@ def _wrap(grid: Grid, length: int) -> Grid:
 
     def wrap(text: str, length: int) -> str:
         lines = textwrap.wrap(text, length, break_long_words=False)
-        return "\n".join(part for line in lines for part in textwrap.wrap(line, max(length, WORD_LENGTH)))
+        return "\n".join(part for line in lines for part in textwrap.wrap(line, 2 * length))
 
     sign = " ± " if length > WORD_LENGTH else "±" if length >= len("0.000±0.000") else " ±"
     rows = [[wrap(cell.replace(" ± ", sign), length) for cell in row] for row in grid.rows]

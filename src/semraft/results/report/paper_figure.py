@@ -175,10 +175,13 @@ def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None) -
             marked = [at for at, value in enumerate(curve.y) if math.isfinite(value)][-1:]
         if curve.kind != "seed" or curve.color in flawed:  # The band stands for the seeds of a sound variant.
             axes.plot(curve.x, curve.y, markevery=marked, **style)
-        if curve.interval and curve.x.size == 1:
-            axes.vlines(curve.x, *curve.interval, color=style["color"], linewidth=0.8)
-        elif curve.interval:
-            axes.fill_between(curve.x, *curve.interval, color=style["color"], alpha=0.15, linewidth=0)
+        if not curve.interval:
+            continue
+        low, high = curve.interval
+        if curve.x.size == 1:
+            axes.vlines(curve.x, low, high, color=style["color"], linewidth=0.8)
+        else:
+            axes.fill_between(curve.x, low, high, color=style["color"], alpha=0.15, linewidth=0)
     if step:
         axes.axvline(step, color="gray", linestyle="--", linewidth=0.8)
     if chart and chart.logarithmic:

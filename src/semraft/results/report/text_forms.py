@@ -98,7 +98,7 @@ def format_tables(
     """Return the tables, the answer and the warnings of a summary, in the format of a file's suffix."""
     numbers = hide_places(numbers)
     if out.suffix.lower() == ".csv":
-        return format_csv_table(numbers, score_tables)
+        return format_csv_table(numbers, score_tables, notes)
     first, *rest = answer_lines(numbers)
     starts = [
         change["text"] for change in numbers["initial"]["changes"] if change["text"] not in (first, *rest)
