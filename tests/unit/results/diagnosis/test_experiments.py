@@ -206,7 +206,7 @@ def test_the_terminal_the_page_and_the_report_show_the_result(tmp_path, capsys):
     assert main.run(["diagnose", str(run)]) == 0
     assert f"semraft diagnose {run} --experiments" in capsys.readouterr().out
     write_report([run], tmp_path / "report.html")
-    assert f"{run} --experiments" in Page((tmp_path / "report.html").read_text("utf-8")).text
+    assert f".../{run.name} --experiments" in Page((tmp_path / "report.html").read_text("utf-8")).text
 
     repeat(run, {TERM: 1.9, RATE: 2.05})
     assert main.run(["diagnose", str(run), "--json"]) == 0
