@@ -133,7 +133,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
             assert curves[run.replace("-seed", " seed ")]["y"] == pytest.approx(
                 list(logged.values()), rel=1e-4
             )
-            assert len(curves[f"{run.partition('-seed')[0]} mean of 2"]["spread"]) == 2
+            assert len(curves[f"{run.partition('-seed')[0]} mean of 2"]["interval"][0]) == 2
 
 
 @pytest.mark.extended

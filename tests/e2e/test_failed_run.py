@@ -10,6 +10,7 @@ from semraft.cli import main
 from semraft.distributed import TrainingStopped
 from semraft.results.report.report import write_report
 from semraft.training import fixed_pairs
+from tests.unit.results.analysis.page import Page
 
 pytestmark = pytest.mark.extended
 
@@ -73,7 +74,7 @@ def test_a_heavy_term_fails_the_run_and_has_one_name_everywhere(tmp_path, capsys
     assert diagnosis["loss_shares"][0]["largest_pct"] > 80
     text = write_report([run], tmp_path / "report.html")
     assert "--experiments" in text
-    assert "by experiment: <code>semraft diagnose " in (tmp_path / "report.html").read_text("utf-8")
+    assert "by experiment: semraft diagnose " in Page((tmp_path / "report.html").read_text("utf-8")).text
     assert "trains nothing" not in text
 
 

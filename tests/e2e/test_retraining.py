@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from semraft.cli.main import run
+from tests.unit.results.analysis.page import Page
 
 STUDY = """
 import torch
@@ -54,7 +55,7 @@ def test_an_edit_withdraws_the_answer_until_its_variant_has_trained_again(tmp_pa
     assert all(word in printed.err for word in ('"own"', "own.py", "--retrain"))
     assert "Answer" not in printed.out
     assert read_summary()["verdict"]["headline"].startswith("There is no answer")
-    assert "semraft study run own.py --out study" in Path("study/report.html").read_text("utf-8")
+    assert "semraft study run own.py --out study" in Page(Path("study/report.html").read_text("utf-8")).text
     assert run(["report", "study", "--out", "scores.tex"]) == 2
 
     Path("own.py").write_text(STUDY.replace("variants = {", "variants = {} | {"), "utf-8")

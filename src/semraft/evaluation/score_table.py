@@ -45,6 +45,8 @@ def table(evaluations: dict[str, Evaluation]) -> str:
         lines.append(f"  published for all training pairs, trained on other data: {published}")
     if has_flow:
         lines += [f"  {name}: {METRICS[name].formula}, {METRICS[name].unit}" for name in SHOWN]
+    if first.is_generated:
+        lines.append(f"  the frames are generated, and only have the layout of {first.dataset}")
     lines += _skipped_lines(first)
     for name, of in evaluations.items():
         if heads := _head_lines(of):
@@ -59,8 +61,7 @@ def table(evaluations: dict[str, Evaluation]) -> str:
 def _title(evaluation: Evaluation) -> str:
     scored = count_text(len(evaluation.per_sample), evaluation.stills)
     skipped = f", {len(evaluation.skipped)} skipped" if evaluation.skipped else ""
-    generated = " (generated frames)" * evaluation.is_generated
-    return f"{evaluation.dataset} {evaluation.split}, {scored}{skipped}{generated}"
+    return f"{evaluation.dataset} {evaluation.split}, {scored}{skipped}"
 
 
 def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:
