@@ -18,18 +18,14 @@ from typing import Any
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.neighbors import Neighborhood
 from semraft.plugins.plugin_code import PluginCode
-from semraft.storage.code_digests import entry_digest
 from semraft.storage.paths import PathName, user_path
-from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, report_errors
+from semraft.storage.user_code import KINDS, CodeLocation, PluginError, PluginRecord, report_errors, with_code
 from semraft.system.notices import option, warn
 from semraft.system.shared_state import process_lock
 
 type PluginSource = PathName | ModuleType
 """The path of a Python file, the name of a module, or an imported module."""
 type Plugins = PluginSource | Sequence[PluginSource]
-
-KINDS = {"TERMS": "loss term", "DATASETS": "dataset", "ARCHITECTURES": "architecture"}
-"""The dicts that a plugin may define, with the display name of their entries for messages."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -49,25 +45,15 @@ class Plugin:
     """The version of its files that was imported."""
 
     @property
-    def code(self) -> dict[str, str]:
-        """The digest of each of its files. A function that adds a folder and imports from it adds some."""
-        return self.sources.digests() if self.sources else {}
-
-    @property
     def is_current(self) -> bool:
         """Whether its files are as they were imported."""
         return not (self.sources and self.sources.outdated_files())
 
     def record(self, parts: list[str]) -> PluginRecord:
         """Return the record of the plugin for a run or a network that uses these parts."""
-        record = PluginRecord(name=self.name, sha256=self.sha256, parts=parts, code=self.code)
-        if self.sources and (source := self.sources.sources.get(self.sources.file)):
-            record["part_code"] = {
-                f"{KINDS[kind]} {name}": entry_digest(source, tuple(KINDS), kind, name)
-                for kind, entries in self.parts.items()
-                for name in entries
-            }
-        return record
+        record = PluginRecord(name=self.name, sha256=self.sha256, parts=parts)
+        all_parts = (f"{KINDS[kind]} {name}" for kind, entries in self.parts.items() for name in entries)
+        return with_code(record, self.sources.by_name() if self.sources else {}, all_parts)
 
     @property
     def file(self) -> str:

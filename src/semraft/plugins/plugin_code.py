@@ -7,7 +7,6 @@ from pathlib import Path
 
 from semraft.plugins.folders import Folders, find_in
 from semraft.plugins.source_code import imported_names
-from semraft.storage.code_digests import code_digest
 from semraft.storage.paths import relative_path
 from semraft.storage.user_code import OWN_FILE
 
@@ -76,12 +75,12 @@ class PluginCode:
             path = list(spec.submodule_search_locations or ())
             yield part, spec
 
-    def digests(self) -> dict[str, str]:
-        """Return the digest of each file, by its path from the plugin's folder."""
+    def by_name(self) -> dict[str, bytes]:
+        """Return the source of each file, by its path from the plugin's folder."""
         sources = sorted(self.sources.copy().items())
         names = {file: Path(relative_path(file, self.file.parent)).as_posix() for file, _ in sources}
         names[self.file] = OWN_FILE
-        return {names[file]: code_digest(source) for file, source in sources}
+        return {names[file]: source for file, source in sources}
 
     def outdated_files(self) -> set[Path]:
         """Return the files that have changed since they were read, and the files that import them."""

@@ -3,18 +3,19 @@
 A record is plain data. It is used to tell the user which plugin to pass, and is never imported.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.config.per_dataset import parse_mixture
-from semraft.plugins.loading import KINDS, registries
+from semraft.plugins.loading import registries
 from semraft.plugins.registry import active_plugins
 from semraft.runs.directory import ENVIRONMENT
-from semraft.runs.schema import Environment, edits_of
-from semraft.storage.own_code import differing_files
+from semraft.runs.schema import Environment
+from semraft.storage.digests import digest
+from semraft.storage.own_code import Edits, find_edits
 from semraft.storage.records import read_json
-from semraft.storage.user_code import PluginRecord, describe_missing, describe_plugin_change, plugin_options
+from semraft.storage.user_code import KINDS, PluginRecord, describe_missing, plugin_options
 
 
 def parts_of(config: RunConfig) -> list[tuple[str, str]]:
@@ -67,17 +68,15 @@ def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> N
             raise ValueError(describe_missing(KINDS[kind], name, recorded, list(known)))
 
 
-def describe_changes(config: RunConfig, recorded: Sequence[PluginRecord]) -> list[str]:
-    """Return one line for each plugin of a run whose code differs from the last recorded version."""
-    return [line for plugin in used_plugins(config) if (line := describe_plugin_change(plugin, recorded))]
+def plugin_files() -> dict[str, Path]:
+    """Return the file of each part of the active plugins."""
+    parts = (
+        (plugin, kind, name) for plugin in active_plugins() for kind in KINDS for name in plugin.parts[kind]
+    )
+    return {f"{KINDS[kind]} {name}": Path(plugin.file) for plugin, kind, name in parts}
 
 
-def describe_new_edits(edits: Mapping[str, str], environment: Environment) -> list[str]:
-    """Return a line if the edits of semraft's networks and losses may differ from a run's last ones."""
-    if recorded := edits_of(environment):
-        files = differing_files(edits, recorded[-1]["files"])
-        change = "semraft's code has changed"
-    else:
-        files = sorted(edits)
-        change = "the earlier release recorded no edits, so semraft's code may have changed"
-    return [f"{change} since training (the code of {', '.join(files)})"] if files else []
+def present_code() -> Edits:
+    """Describe all edits and the active plugins, for an output that may depend on any of them."""
+    plugins = {f"{Path(it.file).name}:plugin": digest(it.record([])["code"]) for it in active_plugins()}
+    return find_edits() | plugins

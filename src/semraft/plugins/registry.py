@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from semraft.plugins.loading import (
-    KINDS,
     REGISTRY_LOCK,
     Plugin,
     Plugins,
@@ -15,7 +14,7 @@ from semraft.plugins.loading import (
     import_plugin,
     registries,
 )
-from semraft.storage.user_code import PluginError, changed_files
+from semraft.storage.user_code import KINDS, PluginError, changed_files
 from semraft.system.notices import warn
 
 _NAME = re.compile(r"[a-z][\w-]*")

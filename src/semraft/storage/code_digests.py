@@ -1,6 +1,7 @@
-"""A digest of the statements of a Python file."""
+"""Digests of the statements of a Python file, and of each of its definitions."""
 
 import ast
+import copy
 import hashlib
 from collections.abc import Sequence
 from contextlib import suppress
@@ -15,9 +16,14 @@ def code_digest(source: bytes) -> str:
     return _digest([statement for statement in parse_source(source).body if not _defines_study(statement)])
 
 
-@lru_cache(maxsize=256)
 def entry_digest(source: bytes, tables: tuple[str, ...], table: str, key: str) -> str:
-    """Compute a digest of the code that one entry of a plugin's dicts may depend on.
+    """Compute a digest of the result of `entry_statements`."""
+    return _digest(entry_statements(source, tables, table, key))
+
+
+@lru_cache(maxsize=256)
+def entry_statements(source: bytes, tables: tuple[str, ...], table: str, key: str) -> list[ast.stmt]:
+    """Return the code that one entry of a plugin's dicts may depend on.
 
     It leaves out the study, the other entries of `tables`, and the definitions that only those refer to.
     """
@@ -33,7 +39,38 @@ def entry_digest(source: bytes, tables: tuple[str, ...], table: str, key: str) -
                 (others if _defines_study(statement) else kept).append(statement)
     of_others = _follow_names(others, kept)
     needed = _follow_names([statement for statement in kept if statement not in of_others], kept)
-    return _digest([statement for statement in kept if statement in needed])
+    return [statement for statement in kept if statement in needed]
+
+
+@lru_cache(maxsize=2048)
+def split_definitions(source: bytes) -> dict[str, list[ast.AST]]:
+    """Group statements by what they define: a name, `Class.method`, `TERMS.name`, or "" for nothing."""
+    parts: list[tuple[str, ast.AST]] = []
+    for node in parse_source(source).body:
+        match node:
+            case ast.ClassDef(name=name, body=body):
+                methods = [member for member in body if isinstance(member, ast.FunctionDef)]
+                parts += [(f"{name}.{method.name}", method) for method in methods]
+                parts.append((name, copy.replace(node, body=[part for part in body if part not in methods])))
+            case ast.AnnAssign(target=ast.Name(id="TERMS"), value=ast.Dict(keys=keys, values=values)):
+                labels = (getattr(key, "value", "") for key in keys)
+                parts += [(f"TERMS.{label}", value) for label, value in zip(labels, values, strict=True)]
+            case ast.Import(names=aliases) | ast.ImportFrom(names=aliases):
+                singles = [copy.replace(node, names=[alias]) for alias in aliases]
+                parts += zip(_defined_names(node), singles, strict=True)
+            case ast.AnnAssign(target=ast.Name(id=name)) | ast.TypeAlias(name=ast.Name(id=name)):
+                parts.append((name, node))
+            case _ if not _is_docstring(node):
+                parts += [(name, node) for name in _defined_names(node) or [""]]
+    definitions: dict[str, list[ast.AST]] = {}
+    for name, part in parts:
+        definitions.setdefault(name, []).append(part)
+    return definitions
+
+
+def definition_digests(source: bytes) -> dict[str, str]:
+    """Compute a digest of each result of `split_definitions`."""
+    return {name: _digest(nodes)[:8] for name, nodes in split_definitions(source).items()}
 
 
 def _follow_names(roots: Sequence[ast.AST], statements: Sequence[ast.stmt]) -> set[ast.AST]:
@@ -56,7 +93,7 @@ def _defined_names(statement: ast.stmt) -> list[str]:
     return []
 
 
-def _digest(statements: Sequence[ast.stmt]) -> str:
+def _digest(statements: Sequence[ast.AST]) -> str:
     return hashlib.sha256(ascii(_plain(statements)).encode()).hexdigest()[:16]
 
 

@@ -1,19 +1,25 @@
 """Error reporting for user code: exceptions with their source line, and missing or changed plugins."""
 
+import ast
 import inspect
 import os
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from pathlib import PureWindowsPath
+from pathlib import Path, PurePosixPath, PureWindowsPath
 from traceback import extract_tb
 from typing import NamedTuple, NotRequired, TypedDict
 
-from semraft.storage.hashes import digest_name
+from semraft.storage.code_digests import code_digest, entry_digest, entry_statements, parse_source
+from semraft.storage.hashes import digest_name, file_sha256
+from semraft.storage.own_code import read_released
 from semraft.system import notices
 from semraft.system.full_memory import is_out_of_memory
 from semraft.system.notices import option
 from semraft.system.quoting import shell_command
 
+KINDS = {"TERMS": "loss term", "DATASETS": "dataset", "ARCHITECTURES": "architecture"}
+"""The dicts that a plugin may define, and what their entries are called."""
 OWN_FILE = "."
 """The name of a plugin's own file among its neighbors, so that renaming the file changes nothing."""
 
@@ -34,6 +40,54 @@ class PluginRecord(TypedDict):
     """The digest of the statements of OWN_FILE and of each neighbor, by its path from the plugin's folder."""
     part_code: NotRequired[dict[str, str]]
     """For each part of the plugin, the digest of the statements of OWN_FILE that it may depend on."""
+    names: NotRequired[list[str]]
+    """The definitions and loss terms of semraft that its `parts` may use."""
+
+
+def with_code(plugin: PluginRecord, sources: Mapping[str, bytes], all_parts: Iterable[str]) -> PluginRecord:
+    """Describe the files of a plugin in its record, except for the neighbors that only other parts import."""
+    own = sources.get(OWN_FILE, b"")
+    entries = {
+        part: (own, tuple(KINDS), table, part.removeprefix(f"{kind} "))
+        for part in (*all_parts, *plugin["parts"])
+        for table, kind in KINDS.items()
+        if part.startswith(f"{kind} ")
+    }
+    whole = parse_source(own).body
+    used = [statement for part in plugin["parts"] for statement in entry_statements(*entries[part])]
+    words, files = _follow_words(used or whole, sources)
+    of_others = _follow_words(whole, sources)[1] - files
+    known = {name.removeprefix("TERMS.") for names in read_released().values() for name in names}
+    return plugin | {
+        "code": {file: code_digest(source) for file, source in sources.items() if file not in of_others},
+        "part_code": {part: entry_digest(*entry) for part, entry in entries.items() if own},
+        "names": sorted(words & known),
+    }
+
+
+def _follow_words(statements: list[ast.stmt], sources: Mapping[str, bytes]) -> tuple[set[str], set[str]]:
+    """Return the words of some code and of the files that it names, however indirectly, and these files."""
+    words: set[str] = set()
+    files: set[str] = set()
+    while statements:
+        text = "\n".join(map(ast.unparse, statements))
+        words.update(re.findall(r"\w+", text), re.findall(r"[\w-]+", text))
+        paths = {file: PurePosixPath(file) for file in sources.keys() - files - {OWN_FILE}}
+        named = {file for file, path in paths.items() if words & {path.stem, *path.parts[:-1]}}
+        files |= named
+        statements = [statement for file in named for statement in parse_source(sources[file]).body]
+    return words, files
+
+
+def read_again(plugin: PluginRecord, file: Path) -> PluginRecord:
+    """Return the record that a plugin has now if it lies in `file`. A missing file counts as unchanged."""
+    if not file.is_file():
+        return plugin
+    paths = {name: file.parent / name for name in plugin.get("code", {})} | {OWN_FILE: file}
+    sources = {name: path.read_bytes() for name, path in paths.items() if path.is_file()}
+    if "code" not in plugin and file.name != "__init__.py":  # Up to 0.10.0, only the text was recorded.
+        plugin = plugin | {"sha256": file_sha256(file)}
+    return with_code(plugin, sources, plugin.get("part_code", {}))
 
 
 def changed_files(plugin: PluginRecord, other: PluginRecord) -> list[str]:
@@ -78,17 +132,6 @@ def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], kno
                 f"(sha256 {_printable(plugin['sha256'][:12])}) if you trust that code"
             )
     return f"unknown {kind} {name!r}: choose from {', '.join(known)}, or define it with {option('plugins')}"
-
-
-def describe_plugin_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:
-    """Return a warning if a plugin differs from its last recorded version, or else an empty string."""
-    earlier = [other for other in recorded if set(other["parts"]) & set(plugin["parts"])]
-    if not earlier or not (files := changed_files(plugin, earlier[-1])):
-        return ""
-    return (
-        f"plugin {plugin['name']} has changed since training (the code of {', '.join(files)}): "
-        f"{' and '.join(plugin['parts'])} may behave differently"
-    )
 
 
 def _printable(text: str) -> str:

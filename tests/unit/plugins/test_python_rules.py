@@ -207,7 +207,8 @@ def test_a_fork_that_precedes_an_installed_module_is_recorded_without_a_warning(
     monkeypatch.delitem(sys.modules, "tensorboard", raising=False)
     write("fork/tensorboard.py", "")
     try:
-        assert "../fork/tensorboard.py" in plugin("sys.path.insert(0, 'fork')", "import tensorboard").code
+        record = plugin("sys.path.insert(0, 'fork')", "import tensorboard").record([])
+        assert "../fork/tensorboard.py" in record["code"]
     finally:
         del sys.modules["tensorboard"]
 

@@ -8,11 +8,15 @@ from semraft.storage.own_code import read_sources
 UPDATE = "models/update.py"
 
 
-def edit_source(patch, file=UPDATE, line="EDITED = True"):
-    """Let semraft see a further line in one of its files, as if it had been there at the start."""
+def edit_source(patch, file=UPDATE, line="assert True", replacing=""):
+    """Let semraft see a further or another line in one of its files, as if it had been there at the start."""
     if file in read_sources():
         importlib.import_module(f"semraft.{file.removesuffix('.py').replace('/', '.')}")
     sources = own_code.IMPORTED_SOURCES
-    sources = sources | {file: sources.get(file, b"") + f"{line}\n".encode()}
+    text = sources.get(file, b"").decode()
+    assert replacing in text
+    sources = sources | {
+        file: (text.replace(replacing, line, 1) if replacing else f"{text}{line}\n").encode()
+    }
     patch.setattr(own_code, "IMPORTED_SOURCES", sources)
     patch.setattr(own_code, "read_sources", lambda: sources)

@@ -10,7 +10,14 @@ import pytest
 
 from semraft import SemraftWarning
 from semraft.storage import code_digests, own_code
-from semraft.storage.own_code import OF_NETWORKS, RELEASED_CODE, describe_source, find_edits, read_sources
+from semraft.storage.own_code import (
+    RELEASED_CODE,
+    describe_source,
+    files_of,
+    find_edits,
+    migrate_edits,
+    read_sources,
+)
 from tests.unit.storage.edited_source import UPDATE, edit_source
 
 
@@ -22,19 +29,26 @@ def test_the_published_code_is_described():
 
 def test_a_statement_is_an_edit_and_a_comment_is_not(monkeypatch):
     edit_source(monkeypatch, line="# A remark.")
-    edit_source(monkeypatch, "losses/draft.py")
     assert find_edits() == {}
-    edit_source(monkeypatch, "losses/smoothness.py")
-    assert find_edits().keys() == {"losses/smoothness.py", "losses/draft.py"}
-    assert find_edits(OF_NETWORKS) == {}
+    edit_source(monkeypatch, line="F.relu(self.candidate", replacing="torch.tanh(self.candidate")
+    assert list(find_edits()) == [f"{UPDATE}:ConvGRU.forward"]
+
+
+def test_the_digest_of_a_whole_file_that_release_0_21_recorded_equals_the_same_edit(monkeypatch):
+    edit_source(monkeypatch)
+    recorded = {UPDATE: code_digests.code_digest(own_code.IMPORTED_SOURCES[UPDATE])}
+    assert migrate_edits(recorded) == find_edits() != {}
+    edit_source(monkeypatch, line="assert 2")
+    assert migrate_edits(recorded) == recorded
 
 
 def test_an_upgrade_is_not_an_edit(monkeypatch):
     edit_source(monkeypatch)
-    assert find_edits().keys() == {UPDATE}
-    upgraded = own_code._read_released() | {UPDATE: describe_source(own_code.IMPORTED_SOURCES[UPDATE])}
-    monkeypatch.setattr(own_code, "_read_released", lambda: upgraded)
-    assert find_edits() == {}
+    recorded = find_edits()
+    assert files_of(recorded) == [UPDATE]
+    upgraded = own_code.read_released() | {UPDATE: describe_source(own_code.IMPORTED_SOURCES[UPDATE])}
+    monkeypatch.setattr(own_code, "read_released", lambda: upgraded)
+    assert find_edits() == migrate_edits(recorded) == {}
 
 
 def test_an_edit_after_the_import_is_reported_and_not_recorded(monkeypatch):
@@ -56,12 +70,12 @@ def loss_file(tmp_path, monkeypatch, own_imports):
     monkeypatch.setattr(losses, "mine", None, raising=False)
     monkeypatch.setattr(own_code, "PACKAGE", tmp_path)
     monkeypatch.setattr(own_code, "IMPORTED_SOURCES", read_sources())
-    monkeypatch.setattr(own_code, "_read_released", lambda: {"losses/mine.py": describe_source(b"VALUE = 1")})
+    monkeypatch.setattr(own_code, "read_released", lambda: {"losses/mine.py": describe_source(b"VALUE = 1")})
     return file
 
 
 def edit_to(value):
-    return {"losses/mine.py": code_digests.code_digest(f"VALUE = {value}".encode())}
+    return {"losses/mine.py:VALUE": code_digests.definition_digests(f"VALUE = {value}".encode())["VALUE"]}
 
 
 def test_the_record_follows_a_late_import_and_a_reload(loss_file):
