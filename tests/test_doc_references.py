@@ -19,7 +19,7 @@ each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.rel
 FENCED = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 PATH = re.compile(r"(?<![\w/.-])(?:src|tests|benchmarks|docs|examples)/[\w./*-]*[\w*]")
 OPTION = re.compile(r"(?<![\w-])--[a-z][\w.-]*\w")
-NOT_IN_COMPLETION = {"--help", "--help-all", "--version", "--plugin", "--altered"}
+NOT_IN_COMPLETION = {"--help", "--help-all", "--version", "--plugin", "--accept-edits", "--altered"}
 OF_OTHER_PROGRAMS = {"--shm-size", "--max-restarts", "--default-index"}
 
 

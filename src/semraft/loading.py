@@ -15,12 +15,14 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.plugin_facts import inspect_network
 from semraft.models.running.settings import require_one_of
+from semraft.models.trained_code import describe_other_equations
 from semraft.models.weights import load_model
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.runs.find import spell_weights
 from semraft.storage import shipped
+from semraft.storage.identity import accepting_edits, require_accepted
 from semraft.storage.paths import PathName
 from semraft.system.notices import option, warn
 
@@ -32,6 +34,7 @@ def load(
     *,
     plugins: Plugins = (),
     device: str | torch.device | None = None,
+    accept_edits: bool = False,
 ) -> FlowNetwork:
     """Load a network, in evaluation mode.
 
@@ -49,12 +52,15 @@ def load(
             the faster of the two. The flow is the same up to rounding.
         plugins: The plugin that defines the architecture, for a checkpoint of a custom network.
         device: A device such as "cuda:1", or "auto" for a GPU if there is one. Default: the CPU.
+        accept_edits: Load the weights although the network's code differs from the code that they were
+            trained with.
 
     Returns:
         An `IterativeNetwork`, or a `CustomNetwork` whose attribute `module` is a plugin's module.
 
     Raises:
-        ValueError: The weights do not exist, belong to an unknown network, or do not match `arch`.
+        ValueError: The weights do not exist, belong to an unknown network, do not match `arch`, or were
+            trained with other equations.
 
     Examples:
         >>> semraft.load().arch
@@ -74,6 +80,9 @@ def load(
         else:
             # Only `plugins` change the default, because the code of an active plugin may call `load()` too.
             model = _default_network() if plugins and source == "" and not arch else load_model(source, arch)
+    if other := describe_other_equations(model):
+        with accepting_edits(accept_edits):
+            require_accepted(other, "load them with")
     if isinstance(model, IterativeNetwork):
         model.correlation = correlation
     for head in model.untrained_heads:

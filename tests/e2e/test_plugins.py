@@ -84,7 +84,8 @@ def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
     torch.save(model.module.state_dict(), "plain.pth")
     call(f"{TRAIN} --model.weights plain.pth --output tuned --max-minutes 0", 75)
     Path("mine.py").write_text(PLUGIN.replace("- 9", "- 8"))
-    assert "mine.py has changed" in call("train --resume tuned --plugin mine.py")
+    assert "other code in mine.py" in call("train --resume tuned --plugin mine.py", 2)
+    assert "(the code of mine.py)" in call("train --resume tuned --plugin mine.py --accept-edits")
     assert "has changed" in call("report tuned --out tuned.html")
     assert not {"length", "shifted", "mynet"} & {*TERMS, *DATASETS, *CUSTOM_ARCHITECTURES}
 

@@ -97,7 +97,7 @@ def test_a_study_does_not_continue_after_an_edit(monkeypatch, capsys):
     assert run_study("--only", "base") == 0
     edit_source(monkeypatch, "losses/objective.py")
     assert run_study("--only", "base", "--seeds", "0", "1") == 2
-    assert "changed since training (the code of losses/objective.py)" in capsys.readouterr().err
+    assert "other code in losses/objective.py" in capsys.readouterr().err
     assert summary()["variants"] == {"base": [0]}
     assert "--retrain" in summary()["verdict"]["headline"]
 
@@ -105,10 +105,11 @@ def test_a_study_does_not_continue_after_an_edit(monkeypatch, capsys):
 def test_a_run_that_resumes_after_an_edit_records_both_versions(monkeypatch, capsys):
     train("run")
     edit_source(monkeypatch)
-    assert run(["train", "--resume", "run", "--extend", "1"]) == 0
+    assert run(["train", "--resume", "run", "--extend", "1"]) == 2
+    assert run(["train", "--resume", "run", "--extend", "1", "--accept-edits"]) == 0
     assert f"{UPDATE}) after step 1" in capsys.readouterr().err
     edits = environment("run")["edits"]
-    assert [(entry["after_step"], list(entry["files"])) for entry in edits] == [(0, []), (1, [UPDATE])]
+    assert [(entry["after_step"], list(entry["files"])) for entry in edits] == [(0, []), (1, [f"{UPDATE}:"])]
     assert UPDATE not in report.write_report([Path("run")], Path("report.html"), step=1)
 
 
@@ -117,8 +118,8 @@ def test_a_run_without_a_record_of_edits_resumes_with_a_notice(monkeypatch, caps
     del record["edits"]
     Path("run/environment.json").write_text(json.dumps(record), "utf-8")
     edit_source(monkeypatch)
-    assert run(["train", "--resume", "run", "--extend", "1"]) == 0
-    assert "may have changed" in capsys.readouterr().err
+    assert run(["train", "--resume", "run", "--extend", "1", "--accept-edits"]) == 0
+    assert UPDATE in capsys.readouterr().err
     assert [entry["after_step"] for entry in environment("run")["edits"]] == [1]
 
 
@@ -206,7 +207,7 @@ def test_the_job_of_a_study_finds_the_modules_of_the_working_directory_last(monk
 
 
 @pytest.mark.parametrize("file", ["shared.safetensors", "shared.pt"])
-def test_weights_name_no_folder_or_scene_and_recognize_their_data(file, tmp_path, capsys):
+def test_weights_name_no_folder_or_scene_and_recognize_their_data(file, tmp_path):
     Path("yard").rename("acme-yard")
     table = Path("acme-yard/pairs.csv")
     table.write_text(table.read_text("utf-8").replace(",scene", ",acme").replace("acme,", "scene,"), "utf-8")
@@ -224,8 +225,8 @@ def test_weights_name_no_folder_or_scene_and_recognize_their_data(file, tmp_path
     Path("second/checkpoints/best.pt").rename("copy.pt")
     assert "4 of the 4 scored pairs" in training_overlap("copy.pt", training)
     Path("acme/acme_core/size.py").write_text("CHANNELS = 2 * 3", "utf-8")
-    semraft.load(file, plugins=["acme/net.py"])
-    assert "acme_core/size.py" in capsys.readouterr().err
+    with pytest.raises(ValueError, match=r"acme_core/size\.py"):
+        semraft.load(file, plugins=["acme/net.py"])
 
 
 def test_two_seeds_on_one_training_pair_are_both_counted():

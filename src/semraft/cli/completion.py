@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import fields
 
 from semraft.cli.command_help import list_arguments
-from semraft.cli.plugin_option import PLUGIN_COMMANDS
+from semraft.cli.plugin_option import ACCEPT, ACCEPTING_COMMANDS, PLUGIN_COMMANDS
 from semraft.cli.spellings import RUN_OPTIONS, spellings_of
 
 SCRIPT = """_semraft() {{
@@ -25,6 +25,8 @@ def completion_script(commands: Mapping[str, Callable[..., object]]) -> str:
     cases = {f'" {command} "*': words_of(command, function) for command, function in commands.items()}
     for command in PLUGIN_COMMANDS:
         cases.get(f'" {command} "*', []).append("--plugin")
+    for command in ACCEPTING_COMMANDS:
+        cases.get(f'" {command} "*', []).append(ACCEPT)
     for command in commands:
         group, _, second = command.partition(" ")
         if second:

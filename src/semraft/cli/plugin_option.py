@@ -1,4 +1,4 @@
-"""The option `--plugin`, which every command accepts."""
+"""The options on a user's code, `--plugin` and `--accept-edits`, which all commands share."""
 
 import os
 import sys
@@ -20,6 +20,31 @@ PLUGIN_COMMANDS = (
     *("data check", "data pack", "losses", "datasets", "architectures"),
 )
 """The commands on which a plugin has an effect. `diagnose` needs one only for a plugin's checkpoint."""
+
+ACCEPT = "--accept-edits"
+ACCEPT_HELP = (
+    "--accept-edits    Use weights or runs although you have edited code that\n"
+    "                  they were trained with. Pass it for a harmless edit."
+)
+ACCEPTING_COMMANDS = (
+    *("train", "adapt", "study run", "report", "diagnose"),
+    *("evaluate", "predict", "submit", "convert", "export", "demo"),
+)
+
+
+@contextmanager
+def command_edits(command: str, options: Sequence[str]) -> Iterator[list[str]]:
+    """Apply `--accept-edits` to a command, and yield its other options."""
+    spellings = (ACCEPT, "--accept_edits") if command in ACCEPTING_COMMANDS else ()
+    others = [word for word in options if word not in spellings]
+    with ExitStack() as stack:
+        if spellings and HELP_FLAGS & set(options):
+            stack.callback(print, f"\n{ACCEPT_HELP}")
+        if len(others) < len(options):
+            from semraft.storage.identity import accepting_edits
+
+            stack.enter_context(accepting_edits())
+        yield others
 
 
 def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:

@@ -22,12 +22,12 @@ from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
 from semraft.models.fast.correlation import kernel_lookup, with_gradient_of_points
-from semraft.models.fast.equations import has_fast_path, is_edited
 from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
 from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.cache_files import require_triton_cache
 from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.equations import has_fast_path, is_edited
 from semraft.system import linux_needed
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 0, "training": 400}

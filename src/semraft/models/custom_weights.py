@@ -13,20 +13,19 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import add_extras, extras_of
 from semraft.models.network import FlowNetwork
 from semraft.runs.find import is_run
+from semraft.storage.identity import accepting_edits
 from semraft.storage.shipped import TORCHVISION, public
-from semraft.storage.user_code import PluginError, PluginRecord, describe_missing, describe_plugin_change
-from semraft.system.notices import option, warn
+from semraft.storage.user_code import PluginError, PluginRecord, describe_missing
+from semraft.system.notices import option
 
 
 def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
-    """Build the network of an active plugin, with a warning if the plugin differs from the `recorded` one."""
+    """Build the network of an active plugin, or name the `recorded` one that is missing."""
     if arch not in CUSTOM_ARCHITECTURES:
         known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES]
         raise PluginError(describe_missing("architecture", arch, recorded, known))
-    model = CUSTOM_ARCHITECTURES[arch]()
-    if model.plugin and (change := describe_plugin_change(model.plugin, recorded)):
-        warn(change)
-    return model
+    with accepting_edits():  # The plugin may load weights that a checkpoint or a training replaces.
+        return CUSTOM_ARCHITECTURES[arch]()
 
 
 def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:

@@ -19,7 +19,6 @@ from semraft.models.correlation import in_full_precision
 from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE
 from semraft.models.fast.encoder import ignores_batching, output_channels
-from semraft.models.fast.equations import is_built_in
 from semraft.models.fast.update import upsample_convex, with_prepared
 from semraft.models.inputs import (
     accepts_keywords,
@@ -42,6 +41,7 @@ from semraft.models.with_heads import NetworkWithHeads
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import in_fast_format
+from semraft.ops.kernels.equations import is_built_in
 from semraft.ops.kernels.switch import is_tracing
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required

@@ -14,8 +14,9 @@ from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
 from semraft.models.fast.attach import attach_fast_paths
-from semraft.models.fast.equations import has_user_hooks
+from semraft.ops.kernels.equations import has_user_hooks
 from semraft.sample import ClassList, Prediction
+from semraft.storage.identity import Identity
 from semraft.storage.user_code import PluginRecord
 from semraft.system.notices import option
 from semraft.system.shared_state import process_lock
@@ -59,6 +60,7 @@ class FlowNetwork(nn.Module):
     size_multiple = 8
     predicts_mixtures = False
     has_stale_mixtures = False
+    _trained_with: Identity | None = None
     _frozen_norms: tuple[str, ...] = ()
     _heads_allow_short_pass = False
 

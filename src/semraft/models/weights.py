@@ -5,6 +5,7 @@ Loading is strict. A semraft checkpoint is a dict with the keys `semraft` (the f
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, Required, TypedDict
@@ -32,9 +33,13 @@ from semraft.models.layouts import (
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.models.tensor_files import read_tensors
-from semraft.runs.find import resolve_checkpoint
+from semraft.runs.code import recorded_code
+from semraft.runs.directory import ENVIRONMENT
+from semraft.runs.find import resolve_checkpoint, run_of
+from semraft.runs.schema import Environment
 from semraft.storage.hashes import digest_name
-from semraft.storage.records import DamagedFile, validate_schema
+from semraft.storage.identity import Identity
+from semraft.storage.records import DamagedFile, parse_json, read_json, validate_schema
 from semraft.storage.shipped import card, is_shipped, weights_file
 from semraft.storage.user_code import PluginError, PluginRecord
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
@@ -57,6 +62,8 @@ class Checkpoint(TypedDict, total=False):
     plugins: list[PluginRecord]
     untrained_heads: list[Head]
     flow_loss: FlowLoss
+    edits: str
+    """The result of `edits_of_network` as JSON text. The releases up to 0.21.0 did not store it."""
 
 
 def settle_batch_norm(config: ModelConfig) -> ModelConfig:
@@ -194,12 +201,28 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
             f"{whose}: the architecture is {model.arch}, but {arch} was requested; omit the architecture "
             "to read it from the weights"
         )
+    model._trained_with = _read_trained_code(model, tensors, file)
     model.source = "a state dict" if file is None else str(source or file.stem)
     if file is not None and is_shipped(file):  # The public layout cannot store these.
         validated = card(file.stem)
         model.validation_updates, model.validation_start = validated["refinements"], validated["start"]
         model.validation_finish, model.has_validation_updates = validated["finish"], True
     return model
+
+
+def _read_trained_code(model: FlowNetwork, content: Any, file: Path | None) -> Identity | None:
+    """Return the code that weights were trained with, or None for a state dict of the user's own loop."""
+    if "semraft" not in content:
+        is_own = model.plugin or model.state_dict().keys() <= unwrap_state_dict(content).keys()
+        return None if is_own and not (file and is_shipped(file)) else Identity()
+    with suppress(DamagedFile, OSError):  # The checkpoint has its own record.
+        if file and (run := run_of(file)):
+            environment = read_json(run / ENVIRONMENT, Environment)
+            if "edits" not in content or "accepted_edits" in environment:
+                return recorded_code(environment)
+    name = file or Path("the checkpoint")
+    edits = validate_schema(name, parse_json(name, content.get("edits", "{}").encode()), dict[str, str])
+    return Identity(edits=edits, plugins=content.get("plugins", []))
 
 
 def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:

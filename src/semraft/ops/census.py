@@ -11,6 +11,7 @@ from torch.nn import functional as F
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import census_numba
 from semraft.ops.kernels.cpu.census_numba import CENSUS_RADIUS_PX, CENSUS_SOFTNESS, HAMMING_SOFTNESS, PATCH_PX
+from semraft.ops.kernels.equations import has_fast_path, is_edited
 from semraft.ops.kernels.first_order import first_order
 
 WINDOWS_BYTES = 2**30
@@ -51,7 +52,7 @@ class _CensusDifference(torch.autograd.Function):
         ctx: Any, grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"]
     ) -> Float[Tensor, "t B H W"]:
         ctx.save_for_backward(grey1, grey2)
-        if has_cpu_kernel(grey2):
+        if has_cpu_kernel(grey2) and not is_edited(_differences):
             return census_numba.differences(grey1, grey2)
         return torch.cat([_differences(grey1, some) for some in torch.split(grey2, _at_once(grey1))])
 
@@ -61,13 +62,15 @@ class _CensusDifference(torch.autograd.Function):
         ctx: Any, gradient: Float[Tensor, "t B H W"]
     ) -> tuple[Tensor | None, Float[Tensor, "t B H W"]]:
         grey1, grey2 = ctx.saved_tensors
+        if is_edited(_differences):
+            return _differentiate(grey1, grey2, gradient)
         of_grey1 = None
         if ctx.needs_input_grad[0]:  # The difference is symmetric in its two images.
             pairs = zip(grey2, gradient, strict=True)
             of_grey1 = torch.cat([_slopes(image, grey1[None], slope[None]) for image, slope in pairs]).sum(
                 dim=0
             )
-        if has_cpu_kernel(grey2) and has_cpu_kernel(gradient):
+        if has_cpu_kernel(grey2) and has_cpu_kernel(gradient) and not is_edited(_slopes):
             return of_grey1, census_numba.slopes(grey1, grey2, gradient)
         parts = zip(*(torch.split(images, _at_once(grey1)) for images in (grey2, gradient)), strict=True)
         return of_grey1, torch.cat([_slopes(grey1, *part) for part in parts])
@@ -81,6 +84,7 @@ def _at_once(image: Float[Tensor, "B H W"]) -> int:
     return max(WINDOWS_BYTES // (PATCH_PX * image.numel() * image.element_size()), 1)
 
 
+@has_fast_path
 def _differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"]) -> Float[Tensor, "t B H W"]:
     """Compute `census_difference` with PyTorch operations, one patch row at a time."""
     total = torch.zeros_like(grey2)
@@ -90,6 +94,17 @@ def _differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"])
     return total.div_(PATCH_PX**2 - 1)
 
 
+def _differentiate(
+    grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"], gradient: Float[Tensor, "t B H W"]
+) -> tuple[Tensor, Tensor]:
+    """Compute both gradients by autograd, because `_slopes` holds only for the published `_differences`."""
+    images = grey1.detach().requires_grad_(), grey2.detach().requires_grad_()
+    with torch.enable_grad(), torch.autograd.graph.allow_mutation_on_saved_tensors():
+        of_grey1, of_grey2 = torch.autograd.grad(_differences(*images), images, gradient)
+    return of_grey1, of_grey2
+
+
+@has_fast_path
 def _slopes(
     grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"], gradient: Float[Tensor, "t B H W"]
 ) -> Float[Tensor, "t B H W"]:

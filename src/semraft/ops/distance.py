@@ -9,6 +9,7 @@ from torch.nn import functional as F
 
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import distance_numba
+from semraft.ops.kernels.equations import has_fast_path, is_edited
 from semraft.sample import IGNORE_LABEL
 
 MAX_RADIUS_PX = 127
@@ -27,7 +28,7 @@ def distance_to(mask: Bool[Tensor, "*N H W"], radius_px: int) -> Float[Tensor, "
     if not 1 <= radius_px <= MAX_RADIUS_PX:
         raise ValueError(f"radius_px is {radius_px}: expected 1 to {MAX_RADIUS_PX}")
     maps = mask.reshape(-1, *mask.shape[-2:])
-    if has_cpu_kernel(maps):
+    if has_cpu_kernel(maps) and not is_edited(squared_by_windows):
         squared = distance_numba.squared_distances(maps, radius_px)
     else:
         at_once = max(WINDOWS_BYTES // (4 * radius_px * math.prod(mask.shape[-2:])), 1)
@@ -35,6 +36,7 @@ def distance_to(mask: Bool[Tensor, "*N H W"], radius_px: int) -> Float[Tensor, "
     return squared.view_as(mask).float().sqrt()
 
 
+@has_fast_path
 def squared_by_windows(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tensor, "M H W"]:
     """Compute the squared distances over all offsets at once, with few kernel launches. This suits a GPU."""
     steps = torch.arange(1 - radius_px, radius_px, dtype=torch.int16, device=mask.device).square()

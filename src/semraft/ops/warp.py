@@ -12,6 +12,7 @@ from torch.nn import functional as F
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import warp_numba
+from semraft.ops.kernels.equations import has_fast_path, is_edited
 from semraft.ops.kernels.switch import fixed_shape
 
 BORDER_TOLERANCE_PX = 1e-3
@@ -33,7 +34,8 @@ def warp(
     height, several = flow.shape[-2], flow.ndim > 4
     if several:  # Stack the flows vertically, so that frame 2 need not be repeated.
         x, y = (positions.transpose(0, 1).flatten(1, 2) for positions in (x, y))
-    warped = _blend(image, x, y)
+    has_kernel = has_cpu_kernel(image) and has_cpu_kernel(x) and not is_edited(_blend)
+    warped: Tensor = warp_numba.blend(image, x, y) if has_kernel else _blend(image, x, y)
     if several:
         warped = warped.view(*warped.shape[:2], -1, height, warped.shape[-1]).movedim(2, 0)
     return warped.masked_fill(~seen.unsqueeze(-3), 0), seen
@@ -101,6 +103,7 @@ def _seen_target(
     return x.masked_fill(~seen, 0), y.masked_fill(~seen, 0), seen
 
 
+@has_fast_path
 def _blend(
     image: Float[Tensor, "B C H W"], x: Float[Tensor, "B R W"], y: Float[Tensor, "B R W"]
 ) -> Float[Tensor, "B C R W"]:
@@ -109,9 +112,6 @@ def _blend(
     `grid_sample` takes normalized coordinates. Padding the image to a power of two makes integer points exact
     and limits the error of other points to 1e-7 of the image size.
     """
-    if has_cpu_kernel(image) and has_cpu_kernel(x):
-        blended: Tensor = warp_numba.blend(image, x, y)
-        return blended
     height, width = fixed_shape(image)[-2:]
     rows, columns = (1 << size.bit_length() for size in (height, width))
     grid = torch.stack([(2 * x + 1) / columns - 1, (2 * y + 1) / rows - 1], dim=-1)

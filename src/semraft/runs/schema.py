@@ -223,6 +223,10 @@ class Environment(TypedDict, total=False):
     release: str
     """The release whose rules the run follows, if its study began with another one than the run."""
     edits: list[CodeEdits]
+    layers: list[str]
+    """The result of `layers_of` for its network."""
+    accepted_edits: list[str]
+    """The files whose later edits the user has accepted as harmless."""
     terms_without_gradient: list[str]
     """The terms that had a value, but no gradient, in the trial before the first step."""
     threads: int

@@ -36,8 +36,10 @@ class StudyInputs(TypedDict, total=False):
     """For each other file that has had the tensors of initial weights, the study's name of these weights."""
     changes: list[str]
     """How the files differ from those that the runs have read."""
+    plugins: dict[str, str]
+    """The file of each part of the study's plugins, by its path from the study's folder."""
     outdated: str
-    """Which runs have trained with other code than the present one, and how to train them again."""
+    """The entry of `changes` that the releases up to 0.21.0 wrote about an edit, which may be undone."""
     command: str
     """The command that continues the study."""
 

@@ -14,26 +14,30 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
-from semraft.results.analysis.conclusion import list_variants
+from semraft.plugins.records import plugin_files
+from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
+from semraft.runs.code import accept_changes, describe_outdated, find_outdated, variant_of
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.study_layout import JOBS, START, StudyInputs
+from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.output_places import require_output_folder
+from semraft.storage.paths import relative_path
 from semraft.studies.folder import open_report, record_started_runs, require_same_study
 from semraft.studies.hardware import engine, require_hardware, require_valid_options, study_gpus
 from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
 from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
-from semraft.studies.outdated import find_outdated, set_aside
+from semraft.studies.outdated import holding, set_aside
 from semraft.studies.own_page import refresh_page
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.system.engine.tasks import Engine
-from semraft.system.notices import collect_warnings, inform, join_some, option, switch, warn
+from semraft.system.notices import collect_warnings, inform, join_some, option, warn
 from semraft.training.records.resuming import restore_last_checkpoint
 
 
@@ -70,7 +74,7 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     with collect_warnings() as announced, _reporting_changes(study, folder):
         if not is_start:
             warn_of_unused_options(_all_variants(study))
-            _require_present_code(study, folder, execution)
+            _require_present_code(study, folder, variants, execution)
         extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
@@ -132,21 +136,44 @@ def _reporting_changes(study: Study, folder: Path) -> Iterator[None]:
         raise
 
 
-def _require_present_code(study: Study, folder: Path, execution: Execution) -> None:
-    """Set the runs aside that an edit has outdated, or raise InputsChanged if that is not requested."""
-    if not (outdated := find_outdated(study, folder)):
+def _require_present_code(study: Study, folder: Path, variants: set[str], execution: Execution) -> None:
+    """Train again, accept or reject the runs of these variants that an edit has outdated."""
+    files = _plugin_files(study)
+    needs_start = not variants.isdisjoint(study.continuing)
+    everywhere = find_outdated(folder, files)
+    outdated = {
+        run: changed
+        for run, changed in everywhere.items()
+        if (needs_start if run.is_relative_to(folder / START) else variant_of(run) in variants)
+    }
+    if not outdated:
         return
     require_same_study(folder, study)
     if execution.retrain:
-        return set_aside(list(outdated), folder)
-    names = list_variants(job.variant for job in outdated if job.study == folder) or "the start"
-    text = (
-        f"the runs of {names} are outdated, because {next(iter(outdated.values()))}. Restore the code, or "
-        f"run the study with {switch('retrain')}, which trains them again and keeps the old runs"
-    )
-    with suppress(OSError):  # The study may be read-only.
-        record_inputs(folder, {"outdated": text, "command": execution.command})
-    raise InputsChanged(text)
+        # Other variants could not tell afterwards that their start was replaced.
+        has_new_start = any(run.is_relative_to(folder / START) for run in outdated)
+        continuing = (run for run in everywhere if has_new_start and variant_of(run) in study.continuing)
+        return set_aside({*outdated, *continuing}, folder)
+    if ACCEPTS_EDITS.get():
+        with holding(outdated):
+            for run in outdated:
+                accept_changes(run, files)
+        return
+    with suppress(OSError, ValueError):  # The study may be read-only.
+        record_inputs(folder, {"plugins": _relative_files(study, folder), "command": execution.command})
+        report(folder, study)
+    raise ValueError(describe_outdated(folder, outdated))
+
+
+def _plugin_files(study: Study) -> dict[str, Path]:
+    with use_plugins(study.plugins):
+        files = plugin_files()
+    return (_plugin_files(study.start) if study.start else {}) | files
+
+
+def _relative_files(study: Study, folder: Path) -> dict[str, str]:
+    """Return the value of `StudyInputs.plugins`, which stays right if the whole project is copied."""
+    return {part: relative_path(file, folder.resolve()) for part, file in _plugin_files(study).items()}
 
 
 def _warn_of_untested_terms(study: Study, variants: set[str], added_steps: int) -> None:
@@ -195,7 +222,7 @@ def _check_request(
     inputs = check_data(study, folder, unfinished, is_local, is_start)
     _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
-    inputs["outdated"] = ""
+    inputs["plugins"] = _relative_files(study, folder)
     inputs["command"] = "" if is_start else execution.command
     inputs["weights"] = {file: name for name, file in copies.items()}
     return extensions, inputs

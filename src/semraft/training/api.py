@@ -24,6 +24,7 @@ from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG, has_results
 from semraft.runs.find import own_weights_file, spell_weights
 from semraft.runs.request import output_of, read_base
+from semraft.storage.identity import accepting_edits
 from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.paths import PathName, is_same_path, user_path
 from semraft.storage.protected import RUN_ENTRIES
@@ -49,6 +50,7 @@ def train(
     extend: int = 0,
     peak: float | None = None,
     overwrite: bool = False,
+    accept_edits: bool = False,
     **options: Any,
 ) -> Path:
     """Train one run, as `semraft train` does, and return its folder.
@@ -65,6 +67,7 @@ def train(
         extend: With `resume`, train this many more steps than planned, in a new learning-rate cycle.
         peak: The highest learning rate of that cycle. Default: the previous peak.
         overwrite: Start again if `output` holds a run that is not resumed. It is moved to a hidden subfolder.
+        accept_edits: Resume the run although you have edited code that it executes.
         options: Fields of `RunConfig` to change. The fields of a group are given as a dict, so
             `optim={"steps": 100}` is `--optim.steps 100`. Loss terms may be strings, as on the command line.
 
@@ -97,10 +100,10 @@ def train(
         request = partial(
             train, recipe_or_config, run, plugins=plugins, resume=resume, max_minutes=max_minutes
         )
-        request = partial(request, extend=extend, peak=peak, **options)
+        request = partial(request, extend=extend, peak=peak, accept_edits=accept_edits, **options)
         return replace_if_asked(request, run, RUN_ENTRIES, overwrite, [source or "", config.model.weights])
     stated_fields = _given_fields(options)
-    with use_plugins(plugins):
+    with use_plugins(plugins), accepting_edits(accept_edits):
         if isinstance(recipe_or_config, RunConfig) and "model" not in options:
             base = config = select_own_weights(config, config)  # Its settings are meant for its network.
         began_at_random = resume and (run / CONFIG).exists() and not load_config(run / CONFIG).model.weights

@@ -19,6 +19,7 @@ from semraft.evaluation.export.private_names import portable_history
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import TERMS
+from semraft.models.trained_code import describe_other_equations, layers_of
 from semraft.models.training_history import history_of, history_of_run
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts, used_plugins
@@ -49,7 +50,7 @@ from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.progress.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.progress.run_timer import RunTimer, loading_remedy
-from semraft.training.records.code_changes import record_code_changes
+from semraft.training.records.code_changes import record_code_changes, require_same_code
 from semraft.training.records.data_changes import record_new_files, require_same_data
 from semraft.training.records.environment import add_warnings, editing_environment, read_environment
 from semraft.training.records.extended_runs import (
@@ -334,6 +335,8 @@ def _checked_config(
 ) -> RunConfig:
     """Resolve a configuration, and check its plugins, its folder and its tracker."""
     require_parts(asked, recorded_plugins(run) if resume else ())
+    if resume:
+        require_same_code(run, asked)
     if asked.precision == "float16" and device.type == "cpu" and (resume or study_of(run)):
         raise ValueError(
             f"{run} trains in float16, which needs a GPU: use one, or start again in a new folder"
@@ -357,6 +360,8 @@ def _add_setup(
     record["warnings"] += describe_idle_terms(config.loss.terms, config.optim.steps)
     record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
+    if other := describe_other_equations(state.model):
+        record["warnings"].append(f"{other}, so the run starts with another flow than theirs")
     if state.plugins:
         names = [chosen.name for chosen in config.loss.terms]
         record["label_terms"] = [name for name in names if {"labels1", "labels2"} & {*TERMS[name].needs}]
@@ -366,6 +371,7 @@ def _describe_code(state: TrainingState, without_gradient: list[str]) -> dict[st
     """Return the entries of a new environment.json on the code that has run in the trial."""
     edits = [CodeEdits(after_step=0, files=find_edits())]
     record: dict[str, Any] = {"plugins": state.plugins} if state.plugins else {}
+    record["layers"] = sorted(layers_of(state.model))
     return record | {"edits": edits, "terms_without_gradient": without_gradient}
 
 

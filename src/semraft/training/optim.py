@@ -40,9 +40,11 @@ def make_optimizer(
         optimizer.add_param_group({"params": list(extra), "weight_decay": 0.0})
         optimizer.register_step_pre_hook(wait_for_overflow_flag)
 
-    def as_made(_: torch.optim.Optimizer, saved: dict[str, Any]) -> dict[str, Any]:
-        """Replace the `fused` setting of a checkpoint with the setting for the current device."""
+    def as_made(loading: torch.optim.Optimizer, saved: dict[str, Any]) -> dict[str, Any]:
+        """Replace a checkpoint's `fused` with the device's, and its weight decay with the configured one."""
         groups = [group | {"fused": fused or None} for group in saved["param_groups"]]
+        for group, made in zip(groups, loading.param_groups, strict=False):
+            group["weight_decay"] = made["weight_decay"]
         return saved | {"param_groups": groups}
 
     optimizer.register_load_state_dict_pre_hook(as_made)

@@ -1,6 +1,7 @@
 """The mutable state of a training run, and its checkpoints."""
 
 import io
+import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -20,6 +21,7 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, copy_network
 from semraft.models.running.precision import choose_precision
 from semraft.models.tensor_files import read_tensors
+from semraft.models.trained_code import edits_of_network
 from semraft.models.training_history import HISTORY
 from semraft.models.weights import (
     CHECKPOINT_VERSION,
@@ -102,6 +104,8 @@ class TrainingState:
     """In a snapshot, the batch norm statistics, which a forward pass changes. Empty if they are frozen."""
     _history: str = ""
     """What the weights were trained on, so that a checkpoint can be copied out of its run."""
+    _edits: str = "{}"
+    """The result of `edits_of_network` as JSON text."""
 
     @property
     def scored(self) -> FlowNetwork:
@@ -164,6 +168,7 @@ class TrainingState:
             "log_variances": {name: s.detach() for name, s in self.term_weights.log_variances.items()},
             "pulses": self.statistics,
             "best": self.best,
+            "edits": self._edits,
         }
         if self.model.untrained_heads:
             saved["untrained_heads"] = list(self.model.untrained_heads)
@@ -281,6 +286,7 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         optimizer=make_optimizer(model, config.optim, term_weights.log_variances.values()),
         term_weights=term_weights,
         plugins=used_plugins(config),
+        _edits=json.dumps(edits_of_network(model)),
         has_auxiliary_passes=bool(needed_passes(config.loss)),
         scaler=torch.amp.GradScaler(device.type, enabled=config.precision == "float16"),
     )

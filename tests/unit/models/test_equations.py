@@ -14,8 +14,8 @@ import torch
 from torch.utils.checkpoint import checkpoint
 
 from semraft.models import convnext_update, correlation, encoder, raft, update
-from semraft.models.fast import equations
 from semraft.models.kernel_choice import use_kernels
+from semraft.ops.kernels import equations
 from tests.unit.models.networks import MODES, NETWORKS, assert_same, build, results
 
 EDITS = {
@@ -48,9 +48,8 @@ def edit_source(name, old, new, folder, monkeypatch):
     monkeypatch.setattr(f"{module.__name__}.{name}", getattr(edited, method) if method else edited)
 
 
-def test_the_fast_paths_belong_to_the_present_equations():
-    found = {name: equations.digest_statements(attrgetter(name)(edit[0])) for name, edit in EDITS.items()}
-    assert found == equations.DIGESTS, "change the fast path in models/fast too, and then its digest"
+def test_the_published_equations_have_their_fast_paths():
+    assert [name for name, edit in EDITS.items() if equations.is_edited(attrgetter(name)(edit[0]))] == []
 
 
 @pytest.mark.extended
@@ -102,11 +101,9 @@ def test_an_edited_layer_works_beside_fast_ones_in_half_precision(name, tmp_path
     assert_same(found, results(build("tiny"), False), tolerance=0.2)
 
 
-def test_a_comment_is_not_an_edit_but_a_wrapper_is(tmp_path, monkeypatch):
+def test_a_wrapper_is_an_edit():
     wrapper = functools.wraps(update.ConvGRU.forward)(lambda *_: None)
     assert equations.is_edited(equations.has_fast_path(wrapper))
-    edit_source("ConvGRU.forward", "  reset = ", "  # A note.\n        reset = ", tmp_path, monkeypatch)
-    assert equations.digest_statements(update.ConvGRU.forward) == equations.DIGESTS["ConvGRU.forward"]
 
 
 def test_an_edited_layer_may_take_other_arguments(monkeypatch):

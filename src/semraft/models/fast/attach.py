@@ -10,10 +10,10 @@ from semraft.models.convnext_update import ConvNeXtBlock, ConvNeXtUpdate
 from semraft.models.encoder import BottleneckBlock, Encoder, ResidualBlock
 from semraft.models.fast.convnext_update import FastConvNeXtUpdate
 from semraft.models.fast.encoder import FastBottleneckBlock, FastEncoder, FastResidualBlock
-from semraft.models.fast.equations import is_edited
 from semraft.models.fast.update import FastMaskHead, FastMotionEncoder, FastUpdateBlock
 from semraft.models.update import ConvGRU, MaskHead, MotionEncoder, UpdateBlock
 from semraft.ops.kernels.conv2d import Convolution
+from semraft.ops.kernels.equations import is_edited
 
 FAST_CLASSES: dict[type[nn.Module], type[nn.Module]] = {
     Encoder: FastEncoder,

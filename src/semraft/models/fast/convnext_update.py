@@ -10,7 +10,6 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.models.convnext_update import ConvNeXtBlock, ConvNeXtUpdate
-from semraft.models.fast.equations import has_fast_path, is_edited
 from semraft.models.fast.update import takes_prepared, with_prepared
 from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.conv2d import (
@@ -24,6 +23,7 @@ from semraft.ops.kernels.conv2d import (
     prepare,
 )
 from semraft.ops.kernels.cpu import convnext_numba
+from semraft.ops.kernels.equations import has_fast_path, is_edited
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import fixed_shape
 

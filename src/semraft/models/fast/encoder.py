@@ -8,12 +8,12 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.models.encoder import BottleneckBlock, Encoder, ResidualBlock
-from semraft.models.fast.equations import has_fast_path, is_edited, runs_as_written
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import Convolution, convolve_once, is_plain_convolution, suits_fused
 from semraft.ops.kernels.cpu.convolution.epilogue import RESIDUAL
 from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish, make_spectrum
 from semraft.ops.kernels.cpu.normalization import instance_norm, normalize
+from semraft.ops.kernels.equations import has_fast_path, is_edited, runs_as_written
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import is_transformed
 

@@ -14,13 +14,6 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.models import update
-from semraft.models.fast.equations import (
-    has_fast_path,
-    has_user_hooks,
-    is_built_in,
-    is_edited,
-    runs_as_written,
-)
 from semraft.models.update import ConvGRU, MaskHead, MotionEncoder, UpdateBlock
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import (
@@ -40,6 +33,13 @@ from semraft.ops.kernels.cpu import upsampling_numba
 from semraft.ops.kernels.cpu.convolution.epilogue import BLEND, GATES
 from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish
 from semraft.ops.kernels.cpu.unrolled import LANES
+from semraft.ops.kernels.equations import (
+    has_fast_path,
+    has_user_hooks,
+    is_built_in,
+    is_edited,
+    runs_as_written,
+)
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import fixed_shape
 

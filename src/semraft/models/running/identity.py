@@ -13,10 +13,10 @@ from semraft.models.heads import HEAD_PREFIXES
 from semraft.models.network import FlowNetwork
 from semraft.models.running.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.tensor_files import digest_of
+from semraft.models.trained_code import edits_of_network
 from semraft.models.weights import load_model
 from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
-from semraft.storage.own_code import OF_NETWORKS, find_edits
 
 
 class NetworkIdentity(NamedTuple):
@@ -29,7 +29,7 @@ class NetworkIdentity(NamedTuple):
     user_parts: str
     """The result of `digest_user_parts`, which the records of `adapt` and `submit` hold."""
     edits: tuple[tuple[str, str], ...] = ()
-    """The items of `find_edits` for the code of semraft's networks."""
+    """The items of the edits that may act on its predictions."""
 
 
 def identify_network(network: FlowNetwork) -> NetworkIdentity:
@@ -46,7 +46,7 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
         weights=fingerprint_of(network),
         own_code=digest(attributes, digest_files(sorted(own_sources))),
         user_parts=digest_user_parts(network),
-        edits=tuple(find_edits(OF_NETWORKS).items()),
+        edits=tuple(edits_of_network(network, "inference/predict_files.py:predict_files").items()),
     )
 
 

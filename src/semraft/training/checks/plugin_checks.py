@@ -13,11 +13,10 @@ from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.models.network import reference_tensor
-from semraft.plugins.loading import KINDS
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import DamagedFile
-from semraft.storage.user_code import CodeLocation, PluginError, report_errors
+from semraft.storage.user_code import KINDS, CodeLocation, PluginError, report_errors
 from semraft.system.notices import option, warn
 from semraft.training.checks.gradient_checks import (
     EPSILON_ADVICE,

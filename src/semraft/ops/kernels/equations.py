@@ -1,9 +1,5 @@
 """The rule that a fast path replaces only the equations for which it was written."""
 
-import ast
-import hashlib
-import inspect
-import textwrap
 from collections.abc import Callable
 from functools import cache
 from typing import Any
@@ -13,38 +9,19 @@ from torch import nn
 
 from semraft.ops.kernels.plain_layers import has_global_hooks, has_hooks, list_hooks
 from semraft.ops.kernels.switch import ignores_observers, needs_plain
+from semraft.storage.code_scope import Scope
+from semraft.storage.own_code import IMPORTED_SOURCES, edits_in
 from semraft.system.notices import inform
-
-DIGESTS = {
-    "ConvGRU.forward": "c48ee0100f92",
-    "MotionEncoder.forward": "fb37df02a6d3",
-    "UpdateBlock.forward": "3c11d5a70b02",
-    "MaskHead.forward": "d490aa1d3f37",
-    "upsample_convex": "7c36e6ddd6cd",
-    "ResidualBlock.forward": "9ffa1772b4b1",
-    "BottleneckBlock.forward": "878c29455efa",
-    "Encoder.forward": "c5057e9ef9b6",
-    "ConvNeXtBlock.forward": "f4b0b34620f4",
-    "ConvNeXtUpdate.forward": "ffcd6f7efb0d",
-    "all_pairs": "545b45690313",
-    "pyramid": "d546efd8ce1d",
-    "pool_pyramid": "9eb70072caa0",
-    "lookup": "ca4e46736567",
-}
-"""The `digest_statements` of what the fast paths compute. Change a digest only with its fast path."""
 
 _unedited: list[Callable[..., Any]] = []
 """The functions that have a fast path and are as they were published."""
 
 
 def has_fast_path[Equations: Callable[..., Any]](equations: Equations) -> Equations:
-    """Allow a fast path to replace a function, unless its statements were edited. It is not changed."""
+    """Allow a fast path to replace a function, unless it or the code that it calls was edited."""
     if is_built_in(equations):
-        try:
-            is_known = digest_statements(equations) == DIGESTS.get(equations.__qualname__)
-        except OSError:  # A bundled application has no source to edit.
-            is_known = True
-        if is_known:
+        key = f"{equations.__module__.removeprefix('semraft.').replace('.', '/')}.py:{equations.__qualname__}"
+        if not Scope((key,)).select(edits_in(IMPORTED_SOURCES.copy())):
             _unedited.append(equations)
     return equations
 
@@ -65,15 +42,6 @@ def has_user_hooks(layer: nn.Module) -> bool:
     if torch.compiler.is_compiling() or (has_global_hooks() and not ignores_observers()):
         return True
     return not all(is_built_in(getattr(hook, "func", hook)) for hook in list_hooks(layer))
-
-
-def digest_statements(function: Callable[..., Any]) -> str:
-    """Hash the text of a function's statements, without its docstring and the comments between them."""
-    source = f"if True:\n{textwrap.indent(inspect.getsource(function), ' ')}"  # A method is indented.
-    definition = next(node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.FunctionDef))
-    statements = definition.body[1:] if ast.get_docstring(definition) else definition.body
-    texts = [ast.get_source_segment(source, statement) for statement in statements]
-    return hashlib.sha256(repr(texts).encode()).hexdigest()[:12]
 
 
 def is_edited(equations: Callable[..., Any]) -> bool:
