@@ -29,6 +29,9 @@ class Entry:
     """The option that names an output folder."""
     other: dict | None = None
     """A change of the request that gives the same outputs another input. Each command that writes has one."""
+    option: dict | None = None
+    """A change of an option that makes it another request. Each command that writes has one, or is listed
+    in `test_every_command_has_an_entry`."""
     edited: tuple[str, ...] = ()
     """Patterns of outputs that the user may edit, and that a repetition would write. Default: `results`."""
     changes: tuple[Callable[[], None], ...] = ()
@@ -92,6 +95,7 @@ ENTRIES = {
         changes=(workspace.edit_settings, workspace.edit_truth, workspace.write_weights),
         function=train,
         resumption={"resume": OUT},
+        option={"seed": 3},
         other={"weights": OTHER_WEIGHTS},
     ),
     "adapt": Entry(
@@ -101,6 +105,7 @@ ENTRIES = {
         folder="out",
         changes=(workspace.edit_frames,),
         function=semraft.adapt,
+        option={"frames_per_s": 12.0},
         other={"weights": OTHER_WEIGHTS},
     ),
     "study run": Entry(
@@ -117,6 +122,7 @@ ENTRIES = {
         changes=(workspace.edit_settings, workspace.edit_truth),
         runs_jobs=True,
         other={"optim.batch": 2},
+        option={"num_updates": 2},
     ),
     "study status": Entry(
         {ARGUMENT: Path("st")}, mistakes=({ARGUMENT: Path("yard")},), changes=(workspace.remove_run,)
@@ -138,6 +144,7 @@ ENTRIES = {
         changes=(workspace.write_weights, workspace.edit_truth),
         function=evaluate,
         other={ARGUMENT: "zero"},
+        option={"pairs": 1},
         edited=("scores.json", "rows.csv"),
     ),
     "predict": Entry(
@@ -154,6 +161,7 @@ ENTRIES = {
         folder="out",
         changes=(workspace.edit_plugin, workspace.edit_frames),
         function=predict,
+        option={"num_updates": 2},
         other={ARGUMENT: OTHER_FRAMES},
         edited=("new/out/f0.flo", "new/out/frames_settings.json", "flow.mp4"),
     ),
@@ -164,6 +172,7 @@ ENTRIES = {
         files=("out",),
         changes=(workspace.edit_frames,),
         function=semraft.calibrate,
+        option={"field_of_view": 80.0},
         other={ARGUMENT: OTHER_FRAMES},
     ),
     "label": Entry(
@@ -174,12 +183,14 @@ ENTRIES = {
         changes=(workspace.edit_frames,),
         function=label,
         function_writes=False,
+        option={"min_score": 0.9},
         other={ARGUMENT: OTHER_FRAMES},
     ),
     "convert": Entry(
         {"weights": Path("tiny.pth"), "out": Path("mixed.pth"), "mix_with": RUN},
         mistakes=({"mix_frac": 2.0}, {"mix_with": "small"}, {"out": Path("mixed.txt")}),
         results=("mixed.pth",),
+        option={"mix_frac": 0.1},
         files=("out",),
         changes=(workspace.write_weights,),
         other={"weights": OTHER_WEIGHTS},
@@ -195,6 +206,7 @@ ENTRIES = {
         },
         mistakes=({"size": (9, 9)}, {"num_updates": 0}),
         results=("graph.pt2",),
+        option={"num_updates": 2},
         files=("out",),
         changes=(workspace.edit_plugin,),
         other={"weights": OTHER_WEIGHTS},
@@ -203,6 +215,7 @@ ENTRIES = {
         {ARGUMENT: ("sintel", Path("sintel")), **NETWORK, "out": OUT, "partial": True},
         mistakes=({"max_side": 9}, {"num_updates": 0}, {"objects": ABSENT}),
         results=("new/out/**/*.flo",),
+        option={"num_updates": 2},
         folder="out",
         changes=(workspace.edit_plugin, workspace.edit_frames),
         other={"weights": OTHER_WEIGHTS},
@@ -213,6 +226,7 @@ ENTRIES = {
         results=("page.html",),
         files=("out",),
         changes=(workspace.remove_run,),
+        option={"metric": "fl"},
         other={ARGUMENT: OTHER_RUN},
     ),
     "view": Entry({ARGUMENT: Path("frames"), "port": 0}, mistakes=({ARGUMENT: ABSENT}, {"port": 70000})),
@@ -230,6 +244,7 @@ ENTRIES = {
         results=("new/out/**/*.png",),
         folder="out",
         other={"seed": 1},
+        option={"size": (64, 80)},
     ),
     "data describe": Entry(
         {ARGUMENT: Path("frames"), "out": OUT},
@@ -255,6 +270,7 @@ ENTRIES = {
         folder="out",
         changes=(workspace.edit_truth,),
         other={"images": "files"},
+        option={"split": "val"},
         edited=("new/out/manifest.json",),
     ),
     "study list": LISTING,

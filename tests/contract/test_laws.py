@@ -23,6 +23,7 @@ from tests.contract.calls import Call, as_tuple
 from tests.contract.entries import ENTRIES
 from tests.contract.home import open_home
 from tests.contract.workspace import snapshot
+from tests.unit.storage.edited_source import edit_source
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
@@ -58,6 +59,9 @@ def holds_for(calls):
 def test_every_command_has_an_entry():
     assert ENTRIES.keys() == COMMANDS.keys()
     assert {name for name, entry in ENTRIES.items() if entry.results and not entry.other} == {"demo"}
+    # Their options only add to a result, or correct a guess about the input.
+    without_option = {"demo", "diagnose", "data describe", "data check"}
+    assert {name for name, entry in ENTRIES.items() if entry.results and not entry.option} == without_option
 
 
 @holds_for(CALLS)
@@ -148,6 +152,37 @@ def test_the_result_of_another_input_stays_until_it_is_overwritten(call, home, e
     fresh = call.send(call.entry.other)
     assert fresh.code in call.entry.exit_codes
     assert replaced == fresh
+
+
+@holds_for(WRITERS)
+def test_no_result_is_lost_if_a_part_of_its_identity_changes(call, home, expected, monkeypatch, capfd):
+    """Other code, weights or data need no option, unless a result is continued. Another request does."""
+
+    def edit_code():
+        edit_source(patch)
+
+    def count_results():
+        paths = (path for pattern in call.entry.results for path in Path().glob(pattern))
+        return [workspace.digest(path.read_bytes()) for path in paths]
+
+    for change in (edit_code, *call.entry.changes, *filter(None, [call.entry.option])):
+        home.restore(call.command)
+        results = count_results()
+        is_request = isinstance(change, dict)
+        with monkeypatch.context() as patch:
+            if not is_request:
+                change()
+            before = snapshot()
+            capfd.readouterr()
+            code = call.send(change if is_request else {}, reads_results=False).code
+        if is_request:
+            assert (code, snapshot()) == (2, before)
+            assert "overwrite" in capfd.readouterr().err
+        elif call.command not in ("train", "adapt", "study run", "submit", "data pack"):
+            is_trained = change is edit_code and call.command in ("convert", "report")  # They read a run.
+            assert code in call.entry.exit_codes or is_trained, change
+        is_empty = results == [workspace.digest(b"")]
+        assert is_empty or set(results) <= set(snapshot().values()), change
 
 
 @holds_for(call for call in WRITERS if call.entry.folder)

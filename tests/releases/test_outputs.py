@@ -1,4 +1,4 @@
-"""The output files of release 0.20.0, which no record lists, are recognized and never lost."""
+"""The output files of earlier releases are recognized and never lost. No record lists those of 0.20.0."""
 
 from pathlib import Path
 
@@ -14,10 +14,12 @@ SEALED = ("look.png", "page.html", "table.md", "flow.mp4")
 """The files whose comment proves their content and their input."""
 
 
-@pytest.fixture(autouse=True)
-def in_fixture(tmp_path, monkeypatch):
-    unpack("0.20.0-outputs", tmp_path)
+@pytest.fixture(autouse=True, params=["0.20.0", "0.21.0"])
+def proven(request, tmp_path, monkeypatch):
+    """Work in a release's fixture, and return the files whose content and input it has recorded."""
+    unpack(f"{request.param}-outputs", tmp_path)
     monkeypatch.chdir(tmp_path)
+    return SEALED if request.param == "0.20.0" else tuple(OUTPUTS)
 
 
 def is_kept(content):
@@ -27,21 +29,26 @@ def is_kept(content):
 @pytest.mark.parametrize("name", OUTPUTS)
 def test_the_same_command_replaces_the_file(name):
     options = ["--restart"] if name == "flow.mp4" else []  # The method has changed.
-    assert [write_output(name, *options), write_output(name)] == [0, 0]
-    assert [path.name for path in Path(EARLIER).glob("*")] == ([] if name in SEALED else [name])
+    content = Path(name).read_bytes()
+    assert write_output(name, *options) == 0
+    assert options or is_kept(content)  # Neither release has recorded the options.
+    earlier = sorted(Path(EARLIER).rglob("*"))
+    assert write_output(name) == 0
+    assert sorted(Path(EARLIER).rglob("*")) == earlier
 
 
 @pytest.mark.parametrize("name", OUTPUTS)
-def test_an_edit_is_never_lost(name):
+def test_an_edit_is_never_lost(name, proven):
     content = Path(name).read_bytes()
-    at = content.rindex(b"1", 0, len(content) - 200) if name == "scores.json" else content.rindex(b"1")
+    at = content.rfind(b"1", 0, len(content) - 200) if name == "scores.json" else content.rfind(b"1")
+    at = at if at >= 0 else len(content) // 2
     Path(name).write_bytes(edited := content[:at] + b"7" + content[at + 1 :])
-    assert write_output(name) == (2 if name in (*SEALED, "camera.yaml") else 0)
+    assert write_output(name) == (2 if name in (*proven, "camera.yaml") else 0)
     assert is_kept(edited)
 
 
 @pytest.mark.parametrize("name", OUTPUTS)
-def test_the_result_of_another_input_is_never_lost(name):
+def test_the_result_of_another_input_is_never_lost(name, proven):
     content = Path(name).read_bytes()
-    assert write_output(name, other_input=True) == (2 if name in (*SEALED, "scores.json") else 0)
+    assert write_output(name, other_input=True) == (2 if name in (*proven, "scores.json") else 0)
     assert is_kept(content)

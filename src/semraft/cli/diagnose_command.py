@@ -11,7 +11,8 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.options import Json, Overwrite
-from semraft.storage.output_file import OutputFile, open_output
+from semraft.storage.identity import Identity, identify_inputs
+from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_writable_folder
 from semraft.storage.paths import expand_home
 from semraft.system.notices import warn
@@ -146,7 +147,11 @@ def _diagnose_one(
             require_writable_folder(run)
         except ValueError:
             return diagnosis, None
-    with open_output(page, "report", [run], overwrite).writing():
+    # The comparison is only one section, so a page with another one is kept without stopping the diagnosis.
+    compared = {"another compared run": identify_inputs([against], page).popitem()[1]} if against else {}
+    output = OutputFile(page, "report", overwrite, Identity(data=identify_inputs([run], page) | compared))
+    output.check(run)
+    with output.writing():
         write_page(diagnosis, page)
     return diagnosis, page
 

@@ -66,7 +66,10 @@ def convert(
             draw_flow_file(Path(source), out)
         print(f"image: {out}")
         return
-    output = open_output(out, "weights", [source, mix_with], overwrite, argument="")
+    from semraft.plugins.records import present_code
+
+    options = {"layout": layout, "mix_frac": mix_with and mix_frac, "drop_heads": drop_heads}
+    output = open_output(out, "weights", [source, mix_with], overwrite, "", options, present_code())
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")
     from semraft.evaluation.export.conversion import convert_weights, mix_weights, remove_heads
@@ -108,11 +111,13 @@ def export(
         opset: The version of ONNX's operator set. Default: 18.
         size: Fix the frame size in the graph. Default: any size.
     """
-    output = open_output(out, "graph", [checkpoint], overwrite, argument="")
     from semraft.evaluation.export.network_export import OPSET, choose_format, export_network
     from semraft.loading import load
+    from semraft.plugins.records import present_code
 
     kind = choose_format(out, format)
+    options = {"format": kind, "num_updates": num_updates, "heads": heads, "opset": opset, "size": size}
+    output = open_output(out, "graph", [checkpoint], overwrite, "", options, present_code())
     model = load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
     with output.writing():

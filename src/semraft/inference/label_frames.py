@@ -60,15 +60,19 @@ def open_label_folder(
 ) -> LabelFolder:
     """Open the output folder for `semraft label`, which has selected `frames` from its inputs."""
     content = digest_frames(filter(Path.is_file, inputs))
+    entries = object_entries("detect", options, None)
     request = LabelRequest(
         input=digest(sorted(path.resolve() for path in inputs)),
-        settings=digest(object_entries("detect", options, None), content),
+        settings=digest(entries, content),
     )
+    stated = {
+        "model" if name == "content" else name: text for name, text in entries.items() if "model" not in name
+    }
     if frames.frames_per_s is not None:
-        return LabelFolder(out, request, dict.fromkeys(frames.names, content), request.input, overwrite)
+        return LabelFolder(out, request, dict.fromkeys(frames.names, content), stated, overwrite)
     named = name_frames(inputs[0], []) if inputs[0].is_dir() else dict(zip(inputs, frames.names, strict=True))
     selected = set(frames.names)
     sources = {name: digest_files([path]) for path, name in named.items() if name in selected}
-    folder = LabelFolder(out, request, sources, request.input, overwrite)
+    folder = LabelFolder(out, request, sources, stated, overwrite)
     folder.protect(named)
     return folder

@@ -6,7 +6,7 @@ missing entry means that an earlier release did not record it.
 
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +17,8 @@ from semraft.models.running.identity import NetworkIdentity
 from semraft.storage.checksums import file_checksum
 from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
+from semraft.storage.identity import Identity, find_differences
 from semraft.storage.output_tree import OutputExists
-from semraft.storage.own_code import differing_files
 from semraft.storage.paths import user_path
 from semraft.system.notices import option
 
@@ -62,11 +62,21 @@ def digest_frames(files: Iterable[Path]) -> str:
     return digest([file_checksum(file) if os.access(file, os.R_OK) else "" for file in files])
 
 
-def find_changes(recorded: Request, wanted: Request) -> list[str]:
-    """Return the names of the entries that differ, among those that were recorded."""
-    if isinstance(edits := recorded.get(EDITS), dict) and not differing_files(edits, wanted.get(EDITS, {})):
-        wanted = wanted | {EDITS: edits}
-    return [name for name, value in wanted.items() if recorded.get(name, value) != value]
+def _as_identity(request: Request, names: Set[str]) -> Identity:
+    """Convert the entries of these names."""
+    inputs = {
+        f"other {name}" if name.endswith("s") else f"another {name}": [
+            json.dumps([name, value], sort_keys=True)
+        ]
+        for name, value in request.items()
+        if name in names - {EDITS, "options"}
+    }
+    edits, options = (request.get(name) for name in (EDITS, "options"))
+    return Identity(
+        edits=edits if isinstance(edits, dict) else {},
+        data=inputs,
+        request=options if "options" in names and isinstance(options, dict) else None,
+    )
 
 
 def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
@@ -74,15 +84,11 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
 
     The entry "options" holds values by the names of their arguments, and may omit defaults.
     """
-    for name in find_changes(recorded, wanted):
-        if name == "options" and isinstance(before := recorded[name], dict):
-            for key in before | wanted[name]:
-                if before.get(key) != wanted[name].get(key):
-                    raise other_request(folder, f"another value of {option(key)}")
-        else:
-            raise other_request(folder, f"other {name}" if name.endswith("s") else f"another {name}")
-    if wanted.get(EDITS) and EDITS not in recorded:
-        raise other_request(folder, f"a version of semraft that did not record {EDITS}")
+    names = recorded.keys() & wanted.keys()
+    if EDITS not in wanted:
+        recorded = recorded | {EDITS: {}}
+    for difference in find_differences(_as_identity(recorded, names), _as_identity(wanted, names)):
+        raise other_request(folder, difference.text)
 
 
 def other_request(folder: Path, difference: str) -> ValueError:

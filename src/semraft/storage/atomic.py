@@ -21,9 +21,10 @@ def atomic_write(path: Path | str, may_overwrite: bool = False) -> Iterator[Bina
     """Open a temporary file that replaces `path` once it is complete and flushed to disk.
 
     After an error, the temporary file is removed and the old file is unchanged. Concurrent writers of one
-    path wait for each other. An OSError includes the path and the free space on its disk.
+    path wait for each other. An OSError includes the path and the free space on its disk. A link to
+    a missing file is followed. Any other link is replaced, because its target may be another result.
     """
-    path = Path(path)
+    path = Path(path) if os.path.exists(path) else follow_link(Path(path))
     with (
         errors_with_path(path),
         open(path, "wb") if is_device(path) else open_replacement(path, may_overwrite) as file,
@@ -74,6 +75,11 @@ def trial_folder(folder: Path) -> Iterator[None]:
             for path in new:
                 path.rmdir()
         raise
+
+
+def follow_link(path: Path) -> Path:
+    """Return the file that a symbolic link leads to, and any other path as it is."""
+    return path.resolve() if path.is_symlink() else path
 
 
 def is_device(path: Path) -> bool:

@@ -1,6 +1,8 @@
 """Fast checksums of the ground truth and of outputs, which reveal an edit that keeps a file's size."""
 
+import math
 import os
+import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -34,6 +36,23 @@ def content_checksum(path: Path) -> str:
     for block in read_blocks(path):
         checksum = zlib.crc32(block, checksum)
     return f"{checksum:08x}"
+
+
+def is_cut_off(path: Path) -> bool:
+    """Return whether a .flo, .npy or PNG file is empty, or ends before its format allows."""
+    if path.suffix not in (".flo", ".npy", ".png"):
+        return False
+    with open(path, "rb") as file:
+        head = file.read(256)
+        size = file.seek(0, os.SEEK_END)
+        if head.startswith(b"\x89PNG"):
+            file.seek(max(size - 256, 0))
+            return b"IEND" not in file.read()
+    if head.startswith(b"PIEH"):
+        return size < 12 + 8 * int.from_bytes(head[4:8], "little") * int.from_bytes(head[8:12], "little")
+    if header := re.match(rb"(?s)\x93NUMPY.*?'descr': '\D*(\d+)'.*?'shape': \(([\d, ]*)\).*?\n", head):
+        return size < header.end() + math.prod(map(int, [header[1], *re.findall(rb"\d+", header[2])]))
+    return not head or head.startswith(b"\x93NUMPY")
 
 
 def is_text(path: Path) -> bool:

@@ -3,7 +3,6 @@
 Every command decides by this record whether it may replace a file.
 """
 
-import json
 import os
 from collections.abc import Collection, Iterable
 from contextlib import suppress
@@ -11,10 +10,10 @@ from itertools import chain, count
 from pathlib import Path
 from typing import BinaryIO
 
-from semraft.storage.atomic import append_to, open_shared
-from semraft.storage.checksums import content_checksum, file_checksum, is_text, read_blocks
-from semraft.storage.output_inputs import FrameDigests, Sources, WrittenFile
-from semraft.storage.records import lines_of
+from semraft.storage.atomic import append_bytes, append_to, open_shared
+from semraft.storage.checksums import content_checksum, file_checksum, is_cut_off, is_text, read_blocks
+from semraft.storage.identity import Identity, find_differences
+from semraft.storage.output_record import LineFilter, WrittenFile, identity_of, read_record
 from semraft.storage.unrecorded import recognize_unrecorded
 from semraft.system.files import move_file, when_closed
 from semraft.system.notices import inform, option, switch
@@ -26,7 +25,7 @@ EARLIER = ".semraft-earlier"
 UNLISTED = f"may be your own file, because the hidden record {RECORD} does not list it"
 AN_INPUT = "also an input of this command"
 CHANGED = "was changed after semraft wrote it"
-OTHER_INPUT = "is a result of another input"
+CUT_OFF = "was cut off after semraft wrote it"
 OTHER_METHOD = "is a result of another version of semraft's method"
 
 
@@ -35,12 +34,19 @@ class OutputFolder:
 
     Args:
         overwrite: Whether the user allows every file to be replaced.
-        wanted: Read only the lines that hold one of these texts. The record of many videos has millions.
+        wanted: Read only the lines of the files whose names begin with one of these texts. The record of many
+            videos has millions.
+        text: Also read the lines that hold this text.
         argument: The argument that chooses the output, or an empty string for a positional one.
     """
 
     def __init__(
-        self, path: Path, overwrite: bool = False, wanted: Collection[str] = ("",), argument: str = "out"
+        self,
+        path: Path,
+        overwrite: bool = False,
+        wanted: Collection[str] = ("",),
+        argument: str = "out",
+        text: str = "",
     ) -> None:
         self.path = path
         self.overwrite = overwrite
@@ -48,8 +54,9 @@ class OutputFolder:
         """The state of each listed file, by its path in the folder."""
         self.pairs_of_jobs: dict[str, dict[str, int]] = {}
         """For each job, the pair with which it has written each file, even if that was replaced since."""
+        self.identities_of_jobs: dict[str, Identity] = {}
         self._argument = argument
-        self._wanted = [json.dumps(text)[1:-1].encode() for text in wanted]
+        self._wanted = LineFilter(wanted, text)
         self._known_bytes = 0
         self._inputs: set[str] = set()
         with suppress(FileNotFoundError, NotADirectoryError):
@@ -57,26 +64,21 @@ class OutputFolder:
 
     def _read(self) -> None:
         with (self.path / RECORD).open("rb") as record:
-            self._take_lines(record)
-            self._known_bytes = record.tell()
+            self.catch_up(record)
 
     def catch_up(self, record: BinaryIO) -> None:
         """Read the lines that any process has added to the record, which is open and locked."""
         record.seek(self._known_bytes)
-        added = record.read()
-        self._known_bytes += len(added)
-        self._take_lines(added.splitlines(keepends=True))
-
-    def _take_lines(self, texts: Iterable[bytes]) -> None:
-        # Empty lines keep the line numbers in a message right.
-        wanted = (text if any(part in text for part in self._wanted) else b"\n" for text in texts)
-        for line in lines_of(self.path / RECORD, b"".join(wanted), WrittenFile).records:
+        for line in read_record(record, self._wanted):
             self._take(line)
+        self._known_bytes = record.tell()
 
     def _take(self, line: WrittenFile) -> None:
         self.lines[line["file"]] = line
         if "job" in line:
             self.pairs_of_jobs.setdefault(line["job"], {})[line["file"]] = line.get("pair", 0)
+            if "identity" in line:
+                self.identities_of_jobs[line["job"]] = identity_of({"file": "", "identity": line["identity"]})
 
     def add(self, line: WrittenFile) -> None:
         """Append a line to the record, unless it is the file's latest."""
@@ -87,7 +89,9 @@ class OutputFolder:
         """Do what `add` does with the record open and locked."""
         self.catch_up(record)
         if self.lines.get(line["file"]) != line:
-            append_to(record, line)
+            if self._known_bytes < record.seek(0, os.SEEK_END):  # A kill has torn the last line.
+                append_bytes(record, b"\n")
+            append_to(record, {"file": line["file"]} | line)  # `LineFilter` expects the name first.
             self._known_bytes = record.tell()
             self._take(line)
 
@@ -116,12 +120,12 @@ class OutputFolder:
         self,
         file: str,
         kind: str = "",
-        inputs: Sources | FrameDigests | None = None,
+        wanted: Identity | None = None,
         revision: int | None = None,
     ) -> str:
         """Return why a file is not an unchanged output of this kind, or "" if it is one or holds nothing.
 
-        If `inputs` or the `revision` of the method are given, it must also come from these.
+        If `wanted` or the `revision` of the method are given, its request and method must not differ.
 
         Raises:
             ValueError: The file is an input or a folder.
@@ -136,12 +140,20 @@ class OutputFolder:
         if (line := self.find_line(file, kind)) is None:
             return UNLISTED
         if is_changed(path, line):
-            return CHANGED
+            return CUT_OFF if is_cut_off(path) else CHANGED
         if line.get("kind", "") != kind:
             return f"holds another output of semraft ({line.get('kind', 'predict or label')})"
-        if inputs is not None and not inputs.has_made(line):
-            return OTHER_INPUT
+        for difference in find_differences(identity_of(line), wanted) if wanted else ():
+            if difference.is_other_request:
+                return f"is a result of {difference.text}"
         return "" if revision in (None, line.get("revision")) else OTHER_METHOD
+
+    def describe_change(self, file: str, kind: str, wanted: Identity | None) -> str:
+        """Return how the code or the inputs have changed since a file was written, if it must be kept."""
+        if wanted is None or self.overwrite or is_blank(self.path / file):
+            return ""
+        line = self.find_line(file, kind)
+        return next((found.text for found in find_differences(identity_of(line), wanted)), "") if line else ""
 
     def refusal(self, file: str, reason: str) -> ValueError:
         """Return the error for a file that is kept for a reason."""
@@ -208,9 +220,9 @@ def read_stamp(path: Path) -> tuple[int, ...]:
     return ()
 
 
-def written_before(out: Path) -> set[str]:
-    """Return the names of the files that `predict` or `label` has written to a folder."""
-    return {file for file, line in OutputFolder(out).lines.items() if "kind" not in line}
+def written_before(out: Path, starts: Collection[str] = ("",)) -> set[str]:
+    """Return the names with these starts of the files that `predict` or `label` has written to a folder."""
+    return {file for file, line in OutputFolder(out, wanted=starts).lines.items() if "kind" not in line}
 
 
 def move_aside(source: Path, names: Collection[str], subfolder: str = "") -> Path:
@@ -222,3 +234,14 @@ def move_aside(source: Path, names: Collection[str], subfolder: str = "") -> Pat
         (place / name).parent.mkdir(parents=True, exist_ok=True)
         move_file(source / name, place / name)
     return place
+
+
+def name_starts(name: str) -> list[str]:
+    """Return the starts of the names of an input's results. The input `1` must not match those of `10`."""
+    return [f"{name}{separator}" for separator in "_./"]
+
+
+def name_unused_subfolder(folder: Path) -> str:
+    """Return the name of a new subfolder of `EARLIER`."""
+    names = (f"output-{number}" for number in count(1))
+    return next(name for name in names if not (folder / EARLIER / name).exists())

@@ -7,17 +7,17 @@ import os
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from itertools import count
 from pathlib import Path
 from typing import Any
 
 from semraft.storage.checksums import content_checksum
-from semraft.storage.output_folder import AN_INPUT, EARLIER, OutputFolder, move_aside
-from semraft.storage.output_inputs import Sources
+from semraft.storage.identity import Identity
+from semraft.storage.output_folder import AN_INPUT, EARLIER, OutputFolder, move_aside, name_unused_subfolder
+from semraft.storage.output_record import describe_file
 from semraft.storage.paths import PathName
 from semraft.system.files import move_file, remove_folder
 from semraft.system.locks import LockHeld, is_held, take_signed
-from semraft.system.notices import inform, switch
+from semraft.system.notices import inform, join_some, switch
 
 VISIBLE = r"[^.].*|\.semraft\.json"
 """The entries of a folder that holds nothing but one output."""
@@ -55,13 +55,13 @@ def replace_if_asked[Result](
             if source == folder.resolve() or source.is_relative_to((folder / name).resolve()):
                 raise OutputFolder(folder).final_refusal("" if source.is_dir() else name, AN_INPUT)
     _require_unlocked(folder, names)
-    with _set_aside(folder, names, is_kept=True):
+    with setting_aside(folder, names, is_kept=True):
         return request()
 
 
 @contextmanager
 def writing_tree(
-    output: OutputFolder, entries: str, kind: str, sources: Sources, unproven: Collection[str] = ()
+    output: OutputFolder, entries: str, kind: str, identity: Identity, unproven: Collection[str] = ()
 ) -> Iterator[None]:
     """Clear some entries of a folder for a block that writes them, and record all their files afterwards.
 
@@ -70,22 +70,24 @@ def writing_tree(
         unproven: The entries that semraft has written without a record. They are moved aside.
 
     Raises:
-        ValueError: A file in them is not an unchanged result of `sources`, and must not be overwritten.
+        ValueError: A file in them is not an unchanged result of this request, and must not be overwritten.
     """
     names = list_entries(output.path, entries)
     is_kept = any(name in unproven for name in names)
+    change = ""
     for file in _list_files(output.path, [name for name in names if name not in unproven]):
-        obstacle = output.describe_obstacle(file, kind, sources)
+        obstacle = output.describe_obstacle(file, kind, identity)
         if obstacle and not output.overwrite:
             raise output.refusal(file, obstacle)
         is_kept |= bool(obstacle)
-    with _set_aside(output.path, names, is_kept):
+        change = change or output.describe_change(file, kind, identity)
+    with setting_aside(output.path, names, is_kept, change):
         try:
             yield
         finally:  # What an interrupted block has written must not pass for the user's files.
             for file in _list_files(output.path, list_entries(output.path, entries)):
                 checksum = content_checksum(output.path / file)
-                output.add(sources.describe(file) | {"kind": kind, "checksum": checksum})
+                output.add(describe_file(file, identity) | {"kind": kind, "checksum": checksum})
 
 
 def list_entries(folder: Path, entries: str) -> list[str]:
@@ -114,15 +116,17 @@ def _require_unlocked(folder: Path, names: Iterable[str]) -> None:
 
 
 @contextmanager
-def _set_aside(folder: Path, names: list[str], is_kept: bool) -> Iterator[None]:
-    """Move entries away during a block. They return if it fails before it has written any of them."""
+def setting_aside(folder: Path, names: list[str], is_kept: bool, change: str = "") -> Iterator[None]:
+    """Move entries away during a block. They return if it fails before it has written any of them.
+
+    Args:
+        is_kept: Whether they stay in `EARLIER` afterwards.
+        change: What else they were made with. They then stay too, unless the block writes the same content.
+    """
     if not names:
         yield
         return
-    subfolders = (f"output-{number}" for number in count(1))
-    place = move_aside(
-        folder, names, next(name for name in subfolders if not (folder / EARLIER / name).exists())
-    )
+    place = move_aside(folder, names, name_unused_subfolder(folder))
     if is_kept:
         inform(f"moved the earlier output to {place}: delete it there once you do not need it")
     try:
@@ -135,7 +139,12 @@ def _set_aside(folder: Path, names: list[str], is_kept: bool) -> Iterator[None]:
                 inform(f"moved the earlier output back to {folder}")
         raise
     finally:
-        if not is_kept:
+        pairs = (
+            (place / file, folder / file) for file in _list_files(place, names) if change and not is_kept
+        )
+        if not all(new.is_file() and content_checksum(old) == content_checksum(new) for old, new in pairs):
+            inform(f"moved the earlier {join_some(names, 3)} to {place}, because it came from {change}")
+        elif not is_kept:
             remove_folder(place)
         for empty in (place, folder / EARLIER):
             with suppress(OSError):

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from semraft.storage.checksums import content_checksum
-from semraft.storage.output_inputs import WrittenFile
+from semraft.storage.output_record import WrittenFile
 
 _HEAD_BYTES = 2**25
 """A seal that does not end its file lies within this many bytes. A long MP4 file starts with its index."""

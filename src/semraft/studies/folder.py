@@ -12,8 +12,8 @@ from semraft.results.analysis.study_file import read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results
 from semraft.runs.study_layout import JOBS, RUNS, START, STUDY
 from semraft.storage.atomic import write_text
+from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
-from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_unused
 from semraft.storage.output_tree import OutputExists
 from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
@@ -100,7 +100,7 @@ def stored_extensions(folder: Path) -> list[int]:
 def open_report(folder: Path, overwrite: bool) -> OutputFile:
     """Return the page of a study as an output."""
     page = folder / "report.html"
-    return OutputFile(page, "report", overwrite, Sources.of([folder], page))
+    return OutputFile(page, "report", overwrite, Identity(data=identify_inputs([folder], page), request={}))
 
 
 def require_same_study(folder: Path, study: Study) -> None:

@@ -161,6 +161,19 @@ def open_replacement(path: Path, may_overwrite: bool = False) -> Iterator[Binary
                 os.close(folder)
 
 
+@contextmanager
+def as_only_writer(path: Path) -> Iterator[None]:
+    """Wait until no other thread or process is in such a block for a path."""
+    lock = partial_path(path.with_name(f"{path.name}.lock"))
+    with _open_alone(lock) as file:
+        try:
+            yield
+        finally:
+            if system.IS_WINDOWS:
+                file.close()
+            remove_file(lock)
+
+
 if sys.platform == "win32":
 
     @contextmanager

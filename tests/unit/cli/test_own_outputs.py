@@ -77,10 +77,10 @@ def test_a_report_is_replaced_until_it_is_changed(trained, name, monkeypatch):
     check_own_output(f"report {trained} --out", name, monkeypatch)
 
 
-def check_refusal(command, name, capsys):
+def check_refusal(command, name, capsys, what="another input"):
     before = Path(name).read_bytes()
     assert run([*command.split(), name]) == 2
-    assert f"{name} is a result of another input" in capsys.readouterr().err
+    assert f"{name} is a result of {what}" in capsys.readouterr().err
     assert Path(name).read_bytes() == before
 
 
@@ -107,7 +107,8 @@ def test_an_output_follows_its_input_and_no_other(command, suffix, name, monkeyp
     write_input(other, 1)
     assert run([*command.format(mine).split(), name]) == 0
     assert name == "out.json" or b"private-name" not in Path(name).read_bytes()
-    check_refusal(command.format(other), name, capsys)
+    what = "other weights" if suffix == ".pt" and "evaluate" not in command else "another input"
+    check_refusal(command.format(other), name, capsys, what)
 
     monkeypatch.chdir(shutil.copytree(".", "../there"))
     write_input(mine, 2)

@@ -20,10 +20,13 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network
 from semraft.models.running.network import PairInput, run_batch
+from semraft.models.trained_code import edits_of_network
 from semraft.models.training_history import HISTORY, history_of
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES
 from semraft.storage.atomic import trial_path, write_bytes
+from semraft.storage.identity import require_accepted
+from semraft.storage.own_code import files_of
 from semraft.system.notices import inform, option
 
 ENDINGS = (".pt", ".pth", ".safetensors")
@@ -103,6 +106,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         name: value.clone(memory_format=torch.contiguous_format)
         for name, value in portable_tensors(in_layout(model, layout)).items()
     }
+    if layout != "semraft" and (files := ", ".join(files_of(edits_of_network(model)))):
+        require_accepted(f"the {layout} layout stands for the published network, but you have edited {files}")
     updates = model.validation_updates
     original_flow = _predict_made_pair(model, updates)
     if not np.isfinite(original_flow).all():
@@ -112,6 +117,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     notes: dict[str, object] = {
         "semraft": CHECKPOINT_VERSION,
         "arch": model.arch,
+        "edits": json.dumps(edits_of_network(model)),
         **inference_settings(model),
     }
     if model.predicts_mixtures:

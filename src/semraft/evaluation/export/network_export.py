@@ -24,7 +24,7 @@ from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
 from semraft.storage.atomic import trial_path, write_bytes
 from semraft.system.extras import install_command
-from semraft.system.notices import inform, option, warn
+from semraft.system.notices import inform, option
 
 ExportFormat = Literal["onnx", "torch-export"]
 EXTENSIONS: dict[str, ExportFormat] = {".onnx": "onnx", ".pt2": "torch-export"}
@@ -70,21 +70,19 @@ class FlowOfFrames(nn.Module):
 
 
 def choose_format(out: Path, requested: ExportFormat | None) -> ExportFormat:
-    """Return the format that a file's extension implies, or else the requested format, or else ONNX.
+    """Return the format that a file's extension implies, or else the requested format.
 
     Raises:
-        ValueError: If the extension belongs to another format than the requested one.
+        ValueError: If the extension belongs to another format than the requested one, or if neither is known.
     """
     implied = EXTENSIONS.get(out.suffix.lower())
     if implied and requested and implied != requested:
         raise ValueError(
             f"{out} has the extension of {implied}: rename it, or omit {option('format', requested)}"
         )
-    if not implied and not requested:
-        warn(
-            f"{out} is written as ONNX: the extension .onnx or .pt2, or {option('format')}, selects a format"
-        )
-    return implied or requested or "onnx"
+    if not (chosen := implied or requested):
+        raise ValueError(f"{out} names no format: end it in .onnx or .pt2, or pass {option('format')}")
+    return chosen
 
 
 def export_network(

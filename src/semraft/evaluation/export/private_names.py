@@ -57,7 +57,9 @@ def portable_plugin(plugin: PluginRecord) -> PluginRecord:
         for file, code_digest in plugin.get("code", {}).items()
     }
     name = PureWindowsPath(plugin["name"]).name
-    return PluginRecord(name=name, sha256=plugin["sha256"], parts=plugin["parts"], code=code)
+    parts = plugin["parts"]
+    part_code = {part: digest for part, digest in plugin.get("part_code", {}).items() if part in parts}
+    return PluginRecord(name=name, sha256=plugin["sha256"], parts=parts, code=code, part_code=part_code)
 
 
 def portable_tensors(tensors: dict[str, Tensor]) -> dict[str, Tensor]:

@@ -40,8 +40,8 @@ from semraft.models.running.settings import Finish, NamedStart, Start, resolve_f
 from semraft.sample import Flow
 from semraft.storage.atomic import write_bytes
 from semraft.storage.digests import digest
+from semraft.storage.identity import Identity
 from semraft.storage.output_file import OutputFile
-from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import user_path
 from semraft.system.files import remove_file, remove_folder
@@ -133,7 +133,7 @@ def write_submission(
     }
     pairs = digest_pairs(wanted, followed)
     method = digest(request["benchmark"], request["weights"], request["version of the refinement"])
-    archive = OutputFile(out, "submission", overwrite, Sources([method]))
+    archive = OutputFile(out, "submission", overwrite, Identity(data={method: [method]}))
     if is_kitti:
         archive.check(creates_folder=True)
     require_resumable(folder, request, pairs)

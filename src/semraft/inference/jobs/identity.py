@@ -1,10 +1,12 @@
 """What makes two jobs the same: their input, their settings and their outputs."""
 
 import json
+from collections.abc import Iterable
 from dataclasses import asdict, fields
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
 import torch
 
 import semraft
@@ -20,23 +22,19 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.running.identity import NetworkIdentity
 from semraft.models.running.settings import Settings
 from semraft.storage.digests import digest
-from semraft.storage.own_code import differing_files
-from semraft.system.notices import inform
+from semraft.storage.identity import Identity, Inputs, locate_input, state_request
 
 type Description = dict[str, Any]
 """The content of a job's file of settings."""
 DIGESTED = {
-    "input_content": "the frames",
-    "input_times": "the times of the frames",
-    "weights": "the weights",
-    USER_PARTS: "the network's code or settings",
-    "objects": "the objects",
-    "mask": "the mask",
-    "camera": "the camera",
-    "calibration": "the calibration beside the frames",
-    "against": "the compared network",
+    "input_times": "other times of the frames",
+    USER_PARTS: "other code or settings of the network",
+    "objects": "other objects",
+    "mask": "another mask",
+    "camera": "another camera",
+    "calibration": "another calibration beside the frames",
 }
-"""What each entry of a description stands for, if its value is a digest."""
+"""How a job's `Identity` names the settings that are digests of further inputs."""
 
 
 class JobKey(NamedTuple):
@@ -137,24 +135,52 @@ def _identify_objects(source: ObjectSource, clip: Clip, options: JobOptions) -> 
     return source.fingerprint
 
 
-def report_change(name: str, earlier: Description | None, now: Description) -> None:
-    """Report why a job does not continue an earlier job on its input, whose description may be empty."""
-    if earlier is None:
-        return
-    old, new = (
-        description.get("settings", {}) | description.get("outputs", {}) for description in (earlier, now)
+def identify_job(network: FlowNetwork, options: JobOptions, description: Description) -> Identity:
+    """Return the identity of a job's files apart from their frames, which each file names itself."""
+    values = description["settings"]
+    stated = _state_options(options) | {"known_speed": options.known_speed, "every": options.cut.every}
+    resolved = {name: values[name] for name in ("num_updates", "precision", "start", "finish", "track")}
+    inputs = {text: [values[name]] for name, text in DIGESTED.items() if values.get(name)}
+    return Identity(
+        edits=values[EDITS],
+        weights=place_weights(network, values["weights"], options),
+        data=inputs,
+        request=state_request(stated | resolved),
     )
-    changed = [key for key in new | old if old.get(key) != new.get(key)]
-    if "method_revision" in changed:
-        inform(f"{name}: starting again, because another version of semraft made the earlier results")
-    elif changed:
-        changes = dict.fromkeys(_describe_change(key, old.get(key), new.get(key)) for key in changed)
-        inform(f"{name}: starting again, because of a change in {', '.join(changes)}")
 
 
-def _describe_change(key: str, old: Any, new: Any) -> str:
-    """Name a changed entry of a description, with its two values unless they are digests."""
-    if key == EDITS:
-        files = ", ".join(differing_files(old or {}, new or {}))
-        return f"the network's code ({files})" if files else "the network's code"
-    return DIGESTED.get(key, f"{key} (from {json.dumps(old)} to {json.dumps(new)})")
+def place_weights(network: FlowNetwork, fingerprint: str, options: JobOptions) -> Inputs:
+    """Describe a network's weights by the place of their file, and by the tensors that it has now."""
+    return {locate_input(network.source or "a module", options.home / "file"): [fingerprint]}
+
+
+def identify_overlay(job: Identity, clip: Clip, options: JobOptions, description: Description) -> Identity:
+    """Add what only the overlay depends on to the result of `identify_job`."""
+    against = description["outputs"].get("against")
+    first = options.cut.first
+    return msgspec.structs.replace(
+        job,
+        weights=job.weights | ({"other compared weights": [against]} if against else {}),
+        data=job.data | clip.digests | {"another scale of the colors": [repr(options.overlay_scale)]},
+        request=state_request({**(job.request or {}), "against": bool(against)}),
+        ranges={"frames": (first, first + clip.frame_pairs.count * options.cut.every)},
+    )
+
+
+def identify_calibration(
+    clips: Iterable[Clip], options: JobOptions, known_speed: tuple[float, float] | None
+) -> Identity:
+    """Return the identity of a camera that is measured from some inputs."""
+    stated = stated_options(options, bool(options.objects))
+    data = {text: [stated[name]] for name, text in DIGESTED.items() if name in stated}
+    data |= {place: digests for clip in clips for place, digests in clip.digests.items()}
+    return Identity(data=data, request=state_request(_state_options(options) | {"known_speed": known_speed}))
+
+
+def _state_options(options: StreamOptions) -> dict[str, Any]:
+    """Return the `stated_options`, with only the presence of those that name inputs."""
+    # An option that was turned off must not pass for an unset one.
+    stated = {
+        name: value or repr(value) for name, value in stated_options(options, bool(options.objects)).items()
+    }
+    return stated | {name: True for name in DIGESTED if name in stated} | {"objects": bool(options.objects)}

@@ -4,27 +4,38 @@ import json
 import os
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
+
+import msgspec
 
 from semraft.data.frames import Cut
 from semraft.inference.job_options import JobOptions
-from semraft.inference.jobs.identity import JobKey
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.jobs.identity import Description, JobKey
 from semraft.inference.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Workspace
 from semraft.inference.writers.drive_log import ROW
 from semraft.inference.writers.logbook import LOG
-from semraft.storage.atomic import open_shared
-from semraft.storage.checksums import content_checksum, is_text
+from semraft.storage.atomic import follow_link, open_shared
+from semraft.storage.checksums import content_checksum, is_cut_off, is_text
+from semraft.storage.identity import (
+    Difference,
+    Identity,
+    Inputs,
+    find_differences,
+)
 from semraft.storage.output_folder import (
     AN_INPUT,
     EARLIER,
-    OTHER_INPUT,
     OTHER_METHOD,
     RECORD,
     OutputFolder,
     is_changed,
     move_aside,
+    name_starts,
+    name_unused_subfolder,
 )
-from semraft.storage.output_inputs import FrameDigests
+from semraft.storage.output_record import describe_file, describe_frames, identity_of
 from semraft.system.files import move_file, remove_file
 from semraft.system.locks import is_held
 from semraft.system.notices import inform, option
@@ -39,31 +50,48 @@ class JobFolder(OutputFolder):
     Several jobs may write to it at once. One that would overwrite the results of another raises a ValueError.
 
     Args:
-        digests: What identifies the job's input.
+        identity: What makes the job's files, apart from their frames.
+        frames: The digests of all frames of the job's input.
         revision: The revision of the job's method.
-        prefix: The start of the names of all files that the job may write.
+        starts: The starts of the names of all files that the job may write.
+        against: The digest of a second network, which only some files depend on.
     """
 
     def __init__(
-        self, options: JobOptions, key: JobKey, digests: FrameDigests, revision: int, prefix: str = ""
+        self,
+        options: JobOptions,
+        key: JobKey,
+        identity: Identity,
+        frames: Inputs,
+        revision: int,
+        starts: Collection[str],
+        against: str = "",
     ) -> None:
-        super().__init__(options.home, options.overwrite, [prefix, key.input])
+        super().__init__(options.home, options.overwrite, starts, text=key.input)
         self.key = key
         self.job = "-".join(key)
-        self._digests = digests
+        self._identity = identity
+        self._frames = frames
+        data = identity.data | frames | {"other compared weights": [against]}
+        self._wanted_files = msgspec.structs.replace(identity, data=data)
         self._revision = revision
         self._replaces_others = options.restart or options.overwrite
         self._set_aside: set[str] = set()
+        self._kept: dict[str, tuple[Path, str]] = {}
+        """The place of each result of other code or inputs that was moved away, and what has changed."""
 
     def find_lost(self, done: int) -> Path | None:
-        """Return a file of the first `done` pairs that is gone or replaced, or that `overwrite` restores."""
+        """Return a file of the first `done` pairs that is gone or cut off, or that `overwrite` restores."""
         pairs = self.pairs_of_jobs.get(self.job, {})
         for file in (file for file, pair in pairs.items() if pair < done):
             is_gone = self._job_of(file) != self.job or not (self.path / file).exists()
-            if is_gone or (self.overwrite and self.describe_obstacle(file)):
+            is_lost = is_gone or is_cut_off(self.path / file)
+            if is_lost or (self.overwrite and self.describe_obstacle(file)):
                 return self.path / file
         for file, line in self.lines.items() if self.overwrite else ():
-            is_own = file.endswith(SETTINGS) and line.get("frames") == self._digests.sample
+            is_own = file.endswith(SETTINGS) and self._wanted_files.contents.issuperset(
+                line.get("frames", ["none"])
+            )
             if is_own and self.describe_obstacle(file):  # All jobs on an input share this file.
                 return self.path / file
         return None if pairs else self.path / RECORD
@@ -82,18 +110,44 @@ class JobFolder(OutputFolder):
             self.require_replaceable(file)
 
     def require_same_origin(self, belongs_to_input: Callable[[str], bool]) -> None:
-        """Raise a ValueError if results with this input's names come from another input or method."""
+        """Raise a ValueError if results with this input's names come from another request or method."""
         if self._replaces_others:
             return
+        of_method = f"{OTHER_METHOD} ({option('restart')} predicts it again)"
         for file, line in self.lines.items():
-            is_same_input = self._digests.has_made(line)
-            if "kind" in line or (is_same_input and line.get("revision") == self._revision):
+            if "kind" in line or self._job_of(file) == self.job != NO_JOB:
                 continue
-            is_own = self._job_of(file) == self.job != NO_JOB
-            if not is_own and belongs_to_input(file) and (self.path / file).exists():
+            others = [
+                f"is a result of {it.text}" for it in self._find_differences(file) if it.is_other_request
+            ]
+            others += [] if line.get("revision") == self._revision else [of_method]
+            if others and belongs_to_input(file) and (self.path / file).exists():
                 self._require_ended(self._job_of(file), file)
-                origin = OTHER_METHOD if is_same_input else OTHER_INPUT
-                raise self.refusal(file, f"{origin} ({option('restart')} predicts it again)")
+                raise self.refusal(file, others[0])
+
+    def _find_differences(self, file: str) -> list[Difference]:
+        """Compare a listed file with this job. The key of equal settings also covers the whole identity."""
+        job = self._job_of(file)
+        has_same_key = job != NO_JOB != self.job and self._has_same_settings(job)
+        of_job = self._identity if has_same_key else self.identities_of_jobs.get(job)
+        return find_differences(identity_of(self.lines[file], of_job), self._wanted_files)
+
+    def keep_if_changed(self, file: str) -> bool:
+        """Move a result of other code or inputs away for good, and return whether the file was one."""
+        if self._replaces_others or file not in self.lines or not (self.path / file).is_file():
+            return False
+        if differences := self._find_differences(file):
+            self._kept[file] = move_aside(self.path, [file], self._kept_folder) / file, differences[0].text
+        return bool(differences)
+
+    @cached_property
+    def _kept_folder(self) -> str:
+        return name_unused_subfolder(self.path)
+
+    def drop_if_equal(self, file: str) -> None:
+        """Delete what `keep_if_changed` has moved away if the new file has the same content."""
+        if file in self._kept and content_checksum(self._kept[file][0]) == self.lines[file].get("checksum"):
+            remove_file(self._kept.pop(file)[0])
 
     def require_inputs_stay(self, inputs: Iterable[Path], belongs_to_input: Callable[[str], bool]) -> None:
         """Protect the job's inputs, and raise a ValueError if it would set one of them aside."""
@@ -164,9 +218,13 @@ class JobFolder(OutputFolder):
             self._require_ended(job, file)
         with open_shared(self.path / RECORD):  # Another job's `finish` must not remove the new folders.
             for file in stale:
-                move_aside(self.path, [file])
-                self._set_aside.add(file)
-        if self._set_aside:
+                if not self.keep_if_changed(file):
+                    move_aside(self.path, [file])
+                    self._set_aside.add(file)
+        if self._kept:
+            _, change = next(iter(self._kept.values()))
+            inform(f"starting again, because the results in {self.path} came from {change}")
+        elif self._set_aside:
             inform(f"replacing the results in {self.path} that came from other settings or other frames")
 
     def move_in(
@@ -186,8 +244,10 @@ class JobFolder(OutputFolder):
             frames: The digests of the input files that it is made from. Default: the whole input.
             is_table: The job cannot share the file with a job of equal settings.
         """
-        line = self._digests.describe(file, frames)
+        line = describe_frames(file, self._frames, frames)
         line |= {"revision": self._revision, "checksum": content_checksum(staged)}
+        if not pair:
+            line |= describe_file(file, self._identity)
         if pair is not None:
             line |= {"job": self.job, "pair": pair}
         path = self.path / file
@@ -200,10 +260,13 @@ class JobFolder(OutputFolder):
             self.require_replaceable(file)
             self.keep_if_unproven(file)
             self._remove_set_aside(file)
+            self.keep_if_changed(file)
+            path = follow_link(path)
             if self.lines.get(file) != line:
                 remove_file(path)  # After a kill, the earlier content would pass for a correction.
                 self.add_to(record, line)
             move_file(staged, path)
+            self.drop_if_equal(file)
 
     def _remove_set_aside(self, file: str) -> None:
         """Delete the earlier version of a file in `EARLIER`, unless the user has or may have edited it."""
@@ -233,12 +296,28 @@ class JobFolder(OutputFolder):
                 for folder, _, _ in os.walk(self.path / EARLIER, topdown=False):
                     with suppress(OSError):
                         os.rmdir(folder)
+        if self._kept:
+            path, change = self._kept[min(self._kept)]
+            inform(f"kept {len(self._kept)} earlier files that came from {change}, such as {path}")
         if not self._set_aside:
             return []
         return [
             f"moved {len(self._set_aside)} files that came from other settings or other frames, such as "
             f"{min(self._set_aside)}, to {self.path / EARLIER}"
         ]
+
+
+def open_job_folder(
+    options: JobOptions, key: JobKey, identity: Identity, clip: Clip, description: Description
+) -> JobFolder | None:
+    """Open the output folder of a job, unless it writes only an overlay."""
+    if options.out is None:
+        return None
+    revision = description["settings"]["method_revision"]
+    starts = [*name_starts(clip.name), *clip.frame_pairs.names.values()]
+    return JobFolder(
+        options, key, identity, clip.digests, revision, starts, description["outputs"].get("against", "")
+    )
 
 
 def find_lost(

@@ -14,18 +14,22 @@ from semraft.data.frames.image_files import ImageReader, folder_pairs, name_file
 from semraft.data.frames.reading import is_video
 from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, is_scene_change, shared_fraction
 from semraft.inference.job_options import JobOptions
-from semraft.inference.jobs.identity import JobKey
+from semraft.inference.jobs.identity import DIGESTED, JobKey, place_weights
 from semraft.inference.jobs.job_folder import JobFolder
 from semraft.inference.jobs.summary import JobResult
+from semraft.inference.requests import USER_PARTS
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.writers.outputs import write_classes
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork
+from semraft.models.running.identity import identify_network
 from semraft.models.running.segmentation import has_decoder, segment_frame
 from semraft.models.running.settings import Settings
 from semraft.sample import DamagedFile, spread
+from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
-from semraft.storage.output_inputs import FrameDigests, WrittenFile
+from semraft.storage.identity import Identity
+from semraft.storage.output_record import describe_file, describe_frames
 from semraft.system.notices import inform, logger, option
 from semraft.system.progress_bar import ProgressBar
 
@@ -149,9 +153,15 @@ def segment_images(
         return 0
     formats = options.formats or IMAGE_FORMATS
     sources = {path: digest_files([path]) for path in names}
-    digests = FrameDigests(set(sources.values()), [])
+    digests = {digest(sorted({path.resolve().parent for path in names})): list(sources.values())}
+    of_network = identify_network(network)
+    identity = Identity(
+        edits=dict(of_network.edits),
+        weights=place_weights(network, of_network.weights, options),
+        data={DIGESTED[USER_PARTS]: [digest(of_network.own_code, of_network.user_parts)]},
+    )
     # A file that is claimed for no job no longer counts as a result of the job that first wrote it.
-    folder = JobFolder(options, JobKey("", "", ""), digests, METHOD_REVISION)
+    folder = JobFolder(options, JobKey("", "", ""), identity, digests, METHOD_REVISION, names.values())
     folder.protect(names)
     endings = [FORMATS[kind].ending for kind in IMAGE_FORMATS if kind in ("labels", *formats)]
     files = {f"{name}{ending}" for name in names.values() for ending in endings}
@@ -169,11 +179,15 @@ def segment_images(
                 )
                 continue
             labels = segment_frame(network, image, settings)
-            line = WrittenFile(file="", frames=[sources[path]], revision=METHOD_REVISION)
+            line = describe_frames("", digests, [sources[path]]) | describe_file("", identity)
+            line["revision"] = METHOD_REVISION
+            for ending in endings:
+                folder.keep_if_changed(f"{name}{ending}")
             write_classes(name, image, labels, network.class_list, formats, partial(folder.claim, line=line))
             for ending in endings:
                 folder.confirm(f"{name}{ending}")
+                folder.drop_if_equal(f"{name}{ending}")
             count += 1
     report.damaged += frames.damaged
-    report.notices += frames.notices
+    report.notices += [*frames.notices, *folder.finish()]
     return count

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
-from semraft.config.formats import FORMATS, IMAGE_FORMATS
+from semraft.config.formats import FORMATS, IMAGE_FORMATS, formats_that_need
 from semraft.data.cameras.camera_file import write_camera
 from semraft.data.frames import FramePair
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
@@ -37,6 +37,7 @@ from semraft.sample.geometry.camera import Camera
 from semraft.sample.instances import Instances
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
+from semraft.storage.identity import Identity
 from semraft.storage.output_file import OutputFile
 from semraft.storage.paths import is_same_path
 from semraft.system.files import when_closed
@@ -46,6 +47,9 @@ FOLDER_FRAMES_PER_S = 10.0
 """The rate of the overlay of a folder whose frame rate is not given."""
 _REPORTED = ("frames", "count", "left_out", "damaged", "notices")
 """The fields of `FramePairs` that are known only after the last pair."""
+
+_COMPARISONS = tuple(FORMATS[name].ending for name in formats_that_need("against"))
+"""The endings of the files that depend on a second network."""
 
 
 class Solved(NamedTuple):
@@ -80,6 +84,7 @@ class Publisher:
         description: Description,
         workspace: Workspace,
         folder: JobFolder | None,
+        overlay_file: OutputFile | None,
         progress: Progress,
     ) -> None:
         self.clip = clip
@@ -90,6 +95,7 @@ class Publisher:
         self._is_drive = is_drive
         self.description = description
         self.folder = folder
+        self._overlay_file = overlay_file
         self._growing: dict[str, GrowingTable] = {}
         self._tables, self._page = name_tables(clip.name, options.formats)
 
@@ -182,8 +188,8 @@ class Publisher:
 
     def join_overlay(self) -> None:
         """Write the overlay after the last pair."""
-        if self.parts is not None:
-            with open_overlay_file(self.clip, self.options, self.description).writing() as path:
+        if self.parts is not None and self._overlay_file is not None:
+            with self._overlay_file.writing() as path:
                 self.parts.join()
             state = OverlayState(self.parts.state.fastest_px)
             self.progress = replace(self.progress, overlay=state, overlay_digest=digest_files([path]))
@@ -280,8 +286,10 @@ class Publisher:
             for name, source in ((pair.name, sources[0]), (pair.name2, sources[-1]))
             for kind in IMAGE_FORMATS
         }
+        against = self.description["outputs"].get("against")
         for file, staged in files.items():
-            folder.move_in(staged, file, done, of_one_frame.get(file, sources))
+            compared = [against] if against and file.endswith(_COMPARISONS) else []
+            folder.move_in(staged, file, done, [*of_one_frame.get(file, sources), *compared])
         return sizes
 
     def _open_table(self, folder: JobFolder, file: str, size: int) -> GrowingTable:
@@ -332,12 +340,12 @@ def name_tables(name: str, formats: Sequence[str]) -> tuple[dict[str, str], str 
     return {file: kind for kind, file in files.items()}, page
 
 
-def open_overlay_file(clip: Clip, options: JobOptions, description: Description) -> OutputFile:
-    """Return the overlay of a job as an output."""
-    assert options.overlay is not None
-    revision = description["settings"]["method_revision"]
+def open_overlay_file(options: JobOptions, identity: Identity, revision: int) -> OutputFile | None:
+    """Return the overlay of a job as an output, if it has one."""
+    if options.overlay is None:
+        return None
     return OutputFile(
-        options.overlay, "overlay", options.overwrite, clip.digests, revision, "overlay", options.restart
+        options.overlay, "overlay", options.overwrite, identity, revision, "overlay", options.restart
     )
 
 

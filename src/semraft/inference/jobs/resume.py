@@ -109,14 +109,6 @@ class Workspace(ExitStack):
             pause_s = SAVE_RATIO * (ended_s - started_s) if only_if_due else MAX_UNSAVED_S
             self._due_s = ended_s + min(pause_s, MAX_UNSAVED_S)
 
-    def find_earlier(self) -> Description | None:
-        """Return the description of the latest other job on this input. Release 0.3.0 stored none."""
-        saved = [other / PROGRESS for other in self.list_others() if (other / PROGRESS).exists()]
-        with suppress(OSError, ValueError):
-            latest = max(saved, key=lambda file: file.stat().st_mtime)
-            return dict(json.loads(latest.with_name(SETTINGS).read_bytes()))
-        return {} if saved else None
-
     def begin(self, description: Description) -> None:
         """Store the job's description, and remove the ended jobs that had this input and other settings."""
         write_description(self.path / SETTINGS, description)
@@ -142,6 +134,13 @@ class Workspace(ExitStack):
         for folder in self._created:
             with suppress(OSError):
                 folder.rmdir()
+
+
+def adopt_moved(parent: Path, key: JobKey) -> JobKey:
+    """Return the key under which the same job has begun while its input was in another place, or `key`."""
+    saved = (parent / JOBS).glob(f"*-{key.settings}-{key.outputs}/{PROGRESS}")
+    places = sorted(file.parent.name.partition("-")[0] for file in saved)
+    return key._replace(input=places[0]) if places and key.input not in places else key
 
 
 def remove_workspace(path: Path) -> None:

@@ -113,7 +113,7 @@ def test_a_copy_that_differs_replaces_no_file(
     assert run(["convert", str(small), str(tmp_path / "out.pth")]) == 0
     earlier = (tmp_path / "out.pth").read_bytes()
     with pytest.raises(RuntimeError, match="differs by"):
-        run(["convert", str(small), str(tmp_path / "out.pth"), "--layout", "torchvision"])
+        run(["convert", str(small), str(tmp_path / "out.pth"), "--layout", "torchvision", "--overwrite"])
     assert [file.read_bytes() for file in tmp_path.glob("*.pth*")] == [earlier]
 
 

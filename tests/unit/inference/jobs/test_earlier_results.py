@@ -8,6 +8,7 @@ import pytest
 import semraft
 from semraft.data.frames import Cut, image_files
 from semraft.inference.jobs import identity, steps
+from semraft.storage.output_folder import EARLIER
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.inference.jobs.drives import write_folder
 from tests.unit.inference.jobs.jobs import Shift, contents, predict_plain
@@ -38,7 +39,7 @@ def assert_refused(cause, inputs, **options):
 
 
 @pytest.mark.parametrize("outputs", [{}, ONLY_OVERLAY])
-@pytest.mark.parametrize("names", [("monday", "tuesday"), ("front/a.mp4", "rear/a.mp4"), ("a.mp4", "a.mp4")])
+@pytest.mark.parametrize("names", [("monday", "tuesday"), ("front/a.mp4", "rear/a.mp4")])
 def test_the_results_of_another_input_are_replaced_only_on_request(names, outputs):
     predict(write_drive(names[0], range(3)), **outputs)
     second = write_drive(names[1], range(4, 7))
@@ -58,7 +59,13 @@ def test_a_name_and_a_black_first_frame_do_not_make_two_inputs_the_same(names, o
         return write_folder(Path(name), images)
 
     predict(write(names[0], range(3)), **outputs)
-    assert_refused("another input", write(names[1], range(4, 7)), **outputs)
+    results = {content for name, content in contents(Path()).items() if name.endswith((".flo", ".avi"))}
+    second = write(names[1], range(4, 7))
+    if names[0] != names[1]:
+        assert_refused("another input", second, **outputs)
+    else:
+        assert predict(second, px=2.0, **outputs) == 3
+        assert results <= set(contents(Path(".", "" if outputs else "out", EARLIER)).values())
 
 
 @pytest.mark.parametrize("outputs", [{}, ONLY_OVERLAY])
@@ -95,8 +102,8 @@ def test_the_results_of_another_method_are_replaced_only_on_request(outputs, mon
 def test_an_input_stays_the_same_when_it_is_copied_or_cut(name):
     predict(write_drive(f"here/{name}", range(4)), "here/out", overlay="here/flow.mp4")
     shutil.copytree("here", "there", copy_function=shutil.copyfile)
-    for options in ({}, {"px": 2.0}, {"cut": Cut(2, 3), "px": 2.0}):
-        predict(f"there/{name}", "there/out", overlay="there/flow.mp4", **options)
+    for options in ({}, {"px": 2.0}, {"cut": Cut(2, 3), "px": 2.0, "overlay": None}):
+        predict(f"there/{name}", "there/out", **{"overlay": "there/flow.mp4"} | options)
     assert {semraft.read_flow(file)[0].min() for file in Path("there/out").glob("*.flo")} == {2}
 
 

@@ -179,24 +179,24 @@ def test_results_of_other_settings_are_set_aside(pan, tmp_path):
     assert visible(out) == ["other_000003.flo", *(f"pan_00000{number}.flo" for number in range(4))]
     before = contents(out)
     with pytest.raises(ValueError, match="at least one"):
-        semraft.predict_files(semraft.raft_tiny(), pan, out, num_updates=0)
+        semraft.predict_files(semraft.raft_tiny(), pan, out, num_updates=0, restart=True)
     assert contents(out) == before
     with pytest.warns(SemraftWarning, match="3 files"):
-        predict_plain(Shift(2.0), pan, out, formats=["flo"], cut=Cut(0, 1))
+        predict_plain(Shift(2.0), pan, out, formats=["flo"], cut=Cut(0, 1), restart=True)
     assert visible(out) == ["other_000003.flo", "pan_000000.flo"]
     assert read_flow(out / "pan_000000.flo")[0].min() == 2
     assert (out / job_folder.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
 
 
-def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, caplog):
-    caplog.set_level(logging.INFO, "semraft")
+def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path):
     network, out = Shift(), tmp_path / "out"
     for updates in (2, 3):
-        predict_plain(network, pan, out, formats=["flo"], num_updates=updates)
+        predict_plain(network, pan, out, formats=["flo"], num_updates=updates, overwrite=True)
         assert (
             json.loads((out / "pan_settings.json").read_text("utf-8"))["settings"]["num_updates"] == updates
         )
-    assert "change in num_updates (from 2 to 3)\n" in caplog.text
+    with pytest.raises(ValueError, match="num_updates"):
+        predict_plain(network, pan, out, formats=["flo"], num_updates=2)
 
 
 @pytest.mark.extended
@@ -250,7 +250,13 @@ def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path,
     if change == "file":
         (out / "pan_000001.flo").unlink()
     network.calls.clear()
-    predict_plain(network, pan, out, formats=["flo"], max_side=200 if change == "option" else None)
+    predict_plain(
+        network,
+        pan,
+        out,
+        formats=["flo"],
+        **({"max_side": 200, "overwrite": True} if change == "option" else {}),
+    )
     assert len(network.calls) == 4
 
 
@@ -384,7 +390,7 @@ def test_a_second_track_is_reported_and_can_be_selected(tmp_path, caplog):
     with caplog.at_level("INFO", "semraft"):
         predict_plain(*arguments, formats=["npy"])
     assert "2 video tracks" in caplog.text
-    with pytest.raises(ValueError, match="another input"):
+    with pytest.raises(ValueError, match="track"):
         predict_plain(*arguments, formats=["npy"], track=1)
     for track, width in enumerate((96, 80)):
         predict_plain(*arguments, formats=["npy"], track=track, restart=bool(track))

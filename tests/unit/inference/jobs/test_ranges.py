@@ -58,7 +58,7 @@ def test_no_range_deletes_the_rows_of_another(tmp_path, caplog):
     def predict(cut, rate=10):
         formats = ["pairs", "report"] if cut.last - cut.first > 1 else ["pairs"]
         options = {"formats": formats, "fast": True, "frames_per_s": rate}
-        semraft.predict_files(network, frames, out, cut=cut, field_of_view=70, **options)
+        semraft.predict_files(network, frames, out, cut=cut, field_of_view=70, restart=rate != 10, **options)
 
     network = semraft.load()
     frames = write_folder(tmp_path / "in", drive_frames())

@@ -152,10 +152,10 @@ def test_edited_settings_are_kept(predict, whole):
 
 def test_an_edited_table_among_the_earlier_results_is_kept(predict, whole):
     shutil.copytree(whole, OUT)
-    predict(formats=["moving"], field_of_view=70)
+    predict(formats=["moving"], field_of_view=70, restart=True)
     edited = edit(OUT / EARLIER / TABLE.name, add_line)
     predict(field_of_view=70)
-    predict(formats=["moving"], field_of_view=60)
+    predict(formats=["moving"], field_of_view=60, restart=True)
     assert edited in contents(OUT / EARLIER).values()
 
 

@@ -5,12 +5,13 @@ import os
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
 from semraft.config.formats import FORMATS
 from semraft.inference.job_options import JobOptions
-from semraft.storage.output_folder import written_before
+from semraft.storage.output_folder import RECORD, name_starts, written_before
 from semraft.system.notices import inform, option, warn
 
 OVERLAY_BYTES_PER_PIXEL = {".mp4": 0.05, ".webm": 0.05, ".avi": 0.2}
@@ -66,9 +67,11 @@ def _estimate_needs(extents: Sequence[Extent], options: JobOptions) -> dict[Path
 def _estimate_files(extents: Sequence[Extent], out: Path, options: JobOptions) -> Counter[str]:
     """Return the bytes that each format will add to the output folder."""
     sizes: Counter[str] = Counter()
-    written = written_before(out)
-    for extent in extents:
-        pair_names = list(extent.pair_names) if written else []
+    names = [list(extent.pair_names) if (out / RECORD).exists() else [] for extent in extents]
+    written = written_before(
+        out, {start for name in chain(*names, (it.name for it in extents)) for start in name_starts(name)}
+    )
+    for extent, pair_names in zip(extents, names, strict=True):
         for name in options.choose_formats(extent.pairs):
             kind = FORMATS[name]
             if kind.is_table:
