@@ -15,8 +15,8 @@ from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split
 from semraft.config.ranges import require
 from semraft.storage.atomic import trial_folder, write_text
+from semraft.storage.identity import Identity, identify_inputs, state_request
 from semraft.storage.output_file import OutputFile
-from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.output_tree import VISIBLE, replace_if_asked
 from semraft.storage.paths import STANDARD_OUTPUT
@@ -73,7 +73,11 @@ def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int
 
     codec = choose_codec(video)
     output = OutputFile(
-        video, "data", overwrite, Sources.of([repr((frames, size, seed))], video), argument=""
+        video,
+        "data",
+        overwrite,
+        Identity(data=identify_inputs([repr((frames, size, seed))], video)),
+        argument="",
     )
     output.check(creates_folder=True)
     with output.writing():
@@ -134,8 +138,12 @@ def check(
     prints_ids = list_bad == STANDARD_OUTPUT
     output = None
     if list_bad and not prints_ids:
-        sources = Sources.of([f"{dataset} {split}", root], Path(list_bad))
-        output = OutputFile(Path(list_bad), "list", overwrite, sources, argument="list_bad")
+        identity = Identity(
+            data=identify_inputs([f"{dataset} {split}", root], Path(list_bad)),
+            request=state_request({"label_table": label_table}),
+            ranges={"pairs": (0, min(read or len(flow_dataset), len(flow_dataset)))},
+        )
+        output = OutputFile(Path(list_bad), "list", overwrite, identity, argument="list_bad")
         all_ids = {pair.id for pair in flow_dataset.pairs} | {bad.pair_id for bad in flow_dataset.problems}
         # Release 0.20.0 did not record its lists. Only the result shows whether this is one of them.
         may_be_same = all_ids.issuperset(_read_list(output.path).splitlines())

@@ -16,6 +16,7 @@ from semraft.data.frames import WHOLE, Cut
 from semraft.inference.arguments import CameraArguments, read_arguments
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.clips import Clip, find_recordings
+from semraft.inference.jobs.identity import identify_calibration
 from semraft.inference.lens.calibration.distortion_search import measure_distortion, settle_wide_lens
 from semraft.inference.lens.calibration.footage import Footage
 from semraft.inference.lens.calibration.known_speed import apply_known_speed, check_known_speed, scale_of
@@ -26,7 +27,6 @@ from semraft.inference.lens.measuring.height import with_known_scale, with_measu
 from semraft.inference.objects.sources import open_objects
 from semraft.sample.geometry.camera import Camera
 from semraft.storage.output_file import OutputFile
-from semraft.storage.output_inputs import FrameDigests
 from semraft.storage.paths import PathName, expand_home, is_same_path, user_path, user_paths
 from semraft.system.notices import inform, option, warn
 
@@ -107,7 +107,7 @@ def calibrate(
     sequences = _open_inputs(paths, options, needs_first=known_speed is not None)
     if output is not None:
         clips = dict.fromkeys(sequence.clip for sequence in sequences)
-        output = output._replace(inputs=FrameDigests.join([clip.digests for clip in clips]))
+        output = output._replace(identity=identify_calibration(clips, options, known_speed))
         output.check(arguments.get("mask"), options.objects)
     calibration = state_camera(options, sequences[0].shape, sequences[0].file)
     for sequence in sequences:

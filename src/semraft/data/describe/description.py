@@ -19,8 +19,8 @@ from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
+from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_folder import OutputFolder
-from semraft.storage.output_inputs import Sources
 from semraft.storage.output_tree import writing_tree
 from semraft.storage.paths import relative_path
 from semraft.storage.pickles import accepts_old_pickles
@@ -71,7 +71,8 @@ def writing_tables(folder: Path, out: Path, overwrite: bool) -> AbstractContextM
     output = OutputFolder(out, overwrite)
     # Release 0.20.0 and a killed command leave masks that the record does not list.
     unproven = [CONVERTED] if (out / SOURCES).exists() and SOURCES.as_posix() not in output.lines else []
-    return writing_tree(output, entries, "tables", Sources.of([folder], out / TABLES[0]), unproven)
+    identity = Identity(data=identify_inputs([folder], out / TABLES[0]))
+    return writing_tree(output, entries, "tables", identity, unproven)
 
 
 def write(description: Description, out: Path) -> list[Path]:

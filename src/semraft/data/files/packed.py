@@ -37,9 +37,9 @@ from semraft.sample import (
 )
 from semraft.sample.classes import StoredClasses
 from semraft.storage.atomic import write_text
+from semraft.storage.identity import Identity
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_folder import is_blank
-from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_empty_folder
 from semraft.storage.output_tree import OutputExists
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, array_files, is_pack
@@ -115,8 +115,8 @@ def pack(
     header = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
     if any(dataset.classes for dataset in datasets.values()):
         header["class_ids"] = True
-    request = Sources([_digest(str(root.resolve())), _digest(repr(header))])
-    manifest = OutputFile(out / MANIFEST, "data", inputs=request)
+    digests = _digest(str(root.resolve()))[:16], _digest(repr(header))[:16]
+    manifest = OutputFile(out / MANIFEST, "data", identity=Identity(data={text: [text] for text in digests}))
     _begin(manifest, header)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():

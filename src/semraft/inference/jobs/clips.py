@@ -1,18 +1,15 @@
 """The inputs of a job: two images, a folder of frames, or each of several videos."""
 
 import re
-import zlib
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property
 from itertools import accumulate, chain, islice, pairwise
 from pathlib import Path
 
-import av
 import numpy as np
 
 from semraft.config.formats import FORMATS, IMAGE_FORMATS
@@ -29,7 +26,6 @@ from semraft.data.frames.reading import (
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import in_order
 from semraft.data.frames.times import describe_unusual_rate
-from semraft.data.frames.video import open_video
 from semraft.data.objects.files.matching import InputFrames
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.chapters import group_chapters
@@ -40,7 +36,7 @@ from semraft.ops.classical_flow import opencv_flow
 from semraft.sample.geometry.sizes import reduced_size, shrink
 from semraft.storage.digests import digest
 from semraft.storage.hashes import hash_file, join_hashes
-from semraft.storage.output_inputs import FrameDigests, mark
+from semraft.storage.identity import Inputs
 from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.system.notices import inform, option, warn
 
@@ -48,8 +44,6 @@ SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""
 SCALE_PIXELS = 130_000
 """These pairs are reduced to this size."""
-MARKED_PACKETS = 1000
-"""A video that has grown is recognized by at most this many of its first frames."""
 STILL_WORDS = re.compile(
     r"thumb|preview|poster|(?<![a-z])(thm|thmbnl|cover|photo|snap|snapshot)s?(?![a-z])", re.IGNORECASE
 )
@@ -113,27 +107,17 @@ class Clip:
         return join_hashes(self._hashes[path] for path in self.files)
 
     @cached_property
-    def digests(self) -> FrameDigests:
+    def digests(self) -> Inputs:
         """What identifies the input in the record of its results. Each track of a video is another input."""
         place = digest([path.resolve() for path in self.inputs])
-        if (video := self.frame_pairs.video) is None:
-            return FrameDigests.of_images(place, [join_hashes([self._hashes[path]]) for path in self.files])
-        track = [str(video.track).encode()] if video.track else []
-        files = [join_hashes([self._hashes[path], *track]) for path in self.files]
-        marks = []
-        checksum = 0
-        with suppress(av.FFmpegError), open_video(self.files[0], video.track) as (container, stream):
-            for packet in islice(container.demux(stream), MARKED_PACKETS):
-                if packet.size:
-                    checksum = zlib.crc32(bytes(packet), checksum)
-                    marks.append(mark(place, str(checksum)))
-        # The last frames of an incomplete copy may differ from those of the complete one.
-        return FrameDigests(set(files), files[:1], set(marks), "".join(marks[len(marks) * 9 // 10 :][:1]))
+        video = self.frame_pairs.video
+        track = [str(video.track).encode()] if video and video.track else []
+        return {place: list(dict.fromkeys(join_hashes([self._hashes[path], *track]) for path in self.files))}
 
     def digest_sources(self, pair: FramePair) -> list[str]:
         """Hash the files that a pair comes from."""
         if self.frame_pairs.video is not None:
-            return self.digests.sample
+            return list(chain(*self.digests.values()))
         return [join_hashes([self._hashes[path]]) for path in self.frame_pairs.files[self.index_of(pair)]]
 
     @cached_property

@@ -4,7 +4,7 @@ import os
 import zlib
 from pathlib import Path
 
-from semraft.storage.atomic import append_bytes, errors_with_path, write_bytes
+from semraft.storage.atomic import append_bytes, errors_with_path, follow_link, write_bytes
 from semraft.storage.checksums import content_checksum, read_blocks
 from semraft.storage.output_folder import CHANGED, OutputFolder, read_stamp
 from semraft.system.files import when_closed
@@ -26,7 +26,7 @@ class GrowingTable:
         self.size = size
         self._folder = folder
         self._file = file
-        self._path = folder.path / file
+        self._path = follow_link(folder.path / file)
         self._journal = journal
         self._checksum = 0
         self._stamp: tuple[int, ...] = ()

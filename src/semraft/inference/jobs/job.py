@@ -14,9 +14,9 @@ from semraft.inference.estimator.known_scale import measured_travel
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.against import Against
 from semraft.inference.jobs.clips import Clip
-from semraft.inference.jobs.identity import describe_job, report_change
+from semraft.inference.jobs.identity import describe_job, identify_job, identify_overlay
 from semraft.inference.jobs.input_watch import InputWatch
-from semraft.inference.jobs.job_folder import JobFolder, find_lost
+from semraft.inference.jobs.job_folder import find_lost, open_job_folder
 from semraft.inference.jobs.meters import report_unknown_scale
 from semraft.inference.jobs.pipeline import Pipeline
 from semraft.inference.jobs.publisher import (
@@ -28,7 +28,7 @@ from semraft.inference.jobs.publisher import (
     open_overlay_file,
 )
 from semraft.inference.jobs.redraw import can_redraw, find_stale_drawing, redraw
-from semraft.inference.jobs.resume import Progress, Workspace
+from semraft.inference.jobs.resume import Progress, Workspace, adopt_moved
 from semraft.inference.jobs.scheduling.meter import Meter
 from semraft.inference.jobs.steps import Observed, Steps, StepsState, Task
 from semraft.inference.jobs.summary import JobResult, describe_settings
@@ -98,9 +98,13 @@ class Job:
             self.network, self.identity, clip, options, self.settings, self._pipeline.source, against_entries
         )
         revision = self._description["settings"]["method_revision"]
-        prefix = "" if clip.frame_pairs.video is None else clip.name
+        key = adopt_moved(options.home, key)
+        identity = identify_job(self.network, options, self._description)
+        self._overlay = open_overlay_file(
+            options, identify_overlay(identity, clip, options, self._description), revision
+        )
         with Workspace(options.home, key) as workspace:
-            self._folder = JobFolder(options, key, clip.digests, revision, prefix) if options.out else None
+            self._folder = open_job_folder(options, key, identity, clip, self._description)
             progress = self._resume(workspace)
             is_stale = bool(progress.done and find_stale_drawing(progress, workspace, options))
             if progress.report is None or is_stale:
@@ -111,12 +115,11 @@ class Job:
                     self._description,
                     workspace,
                     self._folder,
+                    self._overlay,
                     progress,
                 )
                 try:
                     self._check(progress)
-                    if not (options.restart or progress.done):
-                        report_change(clip.name, workspace.find_earlier(), self._description)
                     pairs = watch.follow(chain([first_pair], clip.frame_pairs.pairs))
                     if is_stale:
                         self._redraw(pairs, publisher)
@@ -156,8 +159,8 @@ class Job:
             else:
                 self._folder.require_free([name_settings(clip.name)] if clip.frame_pairs.count > 1 else [])
                 self._folder.require_same_origin(clip.is_result)
-        if options.overlay is not None:
-            open_overlay_file(clip, options, self._description).check(creates_folder=True)
+        if self._overlay is not None:
+            self._overlay.check(creates_folder=True)
 
     def _build_result(self, progress: Progress, workspace: Path) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)

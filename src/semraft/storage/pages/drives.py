@@ -38,5 +38,5 @@ def record_failure(out: Path, name: str, problem: str) -> None:
 
 def read_failures(out: Path) -> list[str]:
     """Return the reason for each video whose latest job in a folder has failed."""
-    lines = OutputFolder(out, wanted=[FAILURE]).lines.values()
+    lines = OutputFolder(out, wanted=[], text=f'"kind": "{FAILURE}"').lines.values()
     return sorted(problem for line in lines if (problem := line.get("problem")))

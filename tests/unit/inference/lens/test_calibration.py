@@ -146,7 +146,7 @@ def test_a_straight_drive_leaves_the_lens_open_and_a_known_speed_gives_its_scale
     assert np.median([step.travel.speed_m_s for step in steps]) == pytest.approx(20, rel=0.04)
     assert camera.scale_std < 0.1
 
-    assert run(f"calibrate {folder} --frames-per-s 10 --known-speed 9 72 --out {file}".split()) == 2
+    assert run(f"calibrate {folder} --frames-per-s 10 --known-speed 9 72".split()) == 2
     assert "--known-speed: 9 s is not in" in capsys.readouterr().err
 
 
@@ -180,7 +180,7 @@ def test_the_file_of_one_camera_survives_the_calibration_of_another(tmp_path):
     front, rear = (write_folder(tmp_path / str(index), drive_frames(index)) for index in (0, 1))
     file = tmp_path / "camera.yaml"
     semraft.calibrate(front, file, field_of_view=70, camera_height=1.2)
-    semraft.calibrate(front, file, field_of_view=70, camera_height=1.3, cut=Cut(2, 5))
+    semraft.calibrate(front, file, field_of_view=70, camera_height=1.3, cut=Cut(2, 5), overwrite=True)
     with pytest.raises(ValueError, match="another input"):
         semraft.calibrate(rear, file, field_of_view=90, camera_height=0.9)
     assert read_camera(file).height_m == 1.3
@@ -192,8 +192,8 @@ def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     folder = write_folder(tmp_path / "in", film("hill")[1][:2])
     file = tmp_path / "camera.yaml"
     command = f"calibrate {folder} --field-of-view 70 --out {file} --camera-height".split()
-    assert [run([*command, height]) for height in ("1.2", "1.5")] == [0, 0]
-    assert read_camera(file).height_m == 1.5
+    assert [run([*command, height]) for height in ("1.2", "1.2", "1.5")] == [0, 0, 2]
+    assert read_camera(file).height_m == 1.2
     of_checkerboard = file.read_text("utf-8").partition("semraft:")[0]
     file.write_text(of_checkerboard)
     assert run([*command, "1.2"]) == 2

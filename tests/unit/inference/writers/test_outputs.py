@@ -175,7 +175,7 @@ def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.
     scored = {}
     for finish in ("none", "fused"):
         scenes = ("--dataset", "world", "--pairs", "1", "--size", "64", "96")
-        json_file = ("--json", tmp_path / "out.json")
+        json_file = ("--json", tmp_path / "out.json", "--overwrite")
         assert run("evaluate", weights, *scenes, "--finish", finish, *json_file) == 0
         scored[finish] = json.loads((tmp_path / "out.json").read_text("utf-8"))
         assert scored[finish]["finish"] == finish

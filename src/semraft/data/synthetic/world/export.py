@@ -25,8 +25,8 @@ from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, trial_folder, write_text
+from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_folder import OutputFolder
-from semraft.storage.output_inputs import Sources
 from semraft.storage.output_places import require_empty_folder
 from semraft.storage.output_tree import writing_tree
 from semraft.system.files import replace_file
@@ -83,10 +83,10 @@ def synthesize(
     output = OutputFolder(root, overwrite, argument="")
     if not (root / ANSWERS).is_file():
         require_empty_folder(root)
-    sources = Sources.of([repr((layout, train, val, size, seed))], root)
+    identity = Identity(data=identify_inputs([repr((layout, train, val, size, seed))], root))
     name = f"{root.name}.partial-{os.getpid()}"
     partial = root / name if is_there else root.with_name(name)
-    with writing_tree(output, _ENTRIES, "dataset", sources), trial_folder(partial.parent):
+    with writing_tree(output, _ENTRIES, "dataset", identity), trial_folder(partial.parent):
         partial.mkdir()
         try:
             _write_all(partial, layout, train, val, size, seed, progress)

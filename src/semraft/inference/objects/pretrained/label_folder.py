@@ -5,8 +5,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.data.objects.files.label_folders import INSTANCES_FOLDER
-from semraft.storage.output_folder import CHANGED, OTHER_INPUT, OutputFolder, move_aside
-from semraft.storage.output_inputs import FrameDigests
+from semraft.storage.identity import Identity, find_differences
+from semraft.storage.output_folder import CHANGED, OutputFolder, move_aside, name_unused_subfolder
+from semraft.storage.output_record import describe_file, describe_frames, identity_of
 from semraft.system.notices import inform, switch, warn
 
 
@@ -22,16 +23,22 @@ class LabelFolder(OutputFolder):
 
     Args:
         sources: The digest of the image or the video that each frame comes from, by the frame's name.
-        place: What identifies the folder of the frames.
+        options: The models and the options that find the objects.
     """
 
     def __init__(
-        self, path: Path, request: LabelRequest, sources: Mapping[str, str], place: str, overwrite: bool
+        self,
+        path: Path,
+        request: LabelRequest,
+        sources: Mapping[str, str],
+        options: dict[str, str],
+        overwrite: bool,
     ) -> None:
-        super().__init__(path, overwrite)
+        super().__init__(path, overwrite, ("classes/", f"{INSTANCES_FOLDER}/", "frames/"))
         self._request = request
         self._sources = sources
-        self._digests = FrameDigests.of_images(place, list(sources.values()))
+        self._identity = Identity(request=options)
+        self._wanted_files = Identity(data={request.input: list(sources.values())}, request=options)
 
     def check(self, kinds: Sequence[str]) -> set[str]:
         """Check the files that the request will write into these subfolders.
@@ -50,9 +57,15 @@ class LabelFolder(OutputFolder):
             return set()
         recorded = [file for file in files if file in self.lines and (self.path / file).exists()]
         unchecked = [file for file in recorded if "frames" not in self.lines[file]]
-        for file in recorded:
-            if not self._digests.has_made(self.lines[file]):  # Corrections of another input must not be used.
-                obstacles[file] = OTHER_INPUT
+        outdated = []
+        for file in (file for file in recorded if file not in unchecked):
+            line = self.lines[file]
+            has_same_settings = self._request_of(file).settings == self._request.settings
+            made = identity_of(line, self._identity if has_same_settings else None)
+            for difference in find_differences(made, self._wanted_files)[:1]:
+                if difference.is_other_request or obstacles[file]:  # Its corrections must not be used.
+                    obstacles[file] = f"is a result of {difference.text}"
+                outdated.append(file)
         for file in unchecked:
             if self._request_of(name_file(INSTANCES_FOLDER, files[file])) != self._request:
                 obstacles[file] = "is a result of an earlier version with another input or other settings"
@@ -60,6 +73,9 @@ class LabelFolder(OutputFolder):
             if obstacle not in ("", CHANGED):
                 raise self.refusal(file, obstacle)
         self._check_other_frames(files, kinds)
+        if outdated:
+            folder = move_aside(self.path, outdated, name_unused_subfolder(self.path))
+            inform(f"moved {len(outdated)} files that came from other frames or settings to {folder}")
         if corrected := [file for file in recorded if obstacles[file]]:
             inform(
                 f"keeping {len(corrected)} files that you have changed, such as {self.path / corrected[0]} "
@@ -97,7 +113,8 @@ class LabelFolder(OutputFolder):
     def claim_frame(self, kind: str, name: str) -> Path:
         """Claim the file of a frame in one of the subfolders."""
         file = name_file(kind, name)
-        line = self._digests.describe(file, [self._sources[name]])
+        line = describe_frames(file, self._wanted_files.data, [self._sources[name]])
+        line |= describe_file(file, self._identity)
         return self.claim(file, line | {"labeled": self._request})
 
 

@@ -294,7 +294,7 @@ def test_every_entry_point_can_turn_the_shape_off(fits, tmp_path):
     for command in commands:
         assert not run([*map(str, command), "--objects", str(mask), "--no-car-shape"])
     assert fits == []
-    assert not run([*map(str, commands[0]), "--objects", str(mask)])  # The finished job is not reused.
+    assert not run([*map(str, commands[0]), "--objects", str(mask), "--overwrite"])  # It is another job.
     assert len(fits) == 1
 
 

@@ -34,7 +34,7 @@ def test_one_input_never_has_labels_of_different_settings():
     before = snapshot()
     assert label("a.avi --every 2 --min-score 0.9") == 2
     assert snapshot() == before
-    assert label("a.avi --min-score 0.9") == 0
+    assert [label("a.avi --min-score 0.9"), label("a.avi --min-score 0.9 --overwrite")] == [2, 0]
     assert label("a.avi --every 2 --min-score 0.9") == 0
     write_video("a.avi", 3)
     assert label("a.avi --min-score 0.9") == 2
