@@ -8,6 +8,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Annotated
 
@@ -27,7 +28,7 @@ from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, Overwrite, print_table
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
-from semraft.cli.plugin_option import command_plugins, split_plugins
+from semraft.cli.plugin_option import command_edits, command_plugins, split_plugins
 from semraft.cli.predict_command import predict
 from semraft.cli.predict_help import predict_help
 from semraft.cli.spellings import translate_spellings
@@ -68,10 +69,14 @@ def report(
             marked. A step that was chosen after looking at the curves is not a fair test.
     """
     from semraft.results.report.report import write_report
+    from semraft.runs.code import find_outdated
     from semraft.studies.own_page import refresh_page
 
     file = out or Path("report.html")
-    with open_output(file, "report", runs, overwrite).writing():
+    options = {"without_pictures": sorted(without_pictures), "metric": metric, "step": step}
+    # A study has no answer after an edit, and that page must not replace the one with the answer.
+    edits = {f"{name}:": "edited" for run in runs for name in chain(*find_outdated(run).values())}
+    with open_output(file, "report", runs, overwrite, options=options, code=edits).writing():
         print(write_report(list(runs), file, without_pictures, metric or None, step))
     if len(runs) == 1 and (runs[0] / STUDY).is_file() and not is_same_path(file, runs[0] / "report.html"):
         refresh_page(runs[0], without_pictures)
@@ -208,7 +213,11 @@ def run(arguments: Sequence[str]) -> int:
         return 2
     try:
         plugins, options = split_plugins(arguments[words:])
-        with command_messages(arguments), command_plugins(command, plugins, options):
+        with (
+            command_messages(arguments),
+            command_edits(command, options) as options,
+            command_plugins(command, plugins, options),
+        ):
             function = COMMANDS[command]
             options = translate_spellings(command, function, options)
             if HELP_FLAGS & set(options) and command != "train":  # Its help depends on the recipe.

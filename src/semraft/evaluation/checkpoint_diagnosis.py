@@ -11,11 +11,13 @@ from semraft.evaluation.upsampling import Upsampling, measure_upsampling
 from semraft.models.known_part import load_known_part
 from semraft.models.layouts import UnknownNetwork
 from semraft.models.tensor_files import read_tensors
+from semraft.models.trained_code import describe_other_equations
 from semraft.results.diagnosis.record import Record, read_record, until_step
 from semraft.results.diagnosis.upsampling import INITIAL_WEIGHTS, UpsamplingCurve, find_causes, find_states
 from semraft.results.diagnosis.upsampling_checks import initial_weights, may_round
 from semraft.runs.find import resolve_checkpoint
 from semraft.sample import Image
+from semraft.storage.identity import require_accepted
 from semraft.storage.shipped import weights_file
 
 
@@ -47,6 +49,9 @@ def measure_checkpoint(name: str, pairs: Sequence[tuple[Image, Image]]) -> Check
         model, left_out = load_known_part(content)
     except UnknownNetwork as error:
         raise ValueError(f"{error.reason}, so semraft cannot measure their upsampling") from error
+    model.source = name
+    if other := describe_other_equations(model):
+        require_accepted(other)
     checkpoint = CheckpointFile(name=name, file=file, arch=model.arch, step=read_step(content))
     upsampling = measure_upsampling(model, pairs)
     return CheckpointDiagnosis(checkpoint=checkpoint, upsampling=upsampling, left_out=left_out)

@@ -31,10 +31,12 @@ from semraft.evaluation.pair_choice import (
     required_roles_of,
     select_pairs,
 )
-from semraft.evaluation.score_files import NO_FILES, ScoreFiles
+from semraft.evaluation.score_files import ScoreFiles
+from semraft.evaluation.score_identity import Scored
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.network_objects import names_decoder
+from semraft.inference.requests import stated_object_options
 from semraft.inference.samples import decoder_objects, open_sample_objects, predict_processed
 from semraft.loading import load
 from semraft.models.custom import CustomNetwork, as_network
@@ -42,6 +44,7 @@ from semraft.models.network import FlowNetwork
 from semraft.models.running.comparison import equalize
 from semraft.models.running.segmentation import require_decoder
 from semraft.models.running.settings import Finish, NamedStart, Settings, require_one_of, resolve_settings
+from semraft.plugins.records import present_code
 from semraft.sample import FlowDataset
 from semraft.storage.opened_files import recording_opened_files
 from semraft.storage.paths import expand_home
@@ -77,7 +80,7 @@ def score(
     max_side: int | None = None,
     progress: bool = True,
     classes: ScoredClasses = "auto",
-    files: ScoreFiles = NO_FILES,
+    files: ScoreFiles | None = None,
     car_shape: bool = True,
     compares_runs: bool = False,
 ) -> dict[str, Evaluation]:
@@ -87,6 +90,7 @@ def score(
     are checked against the inputs before the work starts, and the caller writes them. With `compares_runs`,
     each network is scored by itself and keeps its iterations, as in its validation and in a report.
     """
+    files = files or ScoreFiles()
     require_one_of("start", start, NamedStart)
     require_one_of("finish", finish, Finish)
     require_one_of("classes", classes, ScoredClasses)
@@ -144,6 +148,22 @@ def score(
     if kind_of(dataset.name) == "files" or flow:
         warn_of_stored_grid(dataset.pairs[index] for index in indices)
     file_predictors = {str(folder): flow_files(folder, dataset, indices, other_pairs) for folder in flow}
+    stated: dict[str, object] = {
+        "num_updates": num_updates,
+        "precision": precision,
+        "start": start,
+        "finish": finish,
+    }
+    stated |= {"fast": fast, "max_side": max_side, "no_car_shape": not car_shape, "classes": classes}
+    stated |= {"objects": bool(objects), "held_out": bool(held_out), "label_table": label_table}
+    if dataset.name in MADE:
+        stated |= {
+            "size": (world if dataset.name == "world" else shapes).size,
+            "photographs": world.photographs,
+        }
+    files.scored = Scored(methods, dataset, indices, stated | stated_object_options(reading), present_code())
+    if files.exist:
+        files.require_writable(())
     networks, network_settings = {}, {}
     for name, method in methods.items():
         if isinstance(method, str) and method in BASELINES:

@@ -2,24 +2,28 @@
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import combinations
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.per_sample import format_per_sample
+from semraft.evaluation.score_identity import Scored
 from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotlib
 from semraft.results.report.text_forms import TABLE_FORMATS
 from semraft.storage.atomic import is_device, write_text
 from semraft.storage.output_file import Kind, OutputFile
-from semraft.storage.output_inputs import Sources
 from semraft.storage.paths import STANDARD_OUTPUT
 from semraft.system.notices import option
 
 
-class ScoreFiles(NamedTuple):
+@dataclass
+class ScoreFiles:
     """The paths to write to. An empty one is not written."""
 
+    scored: Scored | None = field(default=None, init=False)
+    """What the files will hold. `score` states it once it has selected the pairs."""
     json: str = ""
     per_sample: str = ""
     inputs: Sequence[str] = ()
@@ -70,7 +74,8 @@ class ScoreFiles(NamedTuple):
         """Return the output of one of the three options."""
         kind: Kind = "report" if name == "out" else "scores"
         path = Path(getattr(self, name))
-        return OutputFile(path, kind, self.overwrite, Sources.of(self.inputs, path), argument=name)
+        identity = self.scored.identify(self.inputs, path) if self.scored else None
+        return OutputFile(path, kind, self.overwrite, identity, argument=name)
 
     def _write(self, name: str, text: str) -> None:
         if getattr(self, name) == STANDARD_OUTPUT:
@@ -78,9 +83,6 @@ class ScoreFiles(NamedTuple):
             return
         with self.open(name).writing() as path:
             write_text(path, text)
-
-
-NO_FILES = ScoreFiles()
 
 
 def describe_evaluations(evaluations: Mapping[str, Evaluation]) -> dict[str, dict[str, Any]]:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from semraft.config.run import read_settings
 from semraft.results.analysis.runs import Run
+from semraft.runs.code import scope_of
 from semraft.runs.data_records import (
     DataRecord,
     Difference,
@@ -20,7 +21,7 @@ from semraft.runs.evidence import ZERO_FLOW_TOLERANCE
 from semraft.runs.schema import edits_of
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.runs.study_layout import JOBS, read_inputs, study_of
-from semraft.storage.own_code import differing_files
+from semraft.storage.identity import Identity, find_changed_code
 from semraft.storage.paths import absolute_path
 from semraft.storage.user_code import PluginRecord, changed_files
 
@@ -194,8 +195,10 @@ def _plugin_histories(run: Run) -> dict[str, list[PluginRecord]]:
 
 
 def _edited_files(first: Run, second: Run) -> Iterator[str]:
+    scopes = [scope_of(run.environment, run.config.get("loss.terms", ())) for run in (first, second)]
     for edits, other_edits in _pair_versions(_edit_history(first, second), _edit_history(second, first)):
-        yield from (f"semraft's file {file}" for file in differing_files(edits, other_edits))
+        files = find_changed_code(Identity(edits=edits), Identity(edits=other_edits), *scopes)
+        yield from (f"semraft's file {file}" for file in files)
 
 
 def _edit_history(run: Run, other: Run) -> list[dict[str, str]]:

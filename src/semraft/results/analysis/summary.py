@@ -48,9 +48,11 @@ from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection, begun_runs, select_runs
 from semraft.results.analysis.variants import Counted, comparable, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
+from semraft.runs.code import describe_outdated, find_outdated
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.study_layout import STUDY, read_inputs, study_of
 from semraft.storage.atomic import json_ready, write_text
+from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.pages.places import hide_places
 from semraft.system.notices import warn
 
@@ -107,8 +109,12 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     numbers["missing"] = list(selection.missing)
     inputs = read_inputs(study)
-    numbers["outdated"] = inputs.get("outdated", "")
-    numbers["changes"] = [change for change in inputs.get("changes", []) if change != numbers["outdated"]]
+    numbers["changes"] = [change for change in inputs.get("changes", []) if change != inputs.get("outdated")]
+    outdated = find_outdated(study)
+    numbers["outdated"] = describe_outdated(study, outdated) if outdated and not ACCEPTS_EDITS.get() else ""
+    accepted = [run.environment.get("accepted_edits", []) for run in runs]
+    if files := sorted(set[str]().union(*accepted, *(outdated.values() if ACCEPTS_EDITS.get() else ()))):
+        numbers["changes"].append(f"you have accepted a later edit of {', '.join(files)} as harmless")
     conclude(runs, numbers)
     if store:
         _store(study / SUMMARY, numbers)
