@@ -8,11 +8,13 @@ import pytest
 
 from semraft.cli import main
 from semraft.config import changed, load_config
+from semraft.storage.identity import accepting_edits
 from semraft.studies import Study
 from semraft.studies import experiments as repetitions
 from semraft.studies.folder import store_study
 from semraft.studies.job import training_command
 from tests.e2e.commands import lines
+from tests.unit.storage.edited_source import edit_source
 
 pytestmark = pytest.mark.extended
 
@@ -144,3 +146,38 @@ def test_a_wrong_option_is_one_line(tmp_path, capsys, options):
     assert main.run(["diagnose", str(run), *options.split()]) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert "--jobs" in line
+
+
+def test_a_strong_weight_decay_is_not_blamed_on_the_rate(tmp_path, capsys):
+    options = "--optim.steps 8 --validate-every 8 --validate-start --optim.weight-decay 1500"
+    run = train(tmp_path / "run", options)
+    assert main.run(["diagnose", str(run), "--experiments"]) == 0
+    assert diagnosis_of(run, capsys)["cause"]["name"] == "the weight decay"
+
+
+def test_a_run_is_not_repeated_with_an_edited_loss(tmp_path, capsys, monkeypatch, submitted):
+    run = train(tmp_path / "run", "--optim.steps 4 --validate-every 4 --altered half-overflow@2")
+    edit_source(monkeypatch, "losses/objective.py")
+    capsys.readouterr()
+    assert (main.run(["diagnose", str(run), "--experiments"]), submitted) == (2, [])
+    assert "losses/objective.py" in capsys.readouterr().err
+    (diagnosis,) = repetitions.choose_runs([run])
+    with accepting_edits():
+        job = repetitions.FailedRun(diagnosis, {}).make_job(repetitions.UNCHANGED)
+    assert main.run(training_command(job)[3:]) in (0, 1)
+    monkeypatch.undo()
+    repetitions.FailedRun(diagnosis, {}).forget_other_code()
+    assert not job.run.exists()
+
+
+def test_a_repetition_gets_the_rate_of_a_later_extension(tmp_path):
+    def repeated_schedule():
+        (diagnosis,) = repetitions.choose_runs([run])
+        return load_config(repetitions.FailedRun(diagnosis, {}).make_job(repetitions.UNCHANGED).config).optim
+
+    run = train(
+        tmp_path / "run", "--optim.steps 4 --validate-every 4 --validate-start --optim.weight-decay 3e3"
+    )
+    assert repeated_schedule().restarts == ()
+    main.run(["train", "--resume", str(run), "--extend", "4", "--peak", "1e-7"])
+    assert repeated_schedule().restarts == ((4, 1e-7),)

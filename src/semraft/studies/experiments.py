@@ -14,22 +14,25 @@ from typing import Any
 
 import torch
 
-from semraft.config import RunConfig, changed, to_json
-from semraft.config.resumable import with_settings
-from semraft.plugins.records import recorded_plugins, require_parts
+from semraft.config import RunConfig, changed, load_config, to_json
+from semraft.config.resumable import protocol_changes, settings_of, with_settings
+from semraft.plugins.records import plugin_files, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins
 from semraft.results.diagnosis.changes import UNCHANGED, Change
 from semraft.results.diagnosis.diagnose import Diagnosis, diagnose
 from semraft.results.diagnosis.experiments import read_experiments
 from semraft.results.diagnosis.rollback import Rollback, apply_rollbacks, read_rollbacks
-from semraft.results.diagnosis.stretch import START, Stretch
+from semraft.results.diagnosis.stretch import EXPERIMENTS, START, Stretch
 from semraft.results.diagnosis.upsampling_checks import UNSCALED_MASK
+from semraft.runs.code import accept_changes, find_changed_files
 from semraft.runs.directory import CONFIG, ENVIRONMENT, ROLLBACKS
 from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import BROKEN
-from semraft.runs.study_layout import study_of
+from semraft.runs.study_layout import JOBS, RUNS, study_of
 from semraft.runs.times import read_times
 from semraft.storage.atomic import append_line, atomic_write, write_text
+from semraft.storage.identity import ACCEPTS_EDITS, require_accepted
+from semraft.storage.output_folder import move_aside
 from semraft.storage.paths import absolute_path
 from semraft.storage.records import DamagedFile
 from semraft.studies.hardware import engine, require_hardware, require_valid_options
@@ -66,7 +69,14 @@ class FailedRun:
 
     def pending(self) -> Sequence[Change]:
         """Return the changes whose results are missing."""
-        return read_experiments(self.run, self.record, self.stretch).pending
+        experiments = read_experiments(self.run, self.record, self.stretch)
+        return experiments.pending if experiments.stretch.start == self.stretch.start else ()
+
+    def go_back(self) -> bool:
+        """Move on to a longer stretch if the results call for it, and return whether they do."""
+        stretch = self.stretch
+        self.stretch = read_experiments(self.run, self.record, stretch).stretch
+        return self.stretch.start != stretch.start
 
     def as_study(self, runs: int = 1) -> Study:
         """Describe the repetitions as a study, from which the jobs and their hardware follow."""
@@ -78,6 +88,15 @@ class FailedRun:
             seeds=tuple(range(runs)),
             plugins=[plugin.name for plugin in active_plugins()],
         )
+
+    def forget_other_code(self) -> None:
+        """Set aside the repetitions that had other code than the present one, unless the run had too."""
+        files = plugin_files()
+        repetitions = self.run.glob(f"{EXPERIMENTS}/*/{RUNS}/*/")
+        if ACCEPTS_EDITS.get() or not find_changed_files(self.run, files):
+            for repetition in [folder for folder in repetitions if find_changed_files(folder, files)]:
+                with lock_study(repetition.parents[1], ()):
+                    _set_aside(repetition)
 
     def describe_cost(self) -> str:
         """State the steps that remain, and their time at the run's own speed."""
@@ -95,8 +114,14 @@ class FailedRun:
     def make_job(self, change: Change) -> Job:
         """Return the job of a repetition, and write its files unless an earlier command has."""
         job = self._job_of(change)
+        wanted = settings_of(self._configure(change)[0])
+        if job.config.exists() and protocol_changes(settings_of(load_config(job.config)), wanted):
+            # The run was extended since, or an earlier release has lowered the decay with the rate.
+            _set_aside(job.run)
         if not job.config.exists():
             self._prepare(job, change)
+        if ACCEPTS_EDITS.get():
+            accept_changes(job.run, plugin_files())
         return job
 
     def _job_of(self, change: Change) -> Job:
@@ -107,7 +132,15 @@ class FailedRun:
 
     def _prepare(self, job: Job, change: Change) -> None:
         """Write the files of a repetition. The job's configuration comes last, and marks them as complete."""
-        config = changed(self.config, **change.settings)
+        config, checkpoint, rollbacks = self._configure(change)
+        if checkpoint is not None:
+            self._copy_start(checkpoint, job, config, rollbacks)
+        job.config.parent.mkdir(parents=True, exist_ok=True)
+        write_text(job.config, to_json(config))
+
+    def _configure(self, change: Change) -> tuple[RunConfig, Path | None, list[Rollback]]:
+        """Return a repetition's configuration, the checkpoint that it resumes, and its rollbacks."""
+        config = change.settings_for(self.config)
         start = self.stretch.start
         remedy = Rollback(
             step=start,
@@ -122,11 +155,8 @@ class FailedRun:
         # This alteration has already changed the weights in the checkpoint of step 0.
         needs_other_weights = not start and UNSCALED_MASK in set(self.config.altered) - set(config.altered)
         if self.stretch.checkpoint is None or needs_other_weights:
-            config = apply_rollbacks(config, rollbacks)
-        else:
-            self._copy_start(self.stretch.checkpoint, job, config, rollbacks)
-        job.config.parent.mkdir(parents=True, exist_ok=True)
-        write_text(job.config, to_json(config))
+            return apply_rollbacks(config, rollbacks), None, []
+        return config, self.stretch.checkpoint, rollbacks
 
     def _copy_start(self, checkpoint: Path, job: Job, config: RunConfig, rollbacks: list[Rollback]) -> None:
         start = self.stretch.folder / START
@@ -142,6 +172,12 @@ class FailedRun:
         for rollback in rollbacks:
             append_line(job.run / ROLLBACKS, asdict(rollback))
         write_text(job.run / CONFIG, to_json(config))
+
+
+def _set_aside(repetition: Path) -> None:
+    folder = repetition.parents[1]
+    names = f"{RUNS}/{repetition.name}", f"{JOBS}/{repetition.name}.json"
+    move_aside(folder, [name for name in names if (folder / name).exists()])
 
 
 def choose_runs(runs: Sequence[Path]) -> list[Diagnosis]:
@@ -173,20 +209,28 @@ def run_experiments(folders: Sequence[Path], settings: Mapping[str, Any], jobs: 
     failed = [FailedRun(diagnosis, settings) for diagnosis in choose_runs(folders)]
     if not failed:
         inform("there is nothing to repeat, because the flow of no run has failed")
+    for run in failed:
+        run.forget_other_code()
     runs = [run for run in failed if run.pending()]
     for run in runs:
         if not os.access(run.run, os.W_OK):
             raise ValueError(f"{run.run} is read-only, so it cannot hold its experiments: examine a copy")
         require_parts(run.config, recorded_plugins(run.run))
+        if files := ", ".join(find_changed_files(run.run, plugin_files())):
+            require_accepted(f"{run.run} cannot be repeated exactly, because the code of {files} has changed")
         require_hardware(run.as_study(), ray, ())
     for run in runs:
         inform(run.describe_cost())
     for run in runs:
         cache_bytecode()
-        open_engine = engine(run.as_study(len(run.pending())), jobs=jobs, ray=ray, launcher=())
-        # Leaving the engine stops the repetitions that a result has made needless.
-        with lock_study(run.stretch.folder, ()), open_engine() as submit:
-            train_repetitions(run, submit)
+        while run.pending():
+            open_engine = engine(run.as_study(len(run.pending())), jobs=jobs, ray=ray, launcher=())
+            # Leaving the engine stops the repetitions that a result has made needless.
+            with lock_study(run.stretch.folder, ()), open_engine() as submit:
+                train_repetitions(run, submit)
+            if not run.go_back():
+                break
+            inform(f"no change cures the run, so its checkpoint may be damaged. {run.describe_cost()}")
     return not any(run.pending() for run in runs)
 
 

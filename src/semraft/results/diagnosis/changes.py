@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from semraft.config import RunConfig
+from semraft.config import RunConfig, changed
 from semraft.config.loss_warmup import is_idle
 from semraft.results.diagnosis.stretch import Stretch
 from semraft.runs.outcome import TRAINING
@@ -13,6 +13,9 @@ from semraft.runs.outcome import TRAINING
 OTHER_BATCHES = "other-batches"
 FIXED_DRAWS = "fixed-draws"
 """The alteration that keeps the seed from choosing the batches."""
+
+MIN_DECAY_FRAC = 1e-3
+"""A weight decay that shrinks the weights by less than this during a stretch has no effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +33,11 @@ class Change:
     """The loss terms that are removed."""
     rate_frac: float = 1.0
 
+    def settings_for(self, config: RunConfig) -> RunConfig:
+        """Apply `settings`. AdamW multiplies the decay by the rate, so a lower rate needs a higher decay."""
+        config = changed(config, **self.settings)
+        return changed(config, optim={"weight_decay": config.optim.weight_decay / self.rate_frac})
+
 
 UNCHANGED = Change("unchanged", "unchanged")
 LOWER_RATES = tuple(
@@ -44,6 +52,8 @@ def list_changes(config: RunConfig, stretch: Stretch, has_ground_truth: bool) ->
     if has_ground_truth or len(terms) > 1:  # Otherwise nothing would be left to train on.
         yield from (_without_terms([term]) for term in terms)
     yield from (_without_alterations(config, [part]) for part in _find_active_alterations(config, stretch))
+    if has_decay(config, stretch):
+        yield Change("no-decay", "without weight decay", "the weight decay", {"optim": {"weight_decay": 0.0}})
     if config.precision != "float32":
         yield Change("float32", "in float32", "half precision", {"precision": "float32"})
     trained = config.num_updates
@@ -65,6 +75,12 @@ def list_joint_changes(config: RunConfig, stretch: Stretch, has_ground_truth: bo
         yield _without_terms(terms)
     if len(parts := _find_active_alterations(config, stretch)) > 1:
         yield _without_alterations(config, parts)
+
+
+def has_decay(config: RunConfig, stretch: Stretch) -> bool:
+    """Return whether the weight decay can act on a stretch."""
+    peak = max(cycle.peak for cycle in config.optim.cycles)
+    return peak * config.optim.weight_decay * (stretch.end - stretch.start) >= MIN_DECAY_FRAC
 
 
 def _find_active_terms(config: RunConfig, stretch: Stretch) -> list[str]:

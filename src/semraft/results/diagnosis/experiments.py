@@ -1,6 +1,6 @@
 """The results of the experiments on a failed run: which changes cure it, and which remain to be tried.
 
-`studies.repetitions` trains the repetitions. Everything here is derived from their folders.
+`studies.experiments` trains the repetitions. Everything here is derived from their folders.
 """
 
 import math
@@ -9,18 +9,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from semraft.config import RunConfig
+from semraft.config import RunConfig, load_config
 from semraft.results.diagnosis.changes import (
     LOWER_RATES,
-    OTHER_BATCHES,
     UNCHANGED,
     Change,
+    has_decay,
     list_changes,
     list_joint_changes,
 )
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
-from semraft.results.diagnosis.stretch import Stretch
+from semraft.results.diagnosis.stretch import Stretch, begin_earlier
 from semraft.runs.course import CLEAR_RISE, LASTING_RISE, MIN_RISE_PX, NEAR_ZERO_FLOW, SUDDEN_RISE, Curve
 from semraft.runs.directory import CONFIG
 from semraft.runs.evidence import read_evidence
@@ -28,9 +28,16 @@ from semraft.runs.study_layout import RUNS
 
 LEFT_FRAC = 0.2
 """A change has undone a failure if at most this fraction of the rise is left."""
-CHANCE_FRAC = 0.5
-"""A failure is largely chance if at most this fraction of the rise is left with other batches."""
 HOLDING_RATE = "A lower rate holds the error, but the run hardly learns at that rate, which hides any fault."
+UNKNOWN = (
+    "The cause is unknown. Next, examine the data with `semraft data check`, compare the run with a sound "
+    "one with `--against`, or train its recipe unchanged and add your own settings one at a time."
+)
+NOT_REPEATED = (
+    "The unchanged repetition does not match the run's own curve, so the cause is unknown. Next, restore the "
+    "run's code, data and device if they have changed. Otherwise the failure depends on rounding: train the "
+    "run again with several seeds to see how often it fails."
+)
 
 
 class Repetition(NamedTuple):
@@ -58,6 +65,8 @@ class Experiments(NamedTuple):
     conclusion: str = ""
     cause: str = ""
     """What is to blame, if all repetitions have finished and single out one change."""
+    may_be_damaged: bool = False
+    """Whether not even a lower rate holds the error, so that the fault may lie before the stretch."""
 
 
 def folder_of(stretch: Stretch, change: Change, config: RunConfig) -> Path:
@@ -66,19 +75,28 @@ def folder_of(stretch: Stretch, change: Change, config: RunConfig) -> Path:
 
 
 def read_experiments(run: Path, record: Record, stretch: Stretch) -> Experiments:
-    """Read the finished repetitions of a stretch, and judge them."""
+    """Judge the finished repetitions of a stretch, or of a longer one if its checkpoint may be damaged."""
     config = apply_rollbacks(record.config, read_rollbacks(run))
     has_ground_truth = not record.lacks_ground_truth
     single = [UNCHANGED, *list_changes(config, stretch, has_ground_truth), LOWER_RATES[0]]
     joint = list(list_joint_changes(config, stretch, has_ground_truth))
     changes = (*single, *joint, *LOWER_RATES[1:])
     results = [result for change in changes if (result := _read_repetition(stretch, change, config))]
-    return judge_repetitions(stretch, single, joint, results)
+    experiments = judge_repetitions(stretch, single, joint, results)
+    if not (experiments.may_be_damaged and stretch.start):
+        return experiments
+    earlier = read_experiments(run, record, begin_earlier(run, stretch))
+    reason = f"No change cures the run after step {stretch.start}, where it may already be damaged."
+    return earlier._replace(conclusion=f"{reason} {earlier.conclusion}".strip())
 
 
 def _read_repetition(stretch: Stretch, change: Change, config: RunConfig) -> Repetition | None:
     folder = folder_of(stretch, change, config)
     if not (folder / CONFIG).is_file():
+        return None
+    # Up to 0.21.0, the decay of each step fell with the rate.
+    needs_more_decay = change.rate_frac != 1 and has_decay(config, stretch)
+    if needs_more_decay and load_config(folder / CONFIG).optim.weight_decay == config.optim.weight_decay:
         return None
     evidence = read_evidence(folder)
     curves = evidence.curves if stretch.split else evidence.validations or evidence.curves
@@ -102,9 +120,8 @@ def judge_repetitions(
     unchanged = results[finished.index(UNCHANGED)]
     failed = unchanged.error
     best, limit = _find_levels(stretch, unchanged, results)
-    if not _fails_again(stretch, best, failed):
-        conclusion = "The unchanged repetition has not failed again, so the experiments show no cause."
-        return Experiments(stretch, (), ordered, conclusion)
+    if not (_follows_run(stretch, unchanged) and _fails_again(stretch, best, failed)):
+        return Experiments(stretch, (), ordered, NOT_REPEATED)
 
     rates = [result for result in ordered if result.change in LOWER_RATES]
     others = [result for result in ordered if result.change not in (UNCHANGED, *LOWER_RATES)]
@@ -116,17 +133,15 @@ def judge_repetitions(
         untried = [change for change in LOWER_RATES if change not in finished]
         # A rate that just holds the error may still be too high, so one more is tried.
         pending += [change for change in untried[:1] if len(holding) < 2 and change not in pending]
-    hiding = [] if cures or pending or _has_other_lead(others, best, failed) else holding
-    changes = [result.change for result in ordered if result in cures]
-    judged = [result._replace(cures=result in cures or result in hiding) for result in ordered]
+    judged = [result._replace(cures=result in cures) for result in ordered]
     judged.sort(key=lambda result: not result.cures)
-    causes = list(dict.fromkeys(change.cause for change in changes))
     if pending:
         return Experiments(stretch, pending, judged, _describe_pending(pending))
-    if hiding:
-        return Experiments(stretch, (), judged, f"{HOLDING_RATE} No other change cures the run.")
-    cause = causes[0] if len(causes) == 1 else ""
-    return Experiments(stretch, (), judged, _conclude(changes, cause, bool(holding and not learning)), cause)
+    changes = [result.change for result in judged if result.cures]
+    causes = {change.cause for change in changes}
+    cause = causes.pop() if len(causes) == 1 else ""
+    conclusion = _conclude(changes, cause, bool(holding and not learning))
+    return Experiments(stretch, (), judged, conclusion, cause, may_be_damaged=not (cures or holding))
 
 
 def _find_levels(
@@ -156,16 +171,17 @@ def _fails_again(stretch: Stretch, best: float, error: float) -> bool:
     return error >= min((best + stretch.failed) / 2, (1 + SUDDEN_RISE) * best)
 
 
-def _has_other_lead(others: Sequence[Repetition], best: float, failed: float) -> bool:
-    """Return whether a change nearly cures the run, or other batches show that chance has a large part.
+def _follows_run(stretch: Stretch, unchanged: Repetition) -> bool:
+    """Return whether a repetition matches its run at each validation that both have.
 
-    A rate that only holds the error then counts for nothing, because it holds any error.
+    A failing run amplifies rounding errors, so the logarithms may differ by half of the run's whole change.
     """
-    for result in others:
-        left_frac = CHANCE_FRAC if result.change.name == OTHER_BATCHES else LEFT_FRAC
-        if result.error < best + left_frac * (failed - best) < math.inf:
-            return True
-    return False
+    of_run = dict(zip(stretch.curve.steps, stretch.curve.errors, strict=True))
+    shared = ((of_run.get(step, math.nan), error) for step, error in zip(*unchanged.curve[:2], strict=True))
+    pairs = [(own, error) for own, error in shared if 0 < own < math.inf]
+    levels = [own for own, _ in pairs] + [stretch.best] * (0 < stretch.best < math.inf)
+    factor = max(math.sqrt(max(levels) / min(levels)), 1 + CLEAR_RISE) if pairs else 1
+    return all(own / factor <= error <= own * factor for own, error in pairs)
 
 
 def _describe_pending(pending: Sequence[Change]) -> str:
@@ -182,4 +198,4 @@ def _conclude(cures: Sequence[Change], cause: str, only_holds: bool) -> str:
         sentences = [f"Several changes cure the run, so none of them is the only cause: {listed}."]
     if only_holds:
         sentences.append(HOLDING_RATE)
-    return " ".join(sentences)
+    return " ".join(sentences if cures else [*sentences, UNKNOWN])

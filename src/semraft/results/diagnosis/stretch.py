@@ -35,6 +35,8 @@ class Stretch(NamedTuple):
     """The lowest error before the failure, or infinity if the run had learned nothing."""
     failed: float
     """The run's error at the step `end`, or infinity if it had ended by then."""
+    curve: Curve = Curve((), ())
+    """The run's own errors, which the unchanged repetition must match."""
 
 
 def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
@@ -69,7 +71,14 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     last_end = _find_next_validation(record) if halt_step else curve.steps[-1]
     end = min((step for step in shown[1:] if step >= least_end), default=last_end)
     failed = errors.get(end, math.inf)
-    return Stretch(_folder_of(run, start), start, end, checkpoints.get(start), split, best, failed)
+    return Stretch(_folder_of(run, start), start, end, checkpoints.get(start), split, best, failed, curve)
+
+
+def begin_earlier(run: Path, stretch: Stretch) -> Stretch:
+    """Return a stretch with the same end that is at least twice as long, or begins with the run."""
+    checkpoints = _find_checkpoints(run, max(2 * stretch.start - stretch.end, 0))
+    start = max(checkpoints, default=0)
+    return stretch._replace(folder=_folder_of(run, start), start=start, checkpoint=checkpoints.get(start))
 
 
 def _has_failed(verdict: Verdict, is_trial: bool) -> bool:

@@ -55,7 +55,8 @@ def repeat(run, errors_by_text, others=4.0, rounds=5):
                 write_run(folder)
                 (folder / "verdict.json").write_text('{"state": "diverged"}')
             else:
-                write(folder, [3.0, error], first_step=stretch.end - EVERY)
+                before = dict(zip(*stretch.curve[:2], strict=True)).get(stretch.end - EVERY, 3.0)
+                write(folder, [before, error], change.settings_for(TUNED), stretch.end - EVERY)
     return diagnose(run).experiments
 
 
@@ -170,12 +171,11 @@ def test_changes_that_do_not_apply_are_skipped(tmp_path):
         pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "the cause is", id="hiding is best"),
         pytest.param({RATE: 1.7}, [RATE], "rate", "the cause is", id="a rate that learns"),
         pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "the cause is", id="in steps"),
-        pytest.param({RATE: 2.0, LOWER: 2.01}, [RATE, LOWER], "", "hides any fault", id="only a rate holds"),
+        pytest.param({RATE: 2.0, LOWER: 2.01}, [], "", "hides any fault", id="only a rate holds"),
         pytest.param({TERM: 1.9, RATE: 1.7}, [RATE, TERM], "", "Several", id="several"),
         pytest.param({"with other batches": 2.9, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="chance"),
-        pytest.param({}, [], "", "No change", id="none"),
-        pytest.param({"unchanged": 2.1, TERM: 1.5}, [], "", "not failed again", id="not again"),
-        pytest.param({"unchanged": 7.0, TERM: 2.8, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="nearly"),
+        pytest.param({"unchanged": 2.1, TERM: 1.5}, [], "", "does not match", id="not again"),
+        pytest.param({"unchanged": 5.5, TERM: 2.8, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="nearly"),
     ],
 )
 def test_the_conclusion_from_the_errors(tmp_path, errors, cures, cause, said):
@@ -220,3 +220,20 @@ def test_the_terminal_the_page_and_the_report_show_the_result(tmp_path, capsys):
     )
     assert [line["y"][-1] for line in chart["lines"]] == [1.9, 2.05, *[4.0] * len(others)]
     assert "the loss term semantic-v1" in write_report([run], tmp_path / "report.html")
+
+
+def test_a_repetition_that_fails_far_less_than_the_run_shows_no_cause(tmp_path):
+    run = write(tmp_path / "run", (*SOUND, 3.0, 90.0, *[200.0] * 8))
+    experiments = repeat(run, {RATE: 1.7}, others=3.7)
+    assert (cures_of(experiments), experiments.cause) == ([], "")
+    assert "unknown" in experiments.conclusion
+
+
+def test_without_a_cure_the_experiments_go_back_and_then_advise(tmp_path):
+    run = write(tmp_path / "run", LATE)
+    assert repeat(run, {}, rounds=4).stretch[1:3] == (35_000, 65_000)
+    assert "semantic-v1" in repeat(run, {TERM: 1.9}).cause
+    experiments = repeat(write(tmp_path / "other", LATE), {}, rounds=16)
+    assert (experiments.stretch.start, list(experiments.pending)) == (0, [])
+    assert "unknown" in experiments.conclusion
+    assert "semraft data check" in experiments.conclusion
