@@ -25,7 +25,11 @@ RELEASES = ("0.19.0", "0.20.0", "0.21.0")
 MOVED = ("instances", "scene-options", "stream-result")
 """The pickles that name a module which has moved."""
 ARCHIVES = [file.name.removesuffix(".tar.xz") for file in sorted(FIXTURES.glob("*.tar.xz"))]
-WITH_PICKLES = [name for name in ARCHIVES if f"{name}-pickles" not in ARCHIVES and "outputs" not in name]
+WITH_PICKLES = [
+    name
+    for name in ARCHIVES
+    if f"{name}-pickles" not in ARCHIVES and not name.endswith(("outputs", "experiments"))
+]
 
 
 def assert_same_content(file, load):
