@@ -33,6 +33,7 @@ SPELLINGS = {
 """The keys of each entry, in lowercase and without punctuation."""
 MAX_NESTING = 4
 
+_NUMBER = re.compile(r"(?<![\w.])\d[\d.]*")
 _LIKE_DISTORTION = re.compile(r"dist(?!ance)|coef|radial|tangential|fisheye|^(camera)?([kpd]\d|d|kc|xi)$")
 _LIKE_MATRIX = re.compile(
     r"matrix|mtx|(?<!for)mat$|intrinsic|focal|principal|projection|^([fc][xy]|[kp]|m\d)$"
@@ -55,6 +56,8 @@ class Entries(NamedTuple):
     """The other keys that look like a distortion, a matrix or a size."""
     unread_distortion: list[str]
     """The keys among them that probably hold the only distortion of the file."""
+    unread_point: list[str]
+    """The keys that may hold the principal point, if the file has none under a known name."""
 
 
 def find_entries(document: Mapping[str, Any]) -> Entries:
@@ -78,7 +81,11 @@ def find_entries(document: Mapping[str, Any]) -> Entries:
     is_complete = has_distortion or "k1" in values
     unread = dict(sorted(_list_unread(others, is_complete), key=lambda item: item[0]))
     distortion = [key for key, value in unread.items() if not has_distortion and _is_distortion(key, value)]
-    return Entries(values, list(unread), distortion)
+    numeric = {key: len(_NUMBER.findall(str(value))) for key, value in others.items()}
+    point = [key for key, count in numeric.items() if count and not _UNRELATED.search(normalize_name(key))]
+    has_point = not values.keys().isdisjoint(("camera_matrix", "cx", "cy"))
+    may_hold_point = not has_point and sum(map(numeric.__getitem__, point)) >= 2
+    return Entries(values, list(unread), distortion, sorted(point) if may_hold_point else [])
 
 
 def read_numbers(entries: Mapping[str, Any], name: str, *counts: int) -> np.ndarray:

@@ -71,7 +71,9 @@ def read_pair_table(path: Path) -> dict[str, PairRow]:
     """
     locator, root = FileLocator(path.parent), str(path.parent)
     rows, seen, spellings = [], dict[tuple[str, ...], str](), dict[str, str]()
-    for row in read_rows(path, COLUMNS, ("image1",)):
+    table = read_rows(path, COLUMNS, ("image1",))
+    _require_known_scales(table)
+    for row in table:
         paths = {role: locator.locate(text) for column, role in FILES.items() if (text := row.get(column))}
         if "image1" not in paths:
             raise row.fault("has no image1, which every row needs")
@@ -109,6 +111,15 @@ def _require_still(row: Row) -> None:
         raise row.fault(f"has no image2, which a row with {column} needs")
     if not row.get("labels1"):
         raise row.fault("has no image2: a pair needs image2, and a still image needs labels1")
+
+
+def _require_known_scales(rows: list[Row]) -> None:
+    """Raise a ValueError for a placeholder such as NaN among stated scales, where it need not mean 1."""
+    cells = [(row, column) for row in rows if row.get("flow") for column in ("scale_u", "scale_v")]
+    if any(row.get(column) for row, column in cells):
+        for row, column in cells:
+            if column in row.values and not row.get(column):
+                raise row.fault(f"{column} is {row.values[column]!r}: expected a number, or 1 for pixels")
 
 
 def _read_storage(row: Row) -> Storage:

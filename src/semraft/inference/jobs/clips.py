@@ -32,6 +32,7 @@ from semraft.inference.jobs.chapters import group_chapters
 from semraft.inference.jobs.clip_names import parse_clip_name
 from semraft.inference.writers.flow_picture import choose_scale
 from semraft.inference.writers.overlay import is_overlay
+from semraft.models.inputs import MIN_SIZE_PX
 from semraft.ops.classical_flow import opencv_flow
 from semraft.sample.geometry.sizes import reduced_size, shrink
 from semraft.storage.digests import digest
@@ -221,7 +222,7 @@ class Clip:
         places = np.unique(np.linspace(0, whole.count - 1, SCALE_PAIRS).astype(int)).tolist()
         flows = []
         for image1, image2 in sample_images(whole, cut, places):
-            if not is_scene_change(image1, image2):
+            if min(image1.shape[:2]) >= MIN_SIZE_PX and not is_scene_change(image1, image2):
                 small = reduced_size(image1.shape, SCALE_PIXELS)
                 flow = opencv_flow(shrink(image1, small), shrink(image2, small))
                 flows.append(flow * np.float32(image1.shape[1] / small[1]))

@@ -237,3 +237,13 @@ def test_fisheye_settles_four_coefficients(tmp_path, extra):
     path.write_text(json.dumps({"K": K.tolist(), "D": DISTORTION}), "utf-8")
     with pytest.raises(ValueError, match="omit fisheye"):
         StatedLens.of(path, None, None, fisheye=True)
+
+
+@pytest.mark.parametrize(
+    "point",
+    [{"principal_point": [124, 86]}, {"px": 124, "py": 86}, {"center": {"x": 124, "y": 86}}, {"c": "124 86"}],
+    ids=str,
+)
+def test_a_principal_point_under_another_key_is_rejected(tmp_path, point):
+    with pytest.raises(ValueError, match=f"{min(point)}.*cx and cy"):
+        read(tmp_path, json.dumps({"fx": 360, "fy": 360, "width": 440, "height": 186} | point))

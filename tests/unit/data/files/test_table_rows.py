@@ -122,3 +122,13 @@ def test_pair_ids_in_the_scores_are_not_formulas(tmp_path):
 
 def test_a_row_that_begins_like_a_comment_is_read(tmp_path):
     assert len(read(tmp_path, TABLE.replace("\na/1.png", "\n# 1/1.png"))) == 3
+
+
+@pytest.mark.parametrize("cell", ["NaN", "n/a"])
+def test_a_scale_that_is_no_number_is_rejected_among_stated_ones(tmp_path, cell):
+    table = "image1,image2,flow,scale_u\na.png,b.png,a.flo,{}\nb.png,c.png,b.flo,{}\n"
+    with pytest.raises(ValueError, match=f"line 3: scale_u is '{cell}'"):
+        read(tmp_path, table.format(0.5, cell))
+    assert [row.storage.units.scale for row in read(tmp_path, table.format(cell, cell)).values()] == [
+        (1, 1)
+    ] * 2

@@ -138,8 +138,8 @@ def test_centers_and_corners_are_recognized_from_boxes_that_end_at_the_edge(star
 def test_a_stride_is_noticed_and_can_be_stated(name, first, labeled, tmp_path):
     for number, at in enumerate(labeled, first):
         cv2.imwrite(str(tmp_path / f"{name.format(number)}.png"), frame(at)[2].astype(np.uint8))
-    with pytest.warns(SemraftWarning, match="no labels for 5 of 8.*objects_step"):
-        assert list(open_for_video(tmp_path, 9).labels) == [0, 1, 2]
+    with pytest.raises(ValueError, match=r"3 of 9 frames.*objects_step=3"):
+        open_for_video(tmp_path, 9)
     source, tracker = open_for_video(tmp_path, 9, objects_step=3), Tracker()
     for at in range(8):
         image, _, true = frame(at)

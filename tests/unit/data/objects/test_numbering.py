@@ -6,6 +6,7 @@ import cv2
 import pytest
 
 from semraft.config.label_models import ObjectOptions
+from semraft.data.objects.files.file_source import require_separate_labels
 from semraft.data.objects.files.matching import InputFrames
 from semraft.inference.objects.sources import open_objects
 from tests.unit.data.objects.detection_forms import write
@@ -45,7 +46,7 @@ def numbers(frames):
 
 @pytest.mark.parametrize("images", [None, range(COUNT)], ids=["video", "images"])
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("frames", [range(6, 12), range(12), range(0, 8, 4), (3, 4, 9), (5,)], ids=str)
+@pytest.mark.parametrize("frames", [range(6, 12), range(13), range(0, 8, 4), (3, 4, 9), (5,)], ids=str)
 def test_labels_stay_on_their_frames(frames, kind, images, tmp_path):
     assert numbers(open_labels(tmp_path, kind, frames, images=images).labels) == list(frames)
 
@@ -94,3 +95,38 @@ def test_labels_that_fit_no_frame_of_the_input_are_rejected(tmp_path):
 @pytest.mark.parametrize("frames", [(0, 5), (5, 10), (10, 15)])
 def test_rows_of_every_fifth_image_may_end_early(frames, tmp_path):
     assert numbers(open_labels(tmp_path, "table", frames, images=range(0, 40, 5)).labels) == list(frames)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(
+    ("frames", "used"), [(range(12), None), (range(8), range(3)), ((1, 2, 3, 5, 6), None)], ids=str
+)
+def test_labels_that_may_count_every_nth_frame_need_a_step(frames, used, kind, tmp_path):
+    with pytest.raises(ValueError, match="objects_step"):
+        open_labels(tmp_path, kind, frames, used, objects_start=int(kind.startswith(("mot", "yolo"))))
+    if 0 in frames:
+        source = open_labels(tmp_path, kind, frames, used, objects_step=1)
+        assert numbers(source.labels) == list(used or frames)
+
+
+@pytest.mark.parametrize("images", [None, range(COUNT)], ids=["video", "images"])
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(
+    ("frames", "used", "skipped"),
+    [((0, 3, 6, 12), None, [1, 2, 4, 5, 7, 8, 13, 14]), ((0, 2, 4), [1], [1, 3, 5]), ((0, 4, 14), None, [])],
+)
+def test_labels_of_every_nth_frame_are_carried(frames, used, skipped, kind, images, tmp_path):
+    assert numbers(open_labels(tmp_path, kind, frames, used, images).skipped) == skipped
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(("busy", "empty"), [("a", "b"), ("1", "2"), ("clip_2", "clip_1")])
+@pytest.mark.parametrize("is_folder", [True, False])
+def test_an_empty_table_is_a_clip_without_objects(busy, empty, is_folder, tmp_path):
+    write(tmp_path, f"{busy}.txt", "".join(ROWS["mot"][1].format(0, frame + 1) for frame in range(COUNT)))
+    (tmp_path / f"{empty}.txt").touch()
+    inputs = [InputFrames.of_video(Path(f"{name}.mp4"), COUNT, SIZE) for name in (busy, empty)]
+    require_separate_labels(str(tmp_path), inputs, ObjectOptions())
+    assert open_objects(tmp_path, inputs[0]).instances(2, FRAME).count == 1
+    source = open_objects(tmp_path if is_folder else tmp_path / f"{empty}.txt", inputs[1])
+    assert [source.instances(frame, FRAME).count for frame in range(3)] == [0, 0, 0]

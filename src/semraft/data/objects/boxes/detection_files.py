@@ -121,7 +121,10 @@ class DetectionFiles:
                 xy_boxes += [detection.box for detection in wanted if content.has_plain_xy]
                 if key is not None:
                     self.held[name] = wanted
-        self.names = LabelNames(list(self.files), are_rows, first_number, own_tables=own_tables)
+        # An empty file among tables, or as the only file, is the table of a drive without objects.
+        has_tables = are_rows or len(files) == 1
+        names = [name for name in self.files if not has_tables or self.counts[name][0] or name in self.held]
+        self.names = LabelNames(names, are_rows, first_number, own_tables=own_tables)
         require_ordered(tally["reversed"], total := self.found_classes.total())
         self.are_centers = bool(xy_boxes) and _are_centers(np.array(xy_boxes), frames.size, options)
         self.has_scores = tally["scored"] > 0
@@ -164,7 +167,8 @@ class DetectionFiles:
         named = [file for file in files if names[file] in chosen]
         if len(named) in (0, len(files)) or not all(of_drives):
             return files
-        content = self._read(named[0])
+        # An empty file does not show whether the files are tables.
+        content = self._read(next((file for file in (*named, *files) if file.stat().st_size > 2), named[0]))
         if len(content.frames) != 1 or content.frame_names:
             return named
         # The file of one frame may have the number of its drive by chance.

@@ -2,6 +2,7 @@
 
 import hashlib
 import warnings
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
@@ -23,6 +24,7 @@ from semraft.data.objects.checks import MAX_USUAL_OBJECTS, check_traffic, resize
 from semraft.data.objects.detections import Detection, is_wanted, mask_detection, paint
 from semraft.data.objects.files.label_folders import INSTANCES_FOLDER, MASK_SUFFIXES, list_label_files
 from semraft.data.objects.files.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.data.objects.files.numbering import carried_numbers, find_step, require_known_step
 from semraft.data.objects.masks.encodings import choose_reader, read_own_instances
 from semraft.data.objects.masks.images import read_pixels, to_values
 from semraft.data.objects.masks.public_labels import KnownTable
@@ -122,7 +124,13 @@ class FileSource:
                 self.inputs += filter(None, [self.files.class_list])
             self.labels, how, self.skipped, fits_input = self._match(path, frames)
             if not (fits_input or self._whole_input[1]):
-                raise ValueError(self._describe_misfit())
+                raise ValueError(
+                    f"no label fits a frame: the labels begin with {self.files.names.names[0]}, and the "
+                    f"frames with {next(iter(frames.used), 'none')}. Name them after the frames, give each "
+                    f"row a `frame`, or pass {option('objects_start')}"
+                )
+            if options.objects_step is None:
+                self._settle_step(is_numbered=how.startswith("numbered"))
             self._warn_of_unlabeled()
         # In a range without labels, the second frame of a pair may still have some.
         labels = self.labels or (self._whole_input[1] if isinstance(self.files, MaskFiles) else {})
@@ -191,14 +199,20 @@ class FileSource:
                 check_units(samples)
                 check_fit(samples, files.has_untitled_sizes)
 
-    def _describe_misfit(self) -> str:
-        if isinstance(self.files, DetectionFiles) and not any(self.files.formats):
-            return "is empty: it holds no detections"
-        return (
-            f"no label fits a frame: the labels begin with {self.files.names.names[0]}, and the frames with "
-            f"{next(iter(self._frames.used), 'none')}. Name them after the frames, give each row a `frame`, "
-            f"or pass {option('objects_start')}"
-        )
+    def _settle_step(self, is_numbered: bool) -> None:
+        """Carry the labels of every Nth frame of a drive, and reject those that may count such frames."""
+        labels = self._whole_input[1]
+        used = set(self._frames.used)
+        drives = defaultdict(list)
+        for frame in self._frames.all:
+            drives[self._frames.drive_of(frame)].append(frame)
+        for frames in drives.values():
+            places = [at for at, frame in enumerate(frames) if frame in labels]
+            used_places = [at for at, frame in enumerate(frames) if frame in used]
+            step = find_step(places)
+            if step == 1 and places and used_places and is_numbered:
+                require_known_step(places, len(frames), used_places[-1])
+            self.skipped |= {frames[at] for at in carried_numbers(range(len(frames)), set(places), step)}
 
     def _warn_of_unlabeled(self) -> None:
         """Warn if more frames lack labels than their format explains."""
@@ -212,12 +226,9 @@ class FileSource:
         ends_early = self.labels.keys().isdisjoint(used[(len(used) + 1) // 2 + 1 :] or used)
         if omits_empty and not ends_early:
             return
-        hint = ""
-        if ends_early and used[0] in self.labels and self._numbering[1] is None:
-            hint = f". If they were made with a stride, as with vid_stride, pass {option('objects_step')}"
         warn(
             f"{self._path} has no labels for {len(missing)} of {len(used)} frames, such as frame "
-            f"{missing[0]}: they are assumed to have no objects{hint}"
+            f"{missing[0]}: they are assumed to have no objects"
         )
 
     def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
@@ -280,7 +291,12 @@ def _match_inputs(
             labels = MaskFiles(folder, listed, options, KnownTable()).names
         else:
             labels = DetectionFiles(folder, listed, options, replace(inputs[0], used=[])).names
+        empty = {file.stem for file in listed} - {
+            part for name in labels.names for part in name.split("/")[:-1]
+        }
         for frames in inputs:
+            if labels.are_rows and frames.video and frames.video.stem in empty:
+                continue
             named = [name for name in labels.names if frames.video and frames.video.stem in name]
             with suppress(ValueError):
                 candidates = labels._replace(names=named or labels.names)

@@ -1,6 +1,14 @@
 """The numbers that labels give to the frames of a sequence, whose names may count differently."""
 
+from collections.abc import Iterable
+from itertools import pairwise
+from math import gcd
+
 from semraft.system.notices import option, warn
+
+USUAL_STEPS = range(2, 11)
+MIN_UNLABELED = 3
+"""Fewer frames after the last label suggest no step."""
 
 
 def label_numbers(
@@ -113,7 +121,29 @@ def require_within_input(numbers: list[int], last_label: int, is_stepped: bool) 
     )
 
 
-def carried_numbers(numbers: list[int], labels: set[int], step: int) -> set[int]:
+def find_step(places: list[int]) -> int:
+    """Return N if the ordered places of the labeled frames show that every Nth was labeled, or else 1."""
+    gaps = [after - before for before, after in pairwise(places)]
+    return gcd(*gaps) if gaps.count(gcd(*gaps)) > max(len(gaps) // 4, 1) else 1
+
+
+def require_known_step(places: list[int], count: int, last_used: int) -> None:
+    """Raise a ValueError if labels fill the start of `count` frames, as those that count every Nth frame do.
+
+    A user may also have labeled only the frames that are used, unless their number fits a usual step.
+    """
+    end = places[-1] + 1
+    fills_start = len(places) > max(end / 2, 1) and end <= min((count + 1) // 2, count - MIN_UNLABELED)
+    fits_step = any(end in (count // step, -(-count // step)) for step in USUAL_STEPS)
+    if fills_start and (fits_step or last_used >= 1.5 * end):
+        raise ValueError(
+            f"the labels end after {end} of {count} frames: pass {option('objects_step', round(count / end))}"
+            f" or another step if they count only some frames, as with vid_stride, or "
+            f"{option('objects_step', 1)} if the later frames have no objects"
+        )
+
+
+def carried_numbers(numbers: Iterable[int], labels: set[int], step: int) -> set[int]:
     """Return those of the frames' ordered numbers that have no label, and lie less than a step after one."""
     carried = set()
     since_label = step
