@@ -36,6 +36,7 @@ CAUSES = {
     "mounting": "the camera is not mounted as expected",
     "missing": "frames are missing",
     "unscaled": "the camera's lens and height are not known well enough",
+    "uncertain": "the measured speed is too uncertain",
 }
 """Why a pair has no speed."""
 

@@ -128,7 +128,8 @@ def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
     if facts.step.is_repeated:
         return replace(book, rows=book.rows + 1)
     # Drawing again whenever the drive has doubled costs little, and ends with a pair of its second half.
-    if facts.status in ("driving", "standing") and (book.overlay is None or book.rows > 2 * book.overlay[0]):
+    has_scene = facts.status in MOTIONS
+    if has_scene and (book.overlay is None or book.rows > 2 * book.overlay[0]):
         book = replace(book, overlay=(book.rows, _draw_overlay(facts)))
     sightings = {int(motion.id): book.sightings.get(motion.id, 0) + 1 for motion in facts.objects}
     lasting = [motion for motion in facts.objects if sightings[motion.id] >= MIN_SIGHTINGS]
@@ -139,8 +140,10 @@ def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
 
 def _cause(facts: PairFacts) -> str:
     """Return the key of `CAUSES` for a pair."""
-    if not facts.has_scale or facts.is_too_uncertain:
+    if not facts.has_scale:
         return "unscaled"
+    if facts.is_too_uncertain:
+        return "uncertain"
     if facts.travel.speed_m_s is not None:
         return "measured"
     if not facts.pair.duration_s:
@@ -172,7 +175,8 @@ def _is_met(motion: ObjectMotion, facts: PairFacts) -> bool:
     """Return whether an object moves or is straight ahead. Parked cars would hide all other encounters."""
     focus = None if facts.camera is None else facts.camera.focus_of_expansion
     ahead_px = facts.pair.image1.shape[1] / 2 if focus is None else focus[0]
-    return bool(motion.is_moving or motion.box[0] <= ahead_px < motion.box[2])
+    is_object = motion.is_labeled or motion.distance_m is not None
+    return bool(motion.is_moving or (is_object and motion.box[0] <= ahead_px < motion.box[2]))
 
 
 def _add_encounter(book: Logbook, motions: list[ObjectMotion], facts: PairFacts) -> tuple[Encounter, ...]:

@@ -184,3 +184,16 @@ def test_the_list_names_folders_tables_and_the_videos_that_failed(tmp_path):
 @pytest.mark.parametrize(("seconds", "text"), [(5.24, "0:05.2"), (59.97, "1:00.0"), (3665, "1:01:05.0")])
 def test_times_read_as_in_a_video_player(seconds, text):
     assert format_clock(seconds) == text
+
+
+@pytest.mark.parametrize(
+    ("unknown", "rest", "header"),
+    [(40, "driving", "unknown"), (10, "driving", "at least 75 %"), (1, "standing", "0 %")],
+)
+def test_pairs_of_unknown_motion_do_not_count_as_standing(tmp_path, unknown, rest, header):
+    rows = make_rows(40)
+    rows["motion"] = MOTIONS.index(rest)
+    rows["motion"][:unknown] = MOTIONS.index("unknown")
+    text = write(tmp_path / "a_report.html", rows).text
+    assert f"driving{header}" in text
+    assert "driving: 0 %" not in text

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.data.frames import FramePairs
+from semraft.data.frames import Cut, FramePairs
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.writers import logbook
 from semraft.inference.writers.drive_log import CAUSES, ROW
@@ -16,7 +16,9 @@ from semraft.results.report.drive_index import read_summary
 from semraft.results.report.viewer import Pages
 from semraft.sample.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
 from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.storage.table_rows import read_table
 from semraft.system.notices import SemraftWarning
+from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.inference.jobs.drives import drive_frames
 from tests.unit.inference.jobs.pair_facts import facts_of
@@ -135,3 +137,17 @@ def test_the_viewer_lists_several_videos_and_one_that_failed_until_it_is_repaire
     write_clip(tmp_path / "in" / "a.mp4", drive_frames()[:3])
     assert list_drives() == (["a_report.html", "day/b%20%231_report.html"], False)
     assert read_summary(out / "a_report.html").pairs == 2
+
+
+@needs_real_data
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_a_drive_in_rain_reports_only_what_was_measured(tmp_path):
+    options = {"fast": True, "field_of_view": 80, "camera_height": 1.3, "cut": Cut(300, 340)}
+    video = REAL_DATA / "dashcams/rain.mp4"
+    semraft.predict_files(semraft.load(), video, tmp_path, formats=["report", "objects"], **options)
+    rows = read_table(tmp_path / "rain_objects.csv")
+    assert {row[column] for row in rows for column in ("moving", "distance_m", "time_to_collision_s")} == {""}
+    page = Page((tmp_path / "rain_report.html").read_text("utf-8"))
+    assert "drivingunknown" in page.text
+    assert [tag.get("class") for name, tag in page.tags if name == "img"] == ["overlay"]

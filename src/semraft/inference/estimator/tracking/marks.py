@@ -119,7 +119,8 @@ def decide_reported_motion(
 ) -> bool | None:
     """Return whether an object moves, or None if that is unknown. `marks` samples `scene.moving` on it."""
     if not is_labeled:
-        return None if reading.moves is False else True
+        # While the camera's motion is unknown, the region may be the part of the street that shows it.
+        return None if reading.moves is False or scene.status == "unknown" else True
     if facts.translation_m is not None or facts.is_repeated:
         return reading.moves
     if marks.mean() > 0.5:

@@ -69,10 +69,12 @@ def describe_objects(
         y = top + step * rows
         flow = read_at(scene.flow, objects.ids.shape, x, y)
         moves = decide_reported_motion(reading, scene, scene.moving[y, x], facts, is_labeled)
+        # A region without a label has no usual size. Only the road or the camera's travel gives it a scale.
+        has_scale = is_labeled or facts.down is not None or facts.translation_m is not None
         relative_flow = None
         if not scene.is_rejected:
             relative_flow = _median(flow - read_at(scene.static_flow, objects.ids.shape, x, y))
-        time_s = reading.time_to_collision_s
+        time_s = reading.time_to_collision_s if is_labeled or scene.status != "unknown" else None
         frame_s = facts.frame_s or facts.duration_s
         has_seconds = facts.travel.duration_s is not None
         motions.append(
@@ -87,10 +89,10 @@ def describe_objects(
                 is_moving=None if moves is None else bool(moves),
                 time_to_collision_frames=None if time_s is None else time_s / frame_s,
                 time_to_collision_s=time_s if has_seconds else None,
-                distance_m=reading.distance_m,
+                distance_m=reading.distance_m if has_scale else None,
                 speed_m_s=reading.speed_m_s if has_seconds and moves is not None else None,
                 is_motion_known=moves is not None,
-                is_on_collision_course=reading.is_on_collision_course,
+                is_on_collision_course=reading.is_on_collision_course and time_s is not None,
             )
         )
     return motions
