@@ -175,3 +175,10 @@ def test_the_result_of_a_stream_draws_itself_at_a_given_scale():
     assert own > 100 > 20 > pale
     with pytest.raises(ValueError, match="scale_px"):
         result.draw_overlay(-1)
+
+
+@pytest.mark.parametrize("size", [(2, 640), (10, 16), (200, 62)], ids=str)
+def test_a_thin_video_is_rejected_with_its_size(tmp_path, size):
+    video = write_clip(tmp_path / "a.mp4", 3 * [np.zeros((*size, 3), np.uint8)])
+    with pytest.raises(ValueError, match=f"a: the frames are {size[1]}x{size[0]}"):
+        semraft.predict_files(Shift(), video, overlay=tmp_path / "flow.mp4", fast=True)

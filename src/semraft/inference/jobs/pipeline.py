@@ -6,6 +6,7 @@ from contextlib import closing
 
 from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
+from semraft.data.frames.scene_change import is_scene_change
 from semraft.inference.estimator.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.clips import Clip
@@ -22,6 +23,7 @@ from semraft.inference.lens.calibration.footage import Footage
 from semraft.inference.network_objects import open_network_objects
 from semraft.inference.objects.sources import ModelSource, ObjectSource
 from semraft.inference.stream.feed import Feed
+from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.running.settings import Settings
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
@@ -45,6 +47,7 @@ class Pipeline:
     def __init__(
         self, network: FlowNetwork, clip: Clip, options: JobOptions, settings: Settings, size: tuple[int, ...]
     ) -> None:
+        _require_size(clip.name, size)
         self.network = network
         self.clip = clip
         self.options = options
@@ -89,13 +92,14 @@ class Pipeline:
         report_camera: Callable[[Camera], None],
         sequence_start: int = -1,
     ) -> Iterator[list[Observed]]:
-        """Yield each pair as each network's steps see it. A new sequence first learns its camera.
+        """Yield each pair as each network's steps see it. A new sequence or scene first learns its camera.
 
         Meanwhile, a spare core loads the detector. `sequence_start` is the first pair of the sequence that
         the steps already follow.
         """
         is_first = True
         for pair in pairs:
+            _require_size(pair.name, pair.image1.shape)
             sequence = self.clip.sequence_of(pair)
             with joining_side_tasks():
                 loading = SideTask(self._report_objects) if is_first and self.source else None
@@ -105,8 +109,10 @@ class Pipeline:
                     report_camera(camera)
                     for steps in network_steps:
                         steps.feed.use_camera(camera)
-                        if steps.feed.is_drive:
-                            self._warm_up(steps, pair, sequence)
+                        self._warm_up(steps, pair, sequence)
+                elif network_steps[0].was_cut and not is_scene_change(pair.image1, pair.image2):
+                    for steps in network_steps:
+                        self._warm_up(steps, pair, sequence, is_new_scene=True)
                 if loading is not None:
                     loading.result()
             is_first = False
@@ -144,8 +150,20 @@ class Pipeline:
         """Return whether a sequence has no second pair, also outside the selected frames."""
         return len(sequence) <= 1 and len(Footage.of(self.clip, sequence, beyond_cut=True).available) <= 1
 
-    def _warm_up(self, steps: Steps, first_pair: FramePair, sequence: range) -> None:
+    def _warm_up(
+        self, steps: Steps, first_pair: FramePair, sequence: range, is_new_scene: bool = False
+    ) -> None:
+        if not steps.feed.is_drive:
+            return
         footage = Footage.of(self.clip, sequence, beyond_cut=True)
         start = footage.chosen.start + self.clip.index_of(first_pair) - sequence.start
         later_pairs = () if self._is_single_pair(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
-        steps.warm_up(later_pairs, footage.read_earlier(start, ENOUGH_PAIRS))
+        steps.warm_up(later_pairs, () if is_new_scene else footage.read_earlier(start, ENOUGH_PAIRS))
+
+
+def _require_size(name: str, size: tuple[int, ...]) -> None:
+    if min(size[:2]) < MIN_SIZE_PX:
+        raise ValueError(
+            f"{name}: the frames are {size[1]}x{size[0]}, but each side needs at least {MIN_SIZE_PX} px: "
+            "enlarge them"
+        )

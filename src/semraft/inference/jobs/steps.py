@@ -73,6 +73,11 @@ class Steps:
         self._tracks = state.estimator.tracks
         self._last_link = Link().close(state.estimator)
 
+    @property
+    def was_cut(self) -> bool:
+        """Whether the last observed pair is a cut, so that the next pair begins another scene."""
+        return self._observer.was_cut
+
     def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
         """Start a sequence of the feed's camera with a look at its first pairs, and at those before them."""
         self._observer = warm_up(
