@@ -45,7 +45,7 @@ MIN_SUPPORT_FRAC = 0.001
 """The fraction of the image whose texture must pass the camera on each side of its heading."""
 TURN_RATIO = 4
 """A match ignores a turn that would move it by this multiple of its flow, and of `MIN_FLOWING_PX`."""
-MAX_UNTURNED_FRAC = 0.6
+MAX_UNTURNED_FRAC = 0.35
 """A real turn moves the whole image, so a smaller fraction of it ignores the turn."""
 MIN_SCENERY_FRAC = 0.01
 """The scenery can show a drive if its texture covers this fraction of the image."""
