@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.measurements import Measurements
 from semraft.inference.estimator.camera.odometry import CLEAR_PX, LINE_PX, MIN_TRACKS
 from semraft.inference.estimator.camera.road import LEVELS
@@ -34,6 +33,10 @@ MAX_RIVAL = 0.1
 """The largest mean evidence beyond chance that leaves a speed credible, in nats per pair."""
 JUMP_M_S, JUMP_RATIO = 3.0, 1.5
 """No vehicle changes its speed by both of these before the filter has followed it."""
+MAX_ACCELERATION = 10.0
+"""While the speed is unknown, it may change by this much more in each second, in m/s."""
+JUMP_RIVAL = 0.5
+"""The rival that the speed before a jump counts as. It lasts about three seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,8 @@ class Credibility:
     """The recent evidence for a much faster road. A wet road's reflections seem slower than the road."""
     speed_m_s: float | None = None
     """The last speed that the filter has known."""
+    unknown_s: float = 0.0
+    """The time since then."""
 
     @property
     def has_support(self) -> bool:
@@ -74,9 +79,14 @@ class Credibility:
         keep = np.exp(-step_s / RIVAL_MEMORY_S)
         rival = keep * self.rival + (1 - keep) * (peaks.max(initial=RIVAL_CHANCE) - RIVAL_CHANCE)
         slower, faster = sorted((speed_m_s, self.speed_m_s or speed_m_s))
-        if faster > max(slower + JUMP_M_S, JUMP_RATIO * slower):  # The slower side was not measured.
-            rival = 0.0 if speed_m_s == faster else speed.MAX_EVIDENCE
-        return replace(self, rival=float(rival), speed_m_s=speed_m_s)
+        reach_m_s = JUMP_M_S + MAX_ACCELERATION * self.unknown_s
+        if faster > max(slower + reach_m_s, JUMP_RATIO * slower):  # The slower side was not measured.
+            rival = 0.0 if speed_m_s == faster else JUMP_RIVAL
+        return Credibility(self.support, float(rival), speed_m_s)
+
+    def without_speed(self, step_s: float) -> Credibility:
+        """Add a pair whose speed the filter does not know."""
+        return replace(self, unknown_s=self.unknown_s + step_s)
 
 
 def could_show_support(pair: GrayPair) -> bool:

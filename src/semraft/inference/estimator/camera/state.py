@@ -196,7 +196,7 @@ def update_speed(
     state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
     known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
     if known is None:
-        return state, measured, None
+        return replace(state, credibility=state.credibility.without_speed(pair.step_s)), measured, None
     if not state.repeats.frozen_s:  # A pair that makes up for a stall is no uneven step.
         cadence = state.cadence.advance(belief.duration_s / pair.step_s, known.speed_m_s)
         state = replace(state, cadence=cadence)
