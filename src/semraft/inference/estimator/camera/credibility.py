@@ -8,7 +8,7 @@ import numpy as np
 from semraft.inference.estimator.camera.measurements import Measurements
 from semraft.inference.estimator.camera.odometry import CLEAR_PX, LINE_PX, MIN_TRACKS
 from semraft.inference.estimator.camera.road import LEVELS
-from semraft.inference.estimator.scene.correspondence.corners import CELL_PX, GrayPair
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair
 from semraft.inference.estimator.scene.correspondence.matching import length
 from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model
 from semraft.inference.estimator.scene.ego_motion.support import count_support
@@ -18,8 +18,8 @@ MIN_SUPPORT = 12
 """A camera has shown a drive after this many supporting corners."""
 MISSING_SUPPORT, MAX_MISSING_SUPPORT = 3, 24
 """A pair without any counts as this many against a drive, up to a limit. Chance then does not add up."""
-MIN_TRACKED_FRAC = 0.18
-"""The fraction of the cells that hold a track by day, at the least."""
+NIGHT_LEVEL = 50
+"""A frame with a lower mean gray level shows too few corners to demand support."""
 WARP_FRAC = 0.2
 """A warp explains a track up to this fraction of its parallax, because a zoom biases the tracking."""
 MIN_UNEXPLAINED_FRAC = 0.15
@@ -90,8 +90,8 @@ class Credibility:
 
 
 def could_show_support(pair: GrayPair) -> bool:
-    """Return whether a pair has enough tracks for a lack of support to count. A dark night has too few."""
-    return len(pair.tracks.starts) > MIN_TRACKED_FRAC * pair.ignored.size / CELL_PX**2
+    """Return whether a pair is bright enough for a lack of support to count."""
+    return bool(pair.grays[0].mean() > NIGHT_LEVEL * pair.levels.without_amplified_artifacts().gain)
 
 
 def _count_corners(pair: GrayPair, camera: CameraMotion) -> int:
