@@ -1,6 +1,7 @@
 """Whether the speed of the filter may be reported. The filter finds the best speed even if there is none."""
 
 from dataclasses import dataclass, replace
+from typing import Any
 
 import cv2
 import numpy as np
@@ -99,7 +100,8 @@ def _count_corners(pair: GrayPair, camera: CameraMotion) -> int:
     starts, ends, _ = pair.tracks
     if len(starts) < MIN_TRACKS:
         return 0
-    warp, _ = cv2.findHomography(starts, ends, cv2.RANSAC, CLEAR_PX, maxIters=100)
+    # OpenCV's annotations omit the None of a fit that fails.
+    warp: Any = cv2.findHomography(starts, ends, cv2.RANSAC, CLEAR_PX, maxIters=100)[0]
     if warp is None:
         return 0
     pixels, targets, warped = (
