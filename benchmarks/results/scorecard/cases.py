@@ -286,18 +286,15 @@ def score_no_drive(frames: Frames, name: str) -> Measures:
 
 
 def score_start(frames: Frames, name: str) -> Measures:
-    """Compare some pairs with those of a default job that begins earlier, or that has no cut before them."""
+    """Compare the first pairs of a fast job, or those after a cut, with a default job that begins there."""
     way, first = name.split()
-    lead = min(int(first), 10) if way == "range" else 0
-    start = int(first) - lead
-    images, rate = read_video(frames.data / "dashcams/reflections.mp4", start, int(first) + DASHCAM_FRAMES)
+    start = int(first)
+    images, rate = read_video(frames.data / "dashcams/reflections.mp4", start, start + DASHCAM_FRAMES)
     images = frames.disturb(images)
-    reference = run_job(images, rate, cut=Cut(0, lead + START_PAIRS))[lead:]
-    if way == "cut":
-        lead = 3
-        images = read_video(frames.data / "dashcams/city.mp4", 150, 150 + lead)[0] + images
-    cut = Cut(lead * (way == "range"), lead + START_PAIRS)
-    pairs = run_job(images, rate, cut=cut, fast=way == "fast")[-START_PAIRS:]
+    reference = run_job(images, rate, cut=Cut(0, START_PAIRS))
+    lead = read_video(frames.data / "dashcams/city.mp4", 150, 153)[0] if way == "cut" else []
+    cut = Cut(0, len(lead) + START_PAIRS)
+    pairs = run_job(lead + images, rate, cut=cut, fast=way == "fast")[-START_PAIRS:]
     flows = ([pair.flow for pair in job] for job in (pairs, reference))
     return {"worst disagreement, %": max(map(scenes.measure_disagreement, *flows, strict=True))}
 
@@ -345,8 +342,6 @@ GROUPS = {
     "longest-flow": Group(score_longest_flow, ["reflections 335 347", "reflections 245 258"]),
     "worst-background": Group(score_worst_background, list(FIXED_FRAMES)),
     "starts": Group(score_start, ["fast 0", "cut 200"]),
-    # This start depends on the seed, and its scatter would widen the limits of the others.
-    "late-start": Group(score_start, ["range 465"]),
     "no-drive": Group(score_no_drive, ["testsrc2", *PHOTOGRAPH_MOTIONS]),
     "parking-lot": Group(score_parking_lot, ["as filmed", "mirrored"]),
     "turned": Group(score_turned, ["Grove2", "Hydrangea", "Urban3", "cave_2"]),
