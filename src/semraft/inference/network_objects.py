@@ -7,9 +7,7 @@ from semraft.data.objects.files.matching import InputFrames
 from semraft.inference.objects.decoder_objects import DecoderSource
 from semraft.inference.objects.sources import ObjectSource, open_objects
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.models.running.segmentation import (
-    has_decoder,
-)
+from semraft.models.running.segmentation import has_decoder
 from semraft.models.running.settings import Settings
 
 

@@ -17,10 +17,7 @@ from semraft.inference.pair.pair import estimate_pair, finish_pair
 from semraft.inference.pair.pair_inputs import PairInputs, Request
 from semraft.models.network import FlowNetwork
 from semraft.models.running.network import HeadOutput
-from semraft.models.running.settings import (
-    Settings,
-    TopPadding,
-)
+from semraft.models.running.settings import Settings, TopPadding
 from semraft.sample import Estimate, Flow, FlowDataset, FlowSample
 from semraft.sample.instances import Instances
 from semraft.storage.pack_layout import unpacked_name

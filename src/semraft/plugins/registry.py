@@ -6,14 +6,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from semraft.plugins.loading import (
-    REGISTRY_LOCK,
-    Plugin,
-    Plugins,
-    as_sources,
-    import_plugin,
-    registries,
-)
+from semraft.plugins.loading import REGISTRY_LOCK, Plugin, Plugins, as_sources, import_plugin, registries
 from semraft.storage.user_code import KINDS, PluginError, changed_files
 from semraft.system.notices import warn
 

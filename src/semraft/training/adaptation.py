@@ -19,13 +19,7 @@ from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
 from semraft.datasets import open_dataset
 from semraft.inference.arguments import CameraArguments, read_arguments
-from semraft.inference.drive_targets import (
-    MIN_PAIRS,
-    TARGETS,
-    choose_pairs,
-    open_clips,
-    prepare_targets,
-)
+from semraft.inference.drive_targets import MIN_PAIRS, TARGETS, choose_pairs, open_clips, prepare_targets
 from semraft.inference.job_options import JobOptions
 from semraft.loading import load
 from semraft.models.network import FlowNetwork

@@ -18,12 +18,7 @@ from semraft.inference.writers.drive_log import ROW
 from semraft.inference.writers.logbook import LOG
 from semraft.storage.atomic import follow_link, open_shared
 from semraft.storage.checksums import content_checksum, is_cut_off, is_text
-from semraft.storage.identity import (
-    Difference,
-    Identity,
-    Inputs,
-    find_differences,
-)
+from semraft.storage.identity import Difference, Identity, Inputs, find_differences
 from semraft.storage.output_folder import (
     AN_INPUT,
     EARLIER,
