@@ -4,6 +4,7 @@ import html
 import json
 import os
 import random
+import re
 import sys
 from concurrent.futures import Future
 from contextlib import contextmanager, nullcontext
@@ -237,7 +238,8 @@ def test_a_harmful_change_is_named_in_the_terminal_and_in_the_report(action, tmp
     summary = json.loads((tmp_path / "st/summary.json").read_text("utf-8"))
     (sentence,) = [summary["outdated"]] if name.endswith(".py") else summary["changes"]
     assert name in sentence
-    assert sentence in html.unescape((tmp_path / "st/report.html").read_text("utf-8"))
+    shown = re.sub("</?(code|span)>", "", (tmp_path / "st/report.html").read_text("utf-8"))
+    assert sentence.replace("`", "") in html.unescape(shown)  # The page sets commands as code.
     assert not name.endswith(".py") or "--retrain" in sentence
 
 

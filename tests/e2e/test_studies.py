@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,8 @@ from tests.e2e.commands import lines
 from tests.e2e.study_file import mine, study_command
 from tests.patience import PATIENCE_S
 from tests.systems import KILLED, native, needs_linux
+
+NO_CLUSTER = "no Ray cluster at" if find_spec("ray") else "needs Ray"
 
 ONE_THREAD = {**os.environ, "OMP_NUM_THREADS": "1"}
 
@@ -117,7 +120,7 @@ def test_the_shipped_studies_are_listed(capsys: pytest.CaptureFixture[str]) -> N
         (["run", "smoke", "--loss.terms", "semantic-v1:0.5"], "same configuration"),
         (["run", "smoke", "--loss.terms", "semantic-v1:x"], "weight is 'x'"),
         (["run", "smoke", "--ray", "auto", "--jobs", "2"], "--jobs"),
-        pytest.param(["run", "smoke", "--ray", "127.0.0.1:1"], "no Ray cluster at", marks=needs_linux("Ray")),
+        pytest.param(["run", "smoke", "--ray", "127.0.0.1:1"], NO_CLUSTER, marks=needs_linux("Ray")),
         (["status", "nowhere"], "no study"),
     ],
 )
