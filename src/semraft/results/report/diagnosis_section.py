@@ -26,6 +26,7 @@ from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.pages.charts import Chart, Curve, Mark
 from semraft.storage.pages.page import write_html
+from semraft.storage.pages.places import hide_places
 from semraft.system.quoting import shell_command
 
 TEMPLATE = Path(__file__).with_name("diagnosis.html.jinja")
@@ -180,6 +181,7 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
         "reasons": _reasons(diagnosis),
         "tone": "ill" if _has_fault(diagnosis) else "better" if diagnosis.outcome == "sound" else "",
         "diagnosis": diagnosis,
+        "command": hide_places(diagnosis.command),
         "names": names,
         "findings": _findings(diagnosis),
         "checks": _checks(diagnosis),
