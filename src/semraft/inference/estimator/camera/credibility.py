@@ -21,8 +21,8 @@ MISSING_SUPPORT, MAX_MISSING_SUPPORT = 3, 24
 """A pair without any counts as this many against a drive, up to a limit. Chance then does not add up."""
 NIGHT_LEVEL = 50
 """A frame with a lower mean gray level shows too few corners to demand support."""
-SMALL_FRAME_PIXELS = 60_000
-"""A smaller frame has fewer corners, so each of them counts for more."""
+THUMBNAIL_PIXELS = 30_000
+"""So does a frame with fewer pixels, even for a speed. A street of 160 x 96 pixels has about 20 tracks."""
 WARP_FRAC = 0.2
 """A warp explains a track up to this fraction of its parallax, because a zoom biases the tracking."""
 MIN_UNEXPLAINED_FRAC = 0.15
@@ -68,8 +68,9 @@ class Credibility:
         """Add the corners of a pair, until the camera has shown a drive."""
         if self.has_support or measured.road is None:
             return self
-        weight = max(SMALL_FRAME_PIXELS // pair.grays[0].size, 1)
-        count = weight * _count_corners(pair, measured.camera) or -MISSING_SUPPORT * could_show_support(pair)
+        if pair.grays[0].size < THUMBNAIL_PIXELS:
+            return replace(self, support=MIN_SUPPORT)
+        count = _count_corners(pair, measured.camera) or -MISSING_SUPPORT * could_show_support(pair)
         return replace(self, support=max(self.support + count, -MAX_MISSING_SUPPORT))
 
     def with_speed(
