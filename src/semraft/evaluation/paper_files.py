@@ -27,7 +27,7 @@ def write_paper_file(
     """Write the tables or the figure of `files.out`, if it is set."""
     if not files.out:
         return
-    with files.open("out").writing() as out:
+    with files.output_file("out").writing() as out:
         if files.has_figure:
             _write_figure(out, _choose_shown(evaluations, compared))
         else:

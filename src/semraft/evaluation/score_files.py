@@ -58,7 +58,7 @@ class ScoreFiles:
                 )
         for name in paths:
             if getattr(self, name) != STANDARD_OUTPUT:
-                self.open(name).check(*inputs)
+                self.output_file(name).check(*inputs)
 
     def write(self, evaluations: dict[str, Evaluation], comparison: Mapping[str, Any] | None = None) -> None:
         """Write the files. The `comparison` of some runs replaces the usual content of the JSON file."""
@@ -70,7 +70,7 @@ class ScoreFiles:
             line_end = "\n" if self.per_sample == STANDARD_OUTPUT else "\r\n"
             self._write("per_sample", format_per_sample(evaluations, line_end))
 
-    def open(self, name: str) -> OutputFile:
+    def output_file(self, name: str) -> OutputFile:
         """Return the output of one of the three options."""
         kind: Kind = "report" if name == "out" else "scores"
         path = Path(getattr(self, name))
@@ -81,7 +81,7 @@ class ScoreFiles:
         if getattr(self, name) == STANDARD_OUTPUT:
             print(text, end="")
             return
-        with self.open(name).writing() as path:
+        with self.output_file(name).writing() as path:
             write_text(path, text)
 
 
