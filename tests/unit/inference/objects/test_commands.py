@@ -121,6 +121,7 @@ def test_evaluate_refines_flow_files_and_uses_labels_only_on_request(tmp_path, m
                     ".",
                     "--json",
                     "r.json",
+                    "--overwrite",
                     *options,
                 ]
             )
