@@ -58,7 +58,7 @@ def _references(file: str, source: bytes, name: str) -> Iterator[str]:
     """Yield what a definition names, in its own file and in the files that it imports from."""
     definitions = split_definitions(source)
     nodes = [node for statement in definitions.get(name, ()) for node in ast.walk(statement)]
-    names = {node.id for node in nodes if isinstance(node, ast.Name)}
+    names = {used for statement in definitions.get(name, ()) for used in _outer_names(statement)}
     attributes = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
     yield from (f"{file}:{other}" for other in names)
     for node in (*nodes, *(statement for other in names for statement in definitions.get(other, ()))):
@@ -70,6 +70,15 @@ def _references(file: str, source: bytes, name: str) -> Iterator[str]:
                     yield f"{_file_of(*parts)}:{alias.name}"
                 if module := _file_of(*parts, alias.name):
                     yield from (f"{module}:{attribute}" for attribute in attributes)
+
+
+def _outer_names(statement: ast.AST) -> set[str]:
+    """Return the names in a statement, apart from those that mean a parameter of its function."""
+    names = {node.id for node in ast.walk(statement) if isinstance(node, ast.Name)}
+    if not isinstance(statement, ast.FunctionDef):
+        return names
+    parameters = {node.arg for node in ast.walk(statement.args) if isinstance(node, ast.arg)}
+    return (names - parameters).union(*map(_outer_names, (statement.args, *statement.decorator_list)))
 
 
 def _find_layers(sources: Mapping[str, bytes]) -> set[str]:
