@@ -95,6 +95,8 @@ def migrate_edits(recorded: Mapping[str, str]) -> Edits:
     edits: Edits = {}
     for key, digest in recorded.items():
         file, is_definition, name = key.partition(":")
+        if not is_definition and file not in read_released() and file not in present_sources():
+            continue  # An upgrade has moved the file away.
         if not is_definition and digest == code_digest(source := present_sources().get(file, b"")):
             edits |= edits_in({file: source})
         elif digest != read_released().get(file, {}).get(name, ""):

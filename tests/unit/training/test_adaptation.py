@@ -336,6 +336,7 @@ def test_the_reduced_copies_are_refined_with_the_camera_of_the_drive(tmp_path, m
         raise KeyboardInterrupt
 
     monkeypatch.setattr(frames, "MAX_SIDE_PX", 24)
+    monkeypatch.setattr("semraft.inference.jobs.pipeline.MIN_SIZE_PX", 16)  # No pair is predicted.
     monkeypatch.setattr(Feed, "use_camera", use_camera)
     drive = write_numbered(tmp_path / "drive", range(8))
     if lens == "--camera":
