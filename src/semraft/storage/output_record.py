@@ -5,6 +5,7 @@ import os
 import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from textwrap import wrap
 from typing import Any, BinaryIO, Required, TypedDict
@@ -76,7 +77,9 @@ class LineFilter:
     def __init__(self, starts: Collection[str], text: str = "") -> None:
         self._starts = {json.dumps(start)[1:-1].encode() for start in starts}
         self._lengths = {len(start) for start in self._starts}
-        common = re.escape(os.path.commonprefix(list(self._starts)) or b"")  # noqa: RUF071 - they are no paths.
+        columns = zip(*self._starts, strict=False)
+        shared = takewhile(lambda letters: len(set(letters)) == 1, columns)
+        common = re.escape(bytes(letters[0] for letters in shared))
         self._names = re.compile(rb'\{"file": "(%s[^\n]*)' % common)
         self._text = re.compile(re.escape(text.encode())) if text else None
 

@@ -2,6 +2,7 @@
 
 import io
 import struct
+from importlib.util import find_spec
 from pathlib import Path
 
 import cv2
@@ -14,10 +15,12 @@ from semraft.data.files.formats import Encoding, read_flow, read_pfm, write_flow
 from semraft.sample import DamagedFile
 from tests.unit.data.fake_trees import png16
 
+FLO5 = ["flow.flo5"] if find_spec("h5py") else []
+"""Python 3.15 has no h5py yet."""
 HEIGHT, WIDTH = 7, 11
 FORMATS: list[tuple[str, Encoding | None]] = [
     ("flow.flo", None),
-    ("flow.flo5", None),
+    *((name, None) for name in FLO5),
     ("flow.pfm", None),
     ("kitti.png", "kitti"),
     ("virtual.png", "virtual-kitti"),
@@ -56,7 +59,7 @@ def test_round_trip_keeps_validity_and_zeroes_the_rest(
     np.testing.assert_allclose(got[valid], flow[valid], atol=0.02)
 
 
-@pytest.mark.parametrize("name", ["flow.flo", "flow.flo5", "flow.pfm"])
+@pytest.mark.parametrize("name", ["flow.flo", *FLO5, "flow.pfm"])
 def test_flo_and_pfm_are_exact(tmp_path: Path, flow: np.ndarray, name: str) -> None:
     flow *= np.float32(1e5 / 3)
     write_flow(tmp_path / name, flow)
