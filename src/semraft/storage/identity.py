@@ -89,7 +89,10 @@ def find_changed_code(recorded: Identity, wanted: Identity, *scopes: Scope) -> l
     for scope in scopes:
         changed = scope.select(changed)
     files = files_of(changed)
-    before, now = ({part: it for it in one.plugins for part in it["parts"]} for one in (recorded, wanted))
+    before, now = (
+        {part: plugin for plugin in identity.plugins for part in plugin["parts"]}
+        for identity in (recorded, wanted)
+    )
     files += [file for part in now if part in before for file in changed_files(now[part], before[part])]
     return list(dict.fromkeys(files))
 

@@ -153,7 +153,11 @@ class OutputFolder:
         if wanted is None or self.overwrite or is_blank(self.path / file):
             return ""
         line = self.find_line(file, kind)
-        return next((found.text for found in find_differences(identity_of(line), wanted)), "") if line else ""
+        return (
+            next((difference.text for difference in find_differences(identity_of(line), wanted)), "")
+            if line
+            else ""
+        )
 
     def refusal(self, file: str, reason: str) -> ValueError:
         """Return the error for a file that is kept for a reason."""

@@ -123,7 +123,8 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
 
 def summarize_folders(folders: Sequence[Path], selection: Selection) -> Summary:
     """Return the summary of the result of `select_folders`, or raise NothingToCompare."""
-    runs, base = selection.runs, selection.base or ""
+    runs = selection.runs
+    base = selection.base or ""
     if base not in variants(runs):
         raise _explain_lack(", ".join(map(str, folders)), base, selection)
     numbers = compare(

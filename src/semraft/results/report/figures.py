@@ -67,7 +67,8 @@ def step_curves(groups: Plotted, split: str, metric: str, scored: Sequence[Run] 
     for color, (variant, group) in enumerate(groups.items()):
         seeds = []
         for plotted in group:
-            run, flaw = from_start(plotted.run, split, scored), plotted.flaw
+            run = from_start(plotted.run, split, scored)
+            flaw = plotted.flaw
             x, y = replace(run, logged={TRAINING: run.fixed_pairs} | run.logged).curve(split, metric)
             name = variant if len(group) == 1 else f"{variant} seed {run.seed}"
             curve = Curve(f"{name} ({flaw})" if flaw else name, color, x, y, "seed", is_dotted=bool(flaw))

@@ -17,7 +17,8 @@ LAYOUTS = (
     *((LINE_PT, length) for length in (40, 16, 12, 7)),
 )
 """The width of a table and the length of a line in its cells. The first layout that fits is used."""
-HEADING_LENGTH, WORD_LENGTH = 14, 24
+HEADING_LENGTH = 14
+WORD_LENGTH = 24
 MAX_LINES = 32
 """The lines of a table's rows that leave room on a page for its caption and its footnotes."""
 MAX_FLOATS = 18

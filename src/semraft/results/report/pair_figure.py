@@ -27,7 +27,9 @@ if TYPE_CHECKING:
 
 MAX_ROWS = 18
 """The number of rows that fit on a page. A pair has one row for its frame, and one for each method."""
-LINE_IN, GAP_IN, SCALES_IN = 0.115, 0.04, 0.4
+LINE_IN = 0.115
+GAP_IN = 0.04
+SCALES_IN = 0.4
 CELL_IN = (WIDTH_IN - GAP_IN) / 2
 TITLE_LENGTH = 27
 

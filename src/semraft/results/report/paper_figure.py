@@ -49,7 +49,8 @@ MARKERS = "os^Dv"
 MAX_MARKERS = 12
 WIDTH_IN, MAX_HEIGHT_IN = 3.25, 7.0
 """A figure fits one column of a paper, and leaves room for its caption."""
-PANEL_HEIGHT_IN, LEGEND_LINE_IN = 1.45, 0.15
+PANEL_HEIGHT_IN = 1.45
+LEGEND_LINE_IN = 0.15
 LINE_LENGTH = 50
 """The number of characters that fit into a line of the figure."""
 MAX_TRAINING_POINTS = 100
@@ -191,7 +192,8 @@ def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None) -
         axes.yaxis.set_major_formatter("{x:,.10g}")
         axes.yaxis.set_minor_formatter(NullFormatter())
     averaged = f", means of {chart.stretch}" if chart and chart.stretch > 1 else ""
-    title, label = textwrap.fill(panel.title + averaged, title_length), textwrap.fill(panel.label, 18)
+    title = textwrap.fill(panel.title + averaged, title_length)
+    label = textwrap.fill(panel.label, 18)
     axes.set(title=as_text(title), xlabel="training step", ylabel=as_text(label))
     axes.xaxis.set_major_locator(MaxNLocator(3, integer=True, steps=[1, 2, 2.5, 5, 10]))
     axes.xaxis.set_major_formatter(EngFormatter(sep=""))
