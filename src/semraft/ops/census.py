@@ -99,7 +99,9 @@ def _differentiate(
 ) -> tuple[Tensor, Tensor]:
     """Compute both gradients by autograd, because `_slopes` holds only for the published `_differences`."""
     images = grey1.detach().requires_grad_(), grey2.detach().requires_grad_()
-    with torch.enable_grad(), torch.autograd.graph.allow_mutation_on_saved_tensors():
+    # `_differences` works in place, so autograd must save copies. `allow_mutation_on_saved_tensors` knows
+    # tensors by their addresses, and confuses those that reuse one.
+    with torch.enable_grad(), torch.autograd.graph.saved_tensors_hooks(torch.clone, Tensor.detach):
         of_grey1, of_grey2 = torch.autograd.grad(_differences(*images), images, gradient)
     return of_grey1, of_grey2
 

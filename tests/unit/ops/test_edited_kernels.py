@@ -21,12 +21,15 @@ def test_an_edited_distance_acts(monkeypatch):
     assert distance.distance_to(torch.tensor([[True, False]]), 8).tolist() == [[3, 0]]
 
 
-def test_an_edited_census_acts_on_the_values_and_on_the_gradients(monkeypatch, generator):
+@pytest.mark.parametrize("height", range(5, 25))
+def test_an_edited_census_acts_on_the_values_and_on_the_gradients(height, monkeypatch, generator):
+    """The sizes vary which addresses the temporary tensors reuse."""
+
     def results():
         difference = census.census_difference(*images)
         return [difference, *torch.autograd.grad(difference.square().sum(), images)]
 
-    images = [(9 * torch.rand(2, 9, 11, generator=generator)).requires_grad_() for _ in range(2)]
+    images = [(9 * torch.rand(2, height, 27, generator=generator)).requires_grad_() for _ in range(2)]
     before = results()
     published = census._differences
     monkeypatch.setattr(census, "_differences", lambda *pair: 2 * published(*pair))
