@@ -86,7 +86,8 @@ def _look_up_colors(flow: Flow, fastest_px: float) -> list[np.ndarray]:
     x, y = cv2.split(flow)
     scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(fastest_px))
     places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
-    return [cv2.remap(plane, *places, cv2.INTER_NEAREST) for plane in _wheel()[1:]]
+    # An unknown flow lies outside the wheel, and gets no color.
+    return [cv2.remap(plane, *places, cv2.INTER_NEAREST, borderValue=(GRAY,)) for plane in _wheel()[1:]]
 
 
 @cache

@@ -16,6 +16,7 @@ from av.container import OutputContainer
 
 from semraft.data.frames.encoders import _H264, ENCODER_OPTIONS, choose_codec
 from semraft.data.frames.video import open_container
+from semraft.inference.conversions import to_images
 from semraft.inference.writers.captions import draw_captions
 from semraft.inference.writers.flow_picture import Marks, draw_planes
 from semraft.inference.writers.planes import Planes, Rectangle
@@ -66,12 +67,16 @@ class Overlay:
         self._open_files = ExitStack()
 
     def write(self, frame: Image, flow: Flow) -> None:
-        """Append a frame and its flow."""
-        self.append_planes(draw_planes(frame, flow, self.fastest_px))
+        """Append an RGB frame with values in 0..255, in the colors of its flow (H, W, 2)."""
+        if np.shape(flow)[2:] != (2,):
+            raise ValueError(f"flow: expected an array (H, W, 2), got shape {tuple(np.shape(flow))}")
+        for image in to_images("frame", frame):
+            self.append_planes(draw_planes(image, np.asarray(flow, np.float32), self.fastest_px))
 
     def append(self, picture: Image) -> None:
-        """Append an RGB image, such as a result of `StreamResult.draw_overlay`."""
-        self.append_planes(Planes.from_rgb(picture))
+        """Append an RGB image with values in 0..255, such as a result of `StreamResult.draw_overlay`."""
+        for image in to_images("picture", picture):
+            self.append_planes(Planes.from_rgb(image))
 
     def append_planes(self, planes: Planes) -> None:
         """Append a result of `draw_planes`."""

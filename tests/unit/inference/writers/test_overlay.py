@@ -254,3 +254,26 @@ def test_an_overlay_reports_the_times_that_it_cannot_keep(times_s, drift):
     with pytest.warns(semraft.SemraftWarning, match=drift):
         stamps, _ = stamp_frames(Overlay(Path("a.avi"), 10, 1), times_s)
     assert stamps == [0, 1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("unknown", [np.nan, np.inf])
+def test_unknown_flow_has_no_color(unknown):
+    picture = draw_flow(np.full((64, 96, 3), 100, np.uint8), np.full((64, 96, 2), unknown, np.float32), 5.0)
+    assert picture[20, 20].tolist() == [100, 100, 100]
+
+
+def test_floats_give_the_video_of_the_same_whole_numbers(tmp_path):
+    frame = np.random.default_rng(0).integers(0, 256, (64, 96, 3))
+    for name, image_type, flow_type in (("a.avi", np.uint8, np.float32), ("b.avi", np.float32, np.float64)):
+        with Overlay(tmp_path / name, RATE, 5.0) as overlay:
+            overlay.append(frame.astype(image_type))
+            overlay.write(frame.astype(image_type), np.full((64, 96, 2), 3, flow_type))
+    assert (tmp_path / "a.avi").read_bytes() == (tmp_path / "b.avi").read_bytes()
+
+
+def test_a_normalized_picture_and_a_flow_with_its_channels_first_are_refused(tmp_path):
+    with Overlay(tmp_path / "a.avi", RATE, 5.0) as overlay:
+        with pytest.raises(ValueError, match=r"picture .* 0\.\.1"):
+            overlay.append(np.full((64, 96, 3), 0.5, np.float32))
+        with pytest.raises(ValueError, match=r"flow: .*\(2, 64, 96\)"):
+            overlay.write(np.zeros((64, 96, 3), np.uint8), np.zeros((2, 64, 96), np.float32))
