@@ -23,6 +23,7 @@ from benchmarks.results import (
 )
 from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
 from benchmarks.results.scene_geometry import kitti_samples
+from benchmarks.results.scorecard import scenes
 from benchmarks.tools.assumed_scale import trusting_assumed_camera
 from benchmarks.tools.conditions import compress_video, simulate
 
@@ -43,6 +44,9 @@ SUBFOLDERS = (
 CHANGED_FRAC = 0.01
 DASHCAM_FRAMES = 36
 PLANE_PAIRS = 6
+NO_DRIVE_FRAMES = 12
+START_PAIRS = 2
+PHOTOGRAPH_MOTIONS = {"pan": (3, 0, 1), "zoom": (0, 0, 1.01)}
 VEHICLE_FRAMES = 6
 """The frames before a scored pair of vehicles. A fast stream carries its scene into that pair."""
 Measures = dict[str, float]
@@ -263,6 +267,38 @@ def score_worst_background(frames: Frames, name: str) -> Measures:
     return {"worst EPE of the background beyond DIS's, px": max(excess_px)}
 
 
+def score_parking_lot(frames: Frames, side: str) -> Measures:
+    """Score the empty third of a parking lot, on which one car suggests a road."""
+    columns = np.s_[:, :: -1 if side == "mirrored" else 1]
+    images = [semraft.read_image(frames.data / f"fixed_cameras/parking_{number}.jpg") for number in (1, 2)]
+    flow = frames.estimate([image[columns].copy() for image in images]).flow[columns]
+    return {"flow of the ground, px": np.linalg.norm(flow[:, flow.shape[1] * 2 // 3 :], axis=2).mean()}
+
+
+def score_no_drive(frames: Frames, name: str) -> Measures:
+    if name in PHOTOGRAPH_MOTIONS:
+        (image,), _ = read_video(frames.data / "dashcams/city.mp4", 150, 151)
+        images = scenes.move_photograph(image, NO_DRIVE_FRAMES, *PHOTOGRAPH_MOTIONS[name])
+    else:
+        images = scenes.draw_pattern(f"{name}=size=640x360", NO_DRIVE_FRAMES)
+    pairs = run_job(compress_video(frames.disturb(images), 16, scenes.RATE), scenes.RATE, fast=True)
+    return {"with a speed, pairs": sum(bool(pair.speed_m_s) for pair in pairs)}
+
+
+def score_start(frames: Frames, name: str) -> Measures:
+    """Compare the first pairs of a fast job, or those after a cut, with a default job that begins there."""
+    way, first = name.split()
+    start = int(first)
+    images, rate = read_video(frames.data / "dashcams/reflections.mp4", start, start + DASHCAM_FRAMES)
+    images = frames.disturb(images)
+    reference = run_job(images, rate, cut=Cut(0, START_PAIRS))
+    lead = read_video(frames.data / "dashcams/city.mp4", 150, 153)[0] if way == "cut" else []
+    cut = Cut(0, len(lead) + START_PAIRS)
+    pairs = run_job(lead + images, rate, cut=cut, fast=way == "fast")[-START_PAIRS:]
+    flows = ([pair.flow for pair in job] for job in (pairs, reference))
+    return {"worst disagreement, %": max(map(scenes.measure_disagreement, *flows, strict=True))}
+
+
 def score_turned(frames: Frames, name: str) -> Measures:
     """Score a pair that shows no drive, in positions in which its flow may resemble a road's."""
     errors_px = [
@@ -305,6 +341,9 @@ GROUPS = {
     "vehicles": Group(score_vehicles, ["hills", "reflections", "city", "gentle_bend", "freeway"]),
     "longest-flow": Group(score_longest_flow, ["reflections 335 347", "reflections 245 258"]),
     "worst-background": Group(score_worst_background, list(FIXED_FRAMES)),
+    "starts": Group(score_start, ["fast 0", "cut 200"]),
+    "no-drive": Group(score_no_drive, ["testsrc2", *PHOTOGRAPH_MOTIONS]),
+    "parking-lot": Group(score_parking_lot, ["as filmed", "mirrored"]),
     "turned": Group(score_turned, ["Grove2", "Hydrangea", "Urban3", "cave_2"]),
     "night": Group(score_night, ["default", "fast"]),
     "compressed-night": Group(score_compressed_night, [30]),

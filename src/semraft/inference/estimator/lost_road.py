@@ -10,7 +10,7 @@ import numpy as np
 from semraft.inference.estimator.camera.fixed_parts import outline_hood
 from semraft.inference.estimator.hints import RoadMotion
 from semraft.inference.estimator.imaging.levels import standardize
-from semraft.inference.estimator.road_evidence import is_road_refuted
+from semraft.inference.estimator.road_evidence import is_road_refuted, is_road_supported
 from semraft.inference.estimator.scene.choice.overrides import find_still_strip
 from semraft.inference.estimator.scene.choice.proposals import MatchedPair, match_pair
 from semraft.inference.estimator.scene.correspondence.corners import MIN_SIDE_PX, WORKING_PIXELS
@@ -53,7 +53,9 @@ def adopt_likely_road(picture: Picture, matched: MatchedPair) -> tuple[Picture, 
     hidden = matched.fixed | resize_mask(hood, matched.fixed.shape)
     if not _is_lost(matched, geometry, road, hidden):
         return picture, matched
-    if is_road_refuted(picture, matched, geometry, road, hidden):
+    if not is_road_supported(matched, geometry, hidden) or is_road_refuted(
+        picture, matched, geometry, road, hidden
+    ):
         return picture, matched
 
     hints = replace(picture.uncropped.hints, road=picture.uncropped.hints.likely_road)

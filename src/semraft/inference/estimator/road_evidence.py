@@ -17,9 +17,11 @@ from semraft.inference.estimator.scene.correspondence.matching import (
     length,
 )
 from semraft.inference.estimator.scene.cropping import Picture
+from semraft.inference.estimator.scene.ego_motion.camera import to_pixels
 from semraft.inference.estimator.scene.ego_motion.known_road import NEAR_FRAC
 from semraft.inference.estimator.scene.ego_motion.lag import is_lagging
 from semraft.inference.estimator.scene.ego_motion.stationary import TEXT_FRAC, is_background_stationary
+from semraft.inference.estimator.scene.ego_motion.support import AHEAD_FRAC, count_support, find_outward
 from semraft.inference.estimator.scene.ego_motion.two_view import (
     MIN_FLOWING_PX,
     TwoView,
@@ -39,12 +41,30 @@ MAX_STILL_FRAC = 0.01
 """The fraction of the ground that may have motionless texture. The ends of a few lane marks cover more."""
 HOOD_TOP_FRAC = 0.75
 """Motionless texture below this fraction of the height may belong to a hood that was not found."""
-AHEAD_FRAC = 0.1
-"""The scenery within this fraction of the width around the heading hardly moves in a drive."""
+MIN_SUPPORT_FRAC = 0.001
+"""The fraction of the image whose texture must pass the camera on each side of its heading."""
+TURN_RATIO = 4
+"""A match ignores a turn that would move it by this multiple of its flow, and of `MIN_FLOWING_PX`."""
+MAX_UNTURNED_FRAC = 0.35
+"""A real turn moves the whole image, so a smaller fraction of it ignores the turn."""
 MIN_SCENERY_FRAC = 0.01
 """The scenery can show a drive if its texture covers this fraction of the image."""
 MAX_STILL_SCENERY_FRAC = 0.4
 """It shows none if a larger fraction of that texture is motionless."""
+
+
+def is_road_supported(matched: MatchedPair, geometry: TwoView, hidden: Region) -> bool:
+    """Return whether matched texture passes a geometry's camera on both sides, outside of `hidden`."""
+    pair, matches = matched.pair, matched.matches
+    # A false turn can put the heading on one car, whose two ends then pass on both sides.
+    turn_px = length(to_pixels(geometry.camera.at_infinity) - pair.pixels)
+    flow_px = np.maximum(length(matches.targets - pair.pixels), MIN_FLOWING_PX)
+    if _cover(turn_px > TURN_RATIO * flow_px, ~hidden) > MAX_UNTURNED_FRAC:
+        return False
+    is_clear = can_distinguish(pair, pair.pixels, pair.pixels + find_outward(geometry.camera, pair.pixels))
+    is_clear &= (matches.cost < MATCHED_COST) & ~hidden
+    count = count_support(geometry.camera, pair.pixels, matches.targets, is_clear, pair.size[1])
+    return count >= MIN_SUPPORT_FRAC * is_clear.size
 
 
 def is_road_refuted(
@@ -92,8 +112,7 @@ def _is_scenery_passing(picture: Picture, matched: MatchedPair, geometry: TwoVie
     """Return whether the texture above the horizon moves, and the matches alone show no stationary camera."""
     pair, matches = matched.pair, matched.matches
     height, width = pair.size
-    x, y, z = geometry.camera.epipole
-    outward = pair.pixels - np.array([x / z, y / z], np.float32)[:, None, None]
+    outward = find_outward(geometry.camera, pair.pixels)
     is_scenery = (required(geometry.road) <= 0) & (pair.pixels[1] > TEXT_FRAC * height)
     is_scenery &= (length(outward) > AHEAD_FRAC * width) & (matches.cost < MATCHED_COST)
     is_scenery &= can_distinguish(pair, pair.pixels, pair.pixels + outward)

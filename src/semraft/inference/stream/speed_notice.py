@@ -43,7 +43,8 @@ class SpeedNotice:
         self.unknown_pairs = self.unknown_pairs + 1 if step.travel.distance_m is None else 0
         camera = step.travel.camera
         faces_road = camera is not None and abs(camera.translation[2]) > MIN_FORWARD_COSINE
-        self.roadless_pairs = self.roadless_pairs + faces_road if self.unknown_pairs else 0
+        is_roadless = faces_road and step.hints.road is None
+        self.roadless_pairs = self.roadless_pairs + is_roadless if self.unknown_pairs else 0
         is_compressed = levels.copied_texture > MIN_COPIED_TEXTURE
         cause = None if step.fault is None else REMEDIES[step.fault]
         # Noise scatters the corners as a loose or shaking camera does.

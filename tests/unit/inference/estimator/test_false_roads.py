@@ -3,12 +3,14 @@
 import cv2
 import numpy as np
 import pytest
-from benchmarks.results import fixed_cameras, turned
+from benchmarks.results import fixed_cameras, planes, turned
 from benchmarks.results.real_pairs import read_video
+from benchmarks.results.scorecard import scenes
 from benchmarks.tools.conditions import compress_video
 
 import semraft
 from semraft.ops.classical_flow import opencv_flow
+from semraft.sample.geometry.lens import centered_intrinsics
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.estimator.known_speeds import follow
 
@@ -89,6 +91,44 @@ def test_a_wet_road_gives_the_true_speed(first, share):
     intrinsics = np.array([[360.75, 0, 304.5], [0, 360.75, 86.2], [0, 0, 1]])
     travel = follow(frames, 10, intrinsics, 1.65)[4].travel
     assert abs(travel.speed_m_s - true_m_s) < min(3 * travel.speed_std_m_s, 0.2 * true_m_s)
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)], ids=["forward", "backward"])
+@pytest.mark.parametrize("way", ["predict", "stream"])
+def test_one_car_gives_the_ground_no_flow(way, order):
+    flow = WAYS[way](*(semraft.read_image(REAL_DATA / f"fixed_cameras/parking_{at}.jpg") for at in order))
+    assert np.linalg.norm(flow[:, flow.shape[1] * 2 // 3 :], axis=2).mean() < 1.5
+
+
+def test_a_single_pair_in_a_turn_keeps_its_road():
+    pair = next(pair for pair in planes.read_pairs(REAL_DATA) if pair.name == "gentle_bend-48")
+    (image1, image2), _ = read_video(pair.clip, 48, 50)
+    lens = centered_intrinsics(image1.shape[:2])
+    turn = lens @ cv2.Rodrigues(np.array([0, -0.025, 0]))[0] @ np.linalg.inv(lens)
+    image2 = cv2.warpPerspective(image2, turn, image2.shape[1::-1], borderMode=cv2.BORDER_REPLICATE)
+    flow = np.asarray(WAYS["predict"](image1, image2))
+    road = next(region for region in pair.regions if region.kind == "road")
+    assert road._replace(homography=turn @ road.homography).score(flow)[1] < 4
+
+
+@pytest.mark.parametrize("scene", ["pattern", "photograph"])
+def test_a_video_without_a_drive_has_no_speed_and_no_road(scene):
+    frames = scenes.draw_pattern("testsrc2=size=640x360", 16)
+    if scene == "photograph":
+        frames = scenes.move_photograph(
+            read_video(REAL_DATA / "dashcams/city.mp4", 150, 151)[0][0], 16, 3, 0, 1
+        )
+    steps = follow(compress_video(frames, 16, scenes.RATE), scenes.RATE)
+    assert not any(step.travel.speed_m_s or step.hints.road for step in steps)
+
+
+def test_a_wet_road_at_dusk_has_its_true_speed_or_none():
+    frames, rate = read_video(REAL_DATA / "dashcams/freeway.mp4", 0, 60)
+    wet = compress_video(scenes.wet_road(frames, range(226, 360), 0.3), 16, round(rate))
+    speeds = [step.travel.speed_m_s for step in follow(wet, rate)]
+    dry_m_s = follow(frames[50:], rate)[-1].travel.speed_m_s
+    assert speeds[-1] is not None
+    assert all(speed is None or speed == pytest.approx(dry_m_s, rel=0.15) for speed in speeds)
 
 
 @pytest.mark.parametrize("side", [1, -1], ids=["left", "right"])

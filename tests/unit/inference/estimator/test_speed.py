@@ -2,6 +2,7 @@
 
 import io
 from itertools import islice, pairwise
+from types import SimpleNamespace
 
 import av
 import cv2
@@ -9,8 +10,10 @@ import numpy as np
 import pytest
 
 from semraft.inference.estimator.camera import speed
+from semraft.inference.estimator.camera.credibility import MIN_SUPPORT, Credibility
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.repeats import Repeats
+from semraft.inference.estimator.camera.road import LEVELS
 from semraft.inference.estimator.drive_numba import match_patches, trace_path
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.estimator.known_speeds import believe, film, follow, follow_film
@@ -95,6 +98,15 @@ def test_a_few_misread_pairs_do_not_move_the_speed_but_lasting_evidence_does():
     steady = believe(10 * [20])
     assert believe(4 * [6], steady).estimate().speed_m_s == pytest.approx(20, rel=0.03)
     assert believe(30 * [6], steady).estimate().speed_m_s == pytest.approx(6, rel=0.05)
+
+
+@pytest.mark.parametrize(
+    ("speed_m_s", "unknown_s", "is_credible"), [(6, 0.1, False), (6, 3, True), (24, 0, True), (50, 0, True)]
+)
+def test_the_slower_side_of_an_impossible_jump_has_no_speed(speed_m_s, unknown_s, is_credible):
+    before = Credibility(MIN_SUPPORT, speed_m_s=25).without_speed(unknown_s)
+    after = before.with_speed(SimpleNamespace(evidence=np.zeros(len(LEVELS))), speed_m_s, 0.5, 1 / 30)
+    assert after.allows_speed == is_credible
 
 
 def test_the_uncertainty_grows_while_the_road_shows_nothing():

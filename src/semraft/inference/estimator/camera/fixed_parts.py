@@ -31,7 +31,7 @@ from semraft.sample.instances import connected_parts
 
 FIXED_EVERY = 8
 """The fixed parts are searched for in one of this many pairs."""
-FIRST_SEARCHES = 3, 4
+FIRST_SEARCHES = 3, 4, MIN_FRAMES
 """They are also searched for at these numbers of frames, and when the road is first known."""
 KEPT_SEARCHES = 4
 """A fixed part is forgotten when this many searches in a row have missed it."""

@@ -11,6 +11,7 @@ from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_in_margin, is_scene_change
 from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.cadence import Cadence
+from semraft.inference.estimator.camera.credibility import Credibility
 from semraft.inference.estimator.camera.fixed_parts import FixedParts
 from semraft.inference.estimator.camera.repeats import ASSUMED_STEP_S, SAME_LEVELS, Repeats, measure_change
 from semraft.inference.estimator.camera.state import (
@@ -128,14 +129,17 @@ class CameraFollower:
         """Look ahead at the first pairs of a clip, up to a cut, and set the state to start the clip with.
 
         A forward pass estimates the heading and the fixed parts. A backward pass propagates the speed to the
-        first pair. The `earlier` pairs, which lead up to the first, are read only if too few pairs follow.
+        first pair. The `earlier` pairs, which lead up to the first, are read only if too few pairs follow,
+        or if these leave the heading in dispute.
         """
         pairs = iter(pairs)
         first_pairs = list(islice(pairs, 1))
         tracked_pairs = self._look_ahead(chain(first_pairs, pairs))
         belief = speed.Belief()
+        is_disputed = self.state is not None and self.state.heading.is_disputed
         if (
-            0 < len(tracked_pairs) < ENOUGH_PAIRS
+            tracked_pairs
+            and (len(tracked_pairs) < ENOUGH_PAIRS or is_disputed)
             and (state := self._observe_earlier_pairs(first_pairs[0], earlier)) is not None
         ):
             for pair, _ in tracked_pairs:
@@ -178,7 +182,10 @@ class CameraFollower:
             self.state, step = update_state(previous_state, pair)
             if not step.is_repeated:
                 tracked_pairs.append((pair, previous_state.repeats.frozen_s))
-            if len(tracked_pairs) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
+            is_known = step.travel.distance_m == 0 or (
+                step.travel.distance_m and not self.state.heading.is_disputed
+            )
+            if len(tracked_pairs) >= ENOUGH_PAIRS and is_known:
                 break
         return tracked_pairs
 
@@ -249,5 +256,8 @@ def _reset_after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
             cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.parts.fixed] for image in (state.exposure.gray, gray)
         )
         is_same_camera = old_dy @ new_dy / (np.linalg.norm(old_dy) * np.linalg.norm(new_dy) + 1) > 0.5
-    reset_state = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None)
+    credibility = Credibility(0 if is_cut else state.credibility.support)
+    reset_state = replace(
+        state, belief=speed.Belief(), repeats=Repeats(), odometry=None, credibility=credibility
+    )
     return reset_state if is_same_camera else _initial_state(gray.shape)

@@ -14,7 +14,13 @@ from semraft.sample.geometry.matrix import Matrix
 KEPT_BEARINGS = 96
 """The number of bearings that are kept. A bearing is a measurement of the heading from one pair."""
 FIRST_BEARINGS = 24
-"""Until there are this many bearings, each pair measures one."""
+"""Each pair measures a bearing until there are this many, or `KEPT_BEARINGS` if they disagree."""
+SETTLED_STD = 0.03
+"""The bearings disagree if the heading has a larger standard deviation, in radians."""
+LOST_STD = 0.09
+"""With a larger one, most bearings contradict the heading, so that it gives no speed."""
+JUMP_RAD = 0.1
+"""A heading that moves by more in one pair was wrong before."""
 BEARING_EVERY_S = 0.5
 """The interval of the later bearings."""
 BEARING_STD = 0.02
@@ -53,6 +59,20 @@ class Heading:
     age_s: float = 0.0
     """The time since the last attempt to measure."""
 
+    @property
+    def is_disputed(self) -> bool:
+        """Whether the bearings disagree, as they do beside a large vehicle or in a bend."""
+        return len(self.bearings) > 1 and self.std > SETTLED_STD
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether they disagree so much that the horizon, and with it the speed, is unknown."""
+        return self.is_disputed and self.std > LOST_STD
+
+    def overturns(self, earlier: Heading) -> bool:
+        """Return whether this heading shows that an earlier one was wrong."""
+        return len(earlier.bearings) > 0 and abs(self.direction @ earlier.direction) < np.cos(JUMP_RAD)
+
     def facing(self, odometry: Odometry | None) -> Heading:
         """Return the heading with the sign of a pair's motion, which changes when the vehicle backs up."""
         is_reversed = odometry is not None and odometry.heading @ self.direction < 0
@@ -69,7 +89,8 @@ def observe_heading(before: Heading, pair: GrayPair, distance_m: float, is_stati
         share = 1 / min(len(before.bearings) + 2, STREAK_PAIRS)
         streaks = cv2.addWeighted(before.streaks, 1 - share, streaks, share, 0)
     heading = replace(before, streaks=streaks, age_s=before.age_s + pair.step_s)
-    if len(before.bearings) >= FIRST_BEARINGS and heading.age_s < BEARING_EVERY_S:
+    wanted = KEPT_BEARINGS if before.is_disputed else FIRST_BEARINGS
+    if len(before.bearings) >= wanted and heading.age_s < BEARING_EVERY_S:
         return heading
     odometry = search_odometry(pair, distance_m)
     agreeing = 0.0

@@ -7,6 +7,7 @@ import numpy as np
 
 from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.cadence import Cadence
+from semraft.inference.estimator.camera.credibility import Credibility, could_show_support
 from semraft.inference.estimator.camera.exposure import Exposure
 from semraft.inference.estimator.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
 from semraft.inference.estimator.camera.heading import Heading, observe_heading
@@ -65,6 +66,7 @@ class DriveState:
     odometry: Odometry | None = None
     """The odometry of the last pair, whose depths are compared with the next pair's depths."""
     cadence: Cadence = field(default_factory=Cadence)
+    credibility: Credibility = field(default_factory=Credibility)
 
     @property
     def duration_s(self) -> float:
@@ -96,12 +98,16 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
         pair = drop_crossing_traffic(pair, state.heading.direction, distance_m)
 
     # The heading comes first, because the pair's rotation and its road are measured along it.
-    state = replace(state, heading=observe_heading(state.heading, pair, distance_m, state.is_stationary))
+    heading = observe_heading(state.heading, pair, distance_m, state.is_stationary)
+    if heading.overturns(state.heading) and state.credibility.speed_m_s is not None:
+        state = forget_road(state)
+    state = replace(state, heading=heading)
 
     # The speed's filter also finds the pair's true duration.
     state, measured, level = update_speed(state, pair)
     duration_s = state.belief.duration_s
-    state = replace(state, repeats=state.repeats.advance(change, pair.step_s, duration_s))
+    repeats = state.repeats.advance(change, pair.step_s, duration_s)
+    state = replace(state, repeats=repeats, credibility=state.credibility.with_support(pair, measured))
     is_slow = state.belief.below(SLOW_M_S) > 0.5
 
     # A camera that is not upright and rigid, or that may be on a pole, gets no speed, and no road from it.
@@ -122,6 +128,9 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     if not is_slow and (road is not None or measured.odometry is not None):
         exposure, parts = learn_fixed_parts(state.exposure, state.parts, pair, measured.camera, road)
         state = replace(state, exposure=exposure, parts=parts)
+    # Without support, the dense matches decide on the road.
+    if not state.credibility.has_support and could_show_support(pair):
+        road = None
     veiled = None
     if road is not None and state.exposure is not None:
         veiled = find_veiled_road(state.parts, state.exposure, pair.grays[0], road)
@@ -132,6 +141,19 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
         likely_road = find_likely_road(pair, measured, state.tilt, state.exposure, distance_m)
         hints = replace(hints, likely_road=likely_road)
     return state, Step(hints, travel=_travel(state, measured), is_resampled=state.cadence.is_resampled)
+
+
+def forget_road(state: DriveState) -> DriveState:
+    """Drop the speed and the road that a wrong heading has given, and let the next search redo the hood."""
+    exposure = state.exposure and replace(state.exposure, agreement=np.zeros_like(state.exposure.agreement))
+    return replace(
+        state,
+        parts=state.parts._replace(support=np.zeros_like(state.parts.support)),
+        exposure=exposure,
+        tilt=Tilt(),
+        belief=speed.Belief(),
+        credibility=Credibility(state.credibility.support),
+    )
 
 
 def suggest_road(state: DriveState, pair: GrayPair) -> RoadMotion | None:
@@ -154,7 +176,8 @@ def update_speed(
     is_gap = _rough_distance_m(state, state.repeats.frozen_s) > pair.height_m * LEVELS[-1]
     if is_gap and not state.is_stationary:
         repeats = replace(state.repeats, frozen_s=0.0)
-        state = replace(state, belief=speed.Belief(), repeats=repeats, odometry=None)
+        credibility = Credibility(state.credibility.support)
+        state = replace(state, belief=speed.Belief(), repeats=repeats, odometry=None, credibility=credibility)
     distance_m = _rough_distance_m(state, pair.step_s)
     may_reverse = state.belief.below(SLOW_M_S) > 0.05
     prior = Prior(state.heading.direction, state.heading.std, distance_m, may_reverse)
@@ -173,11 +196,13 @@ def update_speed(
     state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
     known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
     if known is None:
-        return state, measured, None
+        return replace(state, credibility=state.credibility.without_speed(pair.step_s)), measured, None
     if not state.repeats.frozen_s:  # A pair that makes up for a stall is no uneven step.
         cadence = state.cadence.advance(belief.duration_s / pair.step_s, known.speed_m_s)
         state = replace(state, cadence=cadence)
-    return state, measured, known.speed_m_s * belief.duration_s / pair.height_m
+    level = known.speed_m_s * belief.duration_s / pair.height_m
+    credibility = state.credibility.with_speed(measured, known.speed_m_s, level, pair.step_s)
+    return replace(state, credibility=credibility), measured, level
 
 
 def find_road(
@@ -204,8 +229,9 @@ def _travel(state: DriveState, measured: Measurements) -> Travel:
         std_m = STATIONARY_M_S / 2 * seconds
         return Travel(camera=measured.stationary, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
     known = state.speed_within(MAX_STD_FRAC)
-    if known is None:
-        is_driving = measured.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None
+    if known is None or state.heading.is_lost or not state.credibility.allows_speed:
+        has_speed = state.credibility.has_support and state.speed_within(MAX_ROAD_STD_FRAC) is not None
+        is_driving = measured.odometry is not None or has_speed
         return Travel(camera=measured.camera if is_driving else None, duration_s=duration_s)
     distance_m = known.speed_m_s * seconds
     std_m = float(np.hypot(known.std_m_s, known.speed_m_s * state.tilt.distance_std)) * seconds

@@ -55,6 +55,8 @@ def carry_scene(memory: Memory, views: Views, fixed: Region) -> Memory | None:
 
     gray1, gray2 = (shrink(gray, size) for gray in motion.tracked.grays)
     measured, is_changed = measure_changes(prediction, pixels, (gray1, gray2), fixed)
+    if hints.veiled is not None:  # As in a solved pair, a match of the reflections does not count.
+        is_changed &= ~hints.veiled | prediction.scene.moving
     flow = prediction.scene.flow
     changes = np.linalg.norm(measured[is_changed] - flow[is_changed], axis=1)
     max_frac = MAX_CHANGED_FRAC if views.seen.pair.needs_large_flow else MAX_OVERLAY_CHANGED_FRAC

@@ -93,6 +93,8 @@ def _find_best(pair: ImagePair, grounds: list[Ground], is_near: Region) -> Groun
     box = slice(int(is_near.any(axis=1).argmax()), None), slice(None)
     targets = [ground.targets(box) for ground in grounds]
     is_textured = can_distinguish(pair, targets[0], pair.pixels[:, *box], box)
+    # A reflection in the windshield would support any road that hardly moves there.
+    is_textured &= pair.local_cost(pair.pixels[:, *box], 5, box) > MAX_COST
     support = np.array(
         [(is_textured & (pair.local_cost(ends, 5, box) < MAX_COST))[is_near[box]].mean() for ends in targets]
     )
