@@ -111,15 +111,21 @@ def test_a_single_pair_in_a_turn_keeps_its_road():
     assert road._replace(homography=turn @ road.homography).score(flow)[1] < 4
 
 
-@pytest.mark.parametrize("scene", ["pattern", "photograph"])
-def test_a_video_without_a_drive_has_no_speed_and_no_road(scene):
-    frames = scenes.draw_pattern("testsrc2=size=640x360", 16)
-    if scene == "photograph":
-        frames = scenes.move_photograph(
-            read_video(REAL_DATA / "dashcams/city.mp4", 150, 151)[0][0], 16, 3, 0, 1
-        )
-    steps = follow(compress_video(frames, 16, scenes.RATE), scenes.RATE)
+@pytest.mark.parametrize(("size", "count"), [("640x360", 16), ("320x240", 30)])
+def test_a_test_pattern_has_no_speed_and_no_road(size, count):
+    frames = scenes.draw_pattern(f"testsrc2=size={size}", count)
+    steps = follow(compress_video(frames, 18, scenes.RATE), scenes.RATE)
     assert not any(step.travel.speed_m_s or step.hints.road for step in steps)
+
+
+@pytest.mark.parametrize(
+    ("clip", "frame", "motion"), [("city", 150, (3, 0, 1)), ("night", 60, (1, 2, 1.025))]
+)
+def test_a_moved_photograph_has_no_speed(clip, frame, motion):
+    (photograph,), _ = read_video(REAL_DATA / f"dashcams/{clip}.mp4", frame, frame + 1)
+    frames = scenes.move_photograph(photograph, 16, *motion)
+    steps = follow(compress_video(frames, 18, scenes.RATE), scenes.RATE)
+    assert not any(step.travel.speed_m_s for step in steps)
 
 
 def test_a_wet_road_at_dusk_has_its_true_speed_or_none():

@@ -8,6 +8,7 @@ import av
 import cv2
 import numpy as np
 import pytest
+from benchmarks.tools.footage import Footage, Motion, drive
 
 from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.credibility import MIN_SUPPORT, Credibility
@@ -107,6 +108,16 @@ def test_the_slower_side_of_an_impossible_jump_has_no_speed(speed_m_s, unknown_s
     before = Credibility(MIN_SUPPORT, speed_m_s=25).without_speed(unknown_s)
     after = before.with_speed(SimpleNamespace(evidence=np.zeros(len(LEVELS))), speed_m_s, 0.5, 1 / 30)
     assert after.allows_speed == is_credible
+
+
+@pytest.mark.extended
+def test_a_short_drive_with_few_corners_has_its_speed():
+    pairs = list(drive(1, 3, (96, 160), "val", frames=5, footage=Footage(motion=Motion(speed=12.0))))
+    frames = [pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)]
+    steps = follow(
+        frames, Footage().frames_per_s, pairs[0].intrinsics, 1 / np.linalg.norm(pairs[0].road_plane)
+    )
+    assert [step.travel.speed_m_s for step in steps] == pytest.approx(4 * [12], rel=0.15)
 
 
 def test_the_uncertainty_grows_while_the_road_shows_nothing():

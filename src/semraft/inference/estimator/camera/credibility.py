@@ -7,26 +7,25 @@ import cv2
 import numpy as np
 
 from semraft.inference.estimator.camera.measurements import Measurements
-from semraft.inference.estimator.camera.odometry import CLEAR_PX, LINE_PX, MIN_TRACKS
-from semraft.inference.estimator.camera.road import LEVELS
+from semraft.inference.estimator.camera.odometry import CLEAR_PX, MIN_TRACKS
+from semraft.inference.estimator.camera.road import LEVELS, NOISE
 from semraft.inference.estimator.scene.correspondence.corners import GrayPair
-from semraft.inference.estimator.scene.correspondence.matching import length
-from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model
+from semraft.inference.estimator.scene.correspondence.matching import length, sample, transform
+from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model, to_pixels
 from semraft.inference.estimator.scene.ego_motion.support import count_support
 from semraft.sample.geometry.types import CameraMotion
 
-MIN_SUPPORT = 12
-"""A camera has shown a drive after this many supporting corners."""
-MISSING_SUPPORT, MAX_MISSING_SUPPORT = 3, 24
-"""A pair without any counts as this many against a drive, up to a limit. Chance then does not add up."""
+CHANCE_PCT, FULL_PCT = 1.0, 6.0
+"""The percentages of a pair's tracks that support a drive by chance, and beyond which more do not count."""
+MIN_SUPPORT = 6.0
+"""A camera has shown a drive if the percentages beyond chance sum to this value, which takes two pairs."""
+LOWEST_SUPPORT = -12.0
+"""The sum falls no lower, so that a drive after a long wait is soon recognized."""
 NIGHT_LEVEL = 50
-"""A frame with a lower mean gray level shows too few corners to demand support."""
-THUMBNAIL_PIXELS = 30_000
-"""So does a frame with fewer pixels, even for a speed. A street of 160 x 96 pixels has about 20 tracks."""
-WARP_FRAC = 0.2
-"""A warp explains a track up to this fraction of its parallax, because a zoom biases the tracking."""
-MIN_UNEXPLAINED_FRAC = 0.15
-"""If one warp leaves a smaller fraction of the tracks with parallax, the rest are false tracks."""
+"""A frame with a lower mean gray level shows too few corners for their lack to count against a drive."""
+PATCH = np.mgrid[-4:5, -4:5].reshape(2, 1, -1).astype(np.float32)
+WARP_RATIO = 2.0
+"""A warp explains a corner unless its squared error is this multiple of the track's error and the noise."""
 RIVAL_RATIO = 2.3
 """A rival is a road that is this much faster than the filter's. A dropped frame only doubles the distance."""
 RIVAL_CHANCE = 1.0
@@ -46,7 +45,7 @@ JUMP_RIVAL = 0.5
 class Credibility:
     """The evidence for a drive, and against its speed."""
 
-    support: int = 0
+    support: float = 0.0
     rival: float = 0.0
     """The recent evidence for a much faster road. A wet road's reflections seem slower than the road."""
     speed_m_s: float | None = None
@@ -68,10 +67,11 @@ class Credibility:
         """Add the corners of a pair, until the camera has shown a drive."""
         if self.has_support or measured.road is None:
             return self
-        if pair.grays[0].size < THUMBNAIL_PIXELS:
-            return replace(self, support=MIN_SUPPORT)
-        count = _count_corners(pair, measured.camera) or -MISSING_SUPPORT * could_show_support(pair)
-        return replace(self, support=max(self.support + count, -MAX_MISSING_SUPPORT))
+        if measured.odometry is None and could_show_support(pair):  # Most of the image shows no drive.
+            change = -FULL_PCT
+        else:
+            change = min(_measure_support(pair, measured.camera), FULL_PCT) - CHANCE_PCT
+        return replace(self, support=max(self.support + change, LOWEST_SUPPORT))
 
     def with_speed(
         self, measured: Measurements, speed_m_s: float, level: float, step_s: float
@@ -99,23 +99,26 @@ def could_show_support(pair: GrayPair) -> bool:
     return bool(pair.grays[0].mean() > NIGHT_LEVEL * pair.levels.without_amplified_artifacts().gain)
 
 
-def _count_corners(pair: GrayPair, camera: CameraMotion) -> int:
-    """Count the support among the tracks that no single warp of the image explains, as in a photograph."""
+def _measure_support(pair: GrayPair, camera: CameraMotion) -> float:
+    """Return the percentage of the tracks that support a drive, and that no warp of the image explains."""
     starts, ends, _ = pair.tracks
     if len(starts) < MIN_TRACKS:
-        return 0
+        return 0.0
     # OpenCV's annotations omit the None of a fit that fails.
     warp: Any = cv2.findHomography(starts, ends, cv2.RANSAC, CLEAR_PX, maxIters=100)[0]
     if warp is None:
-        return 0
-    pixels, targets, warped = (
-        points.T[:, None] for points in (starts, ends, cv2.perspectiveTransform(starts[None], warp)[0])
+        return 0.0
+    pixels, targets = starts.T[..., None], ends.T[..., None]
+    warped = to_pixels(transform(warp, pixels + PATCH))
+    # A track can slide along an edge, so the images decide whether it differs from the warp.
+    first, second = (gray.astype(np.float32) for gray in pair.grays)
+    tracked_error, warped_error = (
+        (sample(second, places) - sample(first, pixels + PATCH)).var(axis=1, keepdims=True)
+        for places in (targets + PATCH, warped)
     )
+    is_unexplained = warped_error > WARP_RATIO * (tracked_error + NOISE**2)
     model = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, pixels)
     parallax, px_per_unit = model.parallax(targets)
-    parallax_px = parallax * px_per_unit
-    is_clear = parallax_px > np.maximum(3 * length(model.targets(parallax) - targets), CLEAR_PX)
-    is_unexplained = is_clear & (length(warped - targets) > LINE_PX + WARP_FRAC * parallax_px)
-    if is_unexplained.sum() < MIN_UNEXPLAINED_FRAC * is_clear.sum():
-        return 0
-    return count_support(model, pixels, targets, is_unexplained, pair.ignored.shape[1])
+    is_clear = parallax * px_per_unit > np.maximum(3 * length(model.targets(parallax) - targets), CLEAR_PX)
+    count = count_support(model, pixels, targets, is_clear & is_unexplained, pair.ignored.shape[1])
+    return 100 * count / len(starts)
