@@ -6,12 +6,17 @@ import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import BinaryIO
 
 FRAME_ROLES = ("image1", "image2")
 """The roles of a pair's files that are not ground truth."""
 BLOCK_BYTES = 2**18
 MAX_BLOCKS = 256
 """The number of blocks that are read of one file. They hold an uncompressed flow of 3840 x 2160 pixels."""
+SIZED_SUFFIXES = (".flo", ".pfm", ".npy", ".npz", ".png", ".jpg", ".jpeg", ".mp4", ".webm", ".html")
+"""The formats in which a file's content shows where it must end."""
+END_MARKS = {b"\x89PNG": b"IEND", b"PK\x03\x04": b"PK\x05\x06", b"<!DOCTYPE html>": b"</html>"}
+"""What lies near the end of a PNG file, an archive and a page, by their first bytes."""
 TEXT_SUFFIXES = (".csv", ".tsv", ".txt", ".json", ".yaml", ".yml", ".md", ".tex", ".html", ".htm", ".svg")
 
 
@@ -39,20 +44,63 @@ def content_checksum(path: Path) -> str:
 
 
 def is_cut_off(path: Path) -> bool:
-    """Return whether a .flo, .npy or PNG file is empty, or ends before its format allows."""
-    if path.suffix not in (".flo", ".npy", ".png"):
+    """Return whether a flow file, an array, an image, a video or a page ends before its format allows."""
+    if path.suffix.lower() not in SIZED_SUFFIXES:
         return False
     with open(path, "rb") as file:
         head = file.read(256)
         size = file.seek(0, os.SEEK_END)
-        if head.startswith(b"\x89PNG"):
-            file.seek(max(size - 256, 0))
-            return b"IEND" not in file.read()
+        for start, end in END_MARKS.items():
+            if head.startswith(start):
+                file.seek(max(size - 256, 0))
+                return end not in file.read()
+        if head.startswith(b"\xff\xd8"):
+            return _lacks_end_of_jpeg(file)
+        if head[4:8] == b"ftyp":
+            return _lacks_end_of_mp4(file, size)
+    return size < _declared_size(head)
+
+
+def _declared_size(head: bytes) -> int:
+    """Return the size of a file according to its first bytes. No file may be empty."""
     if head.startswith(b"PIEH"):
-        return size < 12 + 8 * int.from_bytes(head[4:8], "little") * int.from_bytes(head[8:12], "little")
-    if header := re.match(rb"(?s)\x93NUMPY.*?'descr': '\D*(\d+)'.*?'shape': \(([\d, ]*)\).*?\n", head):
-        return size < header.end() + math.prod(map(int, [header[1], *re.findall(rb"\d+", header[2])]))
-    return not head or head.startswith(b"\x93NUMPY")
+        return 12 + 8 * int.from_bytes(head[4:8], "little") * int.from_bytes(head[8:12], "little")
+    if header := re.match(
+        rb"(?s)\x93NUMPY.*?'descr': '[<>|][biufc](\d+)'.*?'shape': \(([\d, ]*)\).*?\n", head
+    ):
+        return header.end() + math.prod(map(int, [header[1], *re.findall(rb"\d+", header[2])]))
+    if head.startswith(b"\x93NUMPY"):
+        return 128
+    if header := re.match(rb"P([Ff])\s+(\d+)\s+(\d+)\s+\S+\s", head):
+        return header.end() + (12 if header[1] == b"F" else 4) * int(header[2]) * int(header[3])
+    # The length of a WebM file's segment is all ones if it was written as a stream.
+    if header := re.match(rb"(?s)\x1aE\xdf\xa3.*?\x18S\x80g\x01(?!\xff)(.{7})", head):
+        return header.end() + int.from_bytes(header[1])
+    return 1
+
+
+def _lacks_end_of_jpeg(file: BinaryIO) -> bool:
+    file.seek(-2, os.SEEK_END)
+    if file.read() == b"\xff\xd9":
+        return False
+    # A phone appends a video, and a thumbnail has an end of its own. So search all after the headers.
+    file.seek(2)
+    while len(segment := file.read(4)) == 4 and segment[1] != 0xDA:
+        file.seek(max(int.from_bytes(segment[2:]) - 2, 0), os.SEEK_CUR)
+    return b"\xff\xd9" not in file.read()
+
+
+def _lacks_end_of_mp4(file: BinaryIO, size: int) -> bool:
+    """Follow the boxes of an MP4 file, each of which begins with its length and its name."""
+    missing = {b"moov", b"mdat"}
+    at = 0
+    while missing and at < size:
+        file.seek(at)
+        box = file.read(16)
+        length = int.from_bytes(box[:4])
+        at += max(int.from_bytes(box[8:]), 16) if length == 1 else length or size - at
+        missing.discard(box[4:8])
+    return bool(missing) or at > size
 
 
 def is_text(path: Path) -> bool:

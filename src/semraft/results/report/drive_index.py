@@ -65,7 +65,8 @@ def render_index(
     drives: dict[Path, DriveSummary],
     problems: Sequence[str] = (),
     links: Sequence[tuple[str, str]] = (),
-    videos: Sequence[tuple[str, str]] = (),
+    videos: Sequence[object] = (),
+    cut_files: Sequence[str] = (),
 ) -> str:
     """Return the index page of a folder.
 
@@ -73,7 +74,8 @@ def render_index(
         drives: The result of `find_drives`.
         problems: The lines about videos that failed.
         links: The address and the text of further links.
-        videos: The address and the name of each video to show.
+        videos: The videos to show, as `list_gallery` returns them.
+        cut_files: The names of the files that are cut off.
     """
     summaries = drives.values()
     top_km_h = max((speed or 0 for summary in summaries for speed in summary.speeds_km_h), default=0)
@@ -97,6 +99,8 @@ def render_index(
         "distance_m": round(math.fsum(summary.distance_m or 0 for summary in summaries), 1),
         "problems": problems,
         "videos": videos,
+        "cut_files": cut_files,
+        "page_ending": PAGE_ENDING,
         "links": links,
         "clock": format_clock,
         "spark_size": (SPARK_WIDTH, SPARK_HEIGHT),

@@ -1,135 +1,119 @@
-"""A page that shows the flow files, images and videos of a folder."""
+"""A page that shows the videos, tables and samples of a folder, and names the files that are cut off."""
 
-import html
 import math
-from collections.abc import Mapping, Sequence
-from functools import lru_cache
+import re
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Literal
-
-import cv2
-import numpy as np
+from typing import NamedTuple
 
 from semraft.config.formats import FORMATS
-from semraft.ops.color import color_wheel_legend, flow_to_color
-from semraft.results.report.drive_index import TABLES, address_of, natural_order
+from semraft.ops.color import color_wheel_legend
+from semraft.results.report.drive_index import address_of, natural_order
 from semraft.results.report.pair_pictures import data_uri
+from semraft.results.report.shown_files import ARRAYS, FLOWS, VIDEOS, Content, is_table
 from semraft.storage.pages.page import printable, render_html
 
 TEMPLATE = Path(__file__).with_name("gallery.html.jinja")
-PICTURES = {".png": "image/png", ".jpg": "image/jpeg", ".jpeg": "image/jpeg"}
-VIDEOS = {".mp4": "video/mp4", ".webm": "video/webm"}
-MEDIA_TYPES = PICTURES | VIDEOS
-FLOWS = (".flo", ".flo5", ".pfm")
-"""Suffixes of flow files. A PNG file holds flow if `_png_encoding` recognizes it."""
-SAME_FLOW = tuple(FORMATS[name].ending for name in ("color", "flo", "kitti"))
+SAME_FLOW = tuple(FORMATS[name].ending for name in ("color", "flo", "npy", "kitti"))
 """The endings of the files that show one pair's flow. The first has the colors of the whole video."""
-
-FILES_PER_PAGE = 500
-"""A page shows at most this many files of each kind."""
-
-
-def is_shown(path: Path) -> bool:
-    """Return whether a gallery shows files with this suffix."""
-    return path.suffix.lower() in (*MEDIA_TYPES, *FLOWS)
-
-
-def is_table(path: Path) -> bool:
-    """Return whether a file is named like a table of a drive."""
-    return path.name.endswith(tuple(TABLES))
+FLOW_ENDINGS = (*FLOWS, *ARRAYS, *SAME_FLOW)
+"""A file that is cut off counts as flow if it has one of these endings."""
+ENDINGS = sorted((ending for kind in FORMATS.values() for ending in kind.endings), key=len, reverse=True)
+FRAME_FOLDERS = re.compile(r"img|image|frame|rgb|clean|final", re.IGNORECASE)
+"""Matches the names of the folders in which datasets keep their frames, as opposed to their labels."""
+SAMPLES_PER_PAGE = 500
+"""A page shows at most this many entries under each heading."""
 
 
-def list_gallery(folder: Path, files: Mapping[Path, int]) -> dict[str, list[tuple[str, str]]]:
-    """Return the address and the name of each file to show, by its kind. `files` holds their times."""
-    kinds: dict[str, list[tuple[str, str]]] = {"Videos": [], "Tables": [], "Flow": [], "Images": []}
-    for path in sorted(sorted(files), key=natural_order):
-        ending = next((ending for ending in SAME_FLOW if path.name.endswith(ending)), None)
-        preferred = SAME_FLOW[: SAME_FLOW.index(ending)] if ending else ()
-        if any(path.with_name(path.name.removesuffix(ending or "") + other) in files for other in preferred):
-            continue
-        if path.suffix.lower() in VIDEOS:
-            kind = "Videos"
-        elif is_table(path):
-            kind = "Tables"
-        else:
-            kind = "Flow" if ending == SAME_FLOW[0] or is_flow(path) else "Images"
-        name = path.relative_to(folder)
+class ShownFile(NamedTuple):
+    """A file on a page."""
+
+    address: str
+    name: str
+    is_cut_off: bool
+
+
+type Sections = dict[str, list[list[ShownFile]]]
+"""The files of each sample, under their heading. A video or a table is a sample of its own."""
+
+
+def list_gallery(folder: Path, files: Mapping[Path, int], contents: Mapping[Path, Content]) -> Sections:
+    """Group the files that have `contents` by their samples. `files` holds their times."""
+    paths = {path.relative_to(folder): path for path in contents}
+    cut_off = {name for name, path in paths.items() if contents[path] == "cut off"}
+    flows = {name for name, path in paths.items() if contents[path] == "flow"}
+    flows |= {name for name in paths.keys() - cut_off if name.name.endswith(SAME_FLOW[0])}
+    named_flows = flows | {name for name in cut_off if _split_ending(name)[1] in FLOW_ENDINGS}
+    datasets = {
+        parent.parent for name in named_flows for parent in name.parents if "flow" in parent.name.lower()
+    }
+    samples: dict[Path, list[Path]] = {}
+    for name in sorted(sorted(paths), key=natural_order):
+        is_alone = _choose_heading(name, flows) in ("Videos", "Tables")
+        if name not in flows or not _has_better_form(name, flows):
+            samples.setdefault(name if is_alone else _name_sample(name, datasets), []).append(name)
+    sections: Sections = {"Videos": [], "Tables": [], "Flow": [], "Images": []}
+    for sample in sorted(sorted(samples), key=natural_order):
+        names = sorted(samples[sample], key=lambda name: (name not in flows, not _is_frame(name, sample)))
         # The time changes the page when a job replaces a file, so that an open page reloads.
-        kinds[kind].append((f"/{address_of(name)}?{files[path]:x}", name.as_posix()))
-    return kinds
+        shown = [
+            ShownFile(f"/{address_of(name)}?{files[paths[name]]:x}", name.as_posix(), name in cut_off)
+            for name in names
+        ]
+        sections[_choose_heading(names[0], named_flows)].append(shown)
+    return sections
 
 
-def gallery_page(
-    folder: Path, kinds: Mapping[str, list[tuple[str, str]]], number: int, links: Sequence[tuple[str, str]]
-) -> str:
+def _split_ending(name: Path) -> tuple[Path, str]:
+    """Split a file's name into its pair's name and the ending of its format."""
+    ending = next((ending for ending in ENDINGS if name.name.endswith(ending)), name.suffix)
+    return name.parent / name.name.removesuffix(ending), ending
+
+
+def _has_better_form(name: Path, flows: Collection[Path]) -> bool:
+    """Return whether another of these files shows the same flow."""
+    pair, ending = _split_ending(name)
+    preferred = SAME_FLOW[: SAME_FLOW.index(ending)] if ending in SAME_FLOW else ()
+    return any(Path(f"{pair}{other}") in flows for other in preferred)
+
+
+def _name_sample(name: Path, datasets: Collection[Path]) -> Path:
+    """Return a pair's name. In a dataset, this omits the folder of the file's kind, such as `img`."""
+    pair, _ = _split_ending(name)
+    kind = next((parent for parent in pair.parents if parent.name and parent.parent in datasets), None)
+    return pair if kind is None else kind.parent / pair.relative_to(kind)
+
+
+def _is_frame(name: Path, sample: Path) -> bool:
+    return any(FRAME_FOLDERS.search(folder) for folder in set(name.parent.parts) - set(sample.parts))
+
+
+def _choose_heading(name: Path, flows: Collection[Path]) -> str:
+    if name.suffix.lower() in VIDEOS:
+        return "Videos"
+    if is_table(name) or name.suffix == ".html":
+        return "Tables"
+    return "Flow" if name in flows else "Images"
+
+
+def name_cut_files(sections: Sections) -> list[str]:
+    """Return the names of all files that are cut off."""
+    samples = (sample for section in sections.values() for sample in section)
+    return [file.name for sample in samples for file in sample if file.is_cut_off]
+
+
+def gallery_page(folder: Path, sections: Sections, number: int, links: Sequence[tuple[str, str]]) -> str:
     """Return a page of `list_gallery`, counted from 1. `links` holds the address and text of each link."""
-    count = math.ceil(max(map(len, kinds.values())) / FILES_PER_PAGE)
+    count = math.ceil(max(map(len, sections.values())) / SAMPLES_PER_PAGE)
     number = max(min(number, count), 1)
-    shown = slice((number - 1) * FILES_PER_PAGE, number * FILES_PER_PAGE)
+    shown = slice((number - 1) * SAMPLES_PER_PAGE, number * SAMPLES_PER_PAGE)
     values = {
         "title": folder.name,
         "links": links,
         "number": number,
         "count": count,
-        "kinds": {kind: entries[shown] for kind, entries in kinds.items()},
+        "sections": {heading: samples[shown] for heading, samples in sections.items()},
+        "cut_files": name_cut_files(sections),
         "wheel": data_uri(color_wheel_legend(64), "flat"),
     }
     return printable(render_html(TEMPLATE, values, ["gallery.css"]))
-
-
-def draw_flow(path: Path) -> tuple[bytes, str]:
-    """Return a flow file as a color image with its media type. A corrupt file gives an image of the error."""
-    try:
-        return _encode_flow(path), PICTURES[".png"]
-    except ValueError as error:
-        text = f'<p xmlns="http://www.w3.org/1999/xhtml" style="color:gray">{html.escape(str(error))}</p>'
-        box = f'<foreignObject width="400" height="120">{text}</foreignObject>'
-        image = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 400 120">{box}</svg>'
-        return image.encode(errors="replace"), "image/svg+xml"
-
-
-def _encode_flow(path: Path) -> bytes:
-    """Encode a flow file as a color PNG image, with its scale written in a bar below."""
-    from semraft.data.files.formats import read_flow  # It imports torch, which a report does not need.
-
-    flow, valid = read_flow(path, _png_encoding(path, path.stat().st_mtime_ns))
-    # A percentile keeps a few outliers from turning the rest of the image white.
-    scale_px = (
-        max(float(np.percentile(np.linalg.norm(flow[valid], axis=-1), 99)), 1.0) if valid.any() else 1.0
-    )
-    width = flow.shape[1]
-    bar = np.full((max(width // 20, 8), width, 3), 255, np.uint8)
-    origin, size = (2, len(bar) * 3 // 4), len(bar) / 40
-    label = f"full color at {scale_px:.1f} px"
-    cv2.putText(
-        bar, label, origin, cv2.FONT_HERSHEY_SIMPLEX, size, (0, 0, 0), max(1, width // 600), cv2.LINE_AA
-    )
-    image = np.vstack([flow_to_color(flow, valid, scale_px)[..., ::-1], bar])
-    return cv2.imencode(".png", image)[1].tobytes()
-
-
-def is_flow(path: Path) -> bool:
-    """Return whether a file holds flow."""
-    try:
-        return path.suffix.lower() in FLOWS or _png_encoding(path, path.stat().st_mtime_ns) is not None
-    except OSError:
-        return False
-
-
-@lru_cache(maxsize=100_000)
-def _png_encoding(path: Path, modified_ns: int) -> Literal["kitti", "virtual-kitti"] | None:
-    """Return the flow encoding of a PNG file, or None for any other file. `modified_ns` is for the cache.
-
-    Both encodings are 16-bit RGB. The blue channel of a valid pixel is 1 (KITTI) or 65535 (Virtual KITTI).
-    """
-    if path.suffix.lower() != ".png":
-        return None
-    from semraft.data.files.png import is_16_bit_rgb  # It imports torch, which a report does not need.
-
-    if not is_16_bit_rgb(path):
-        return None
-    image = cv2.imdecode(np.fromfile(path, np.uint8), cv2.IMREAD_UNCHANGED)
-    if image is None:
-        return None
-    blue = image[..., 0]
-    return "kitti" if blue.max() <= 1 else "virtual-kitti" if np.isin(blue, (0, 65535)).all() else None

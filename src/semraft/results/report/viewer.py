@@ -20,19 +20,13 @@ from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report import diagnosis_section
 from semraft.results.report.drive_index import address_of, find_drives, find_tables, render_index
-from semraft.results.report.gallery import (
-    MEDIA_TYPES,
-    draw_flow,
-    gallery_page,
-    is_flow,
-    is_shown,
-    is_table,
-    list_gallery,
-)
+from semraft.results.report.gallery import gallery_page, list_gallery, name_cut_files
 from semraft.results.report.report import write_report
+from semraft.results.report.shown_files import ARRAYS, MEDIA_TYPES, Content, draw_file, find_content
 from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
 from semraft.runs.study_layout import RUNS, STUDY
+from semraft.storage.checksums import is_cut_off
 from semraft.storage.output_folder import RECORD
 from semraft.storage.pages.drives import read_failures
 from semraft.storage.pages.page import DIAGNOSIS, HOME_LINK, is_page, make_live, render_message
@@ -113,6 +107,8 @@ class Pages:
             if file is not None and not is_page(file):
                 return _send(file, request)
             stored = None if file is None else file.read_text("utf-8", errors="replace")
+            if file is not None and is_cut_off(file):
+                stored = render_message(file.name, "This page is cut off. Copy it again, or write it again.")
             is_rendered = address in (HOME, REPORT, LIVE_REPORT, FILES) or self._diagnosed_run(address)
             if not (stored or is_rendered):
                 raise NotFound("This folder has no such page.")
@@ -137,7 +133,7 @@ class Pages:
         if path.name == DIAGNOSIS and logs.is_file() and logs.stat().st_mtime > path.stat().st_mtime:
             return None  # The run has trained on, so this page could contradict the report.
         is_summary = path.name == SUMMARY and path.with_name(STUDY).is_file()
-        return path if is_shown(path) or is_table(path) or is_summary or is_page(path) else None
+        return path if _content_of(path) or is_summary or is_page(path) else None
 
     def _resolve(self, address: str) -> Path | None:
         """Return the path of an address, or None if it lies outside the folder, even through a link."""
@@ -189,23 +185,28 @@ class Pages:
             return render_message(self.folder.name, str(error))
 
     def _main(self, address: str, number: int) -> str:
-        files = {
-            path: time_ns
-            for path, (time_ns, _) in self.written_for.items()
-            if (is_shown(path) or is_table(path)) and self._resolve(path.relative_to(self.folder).as_posix())
+        times = {path: time_ns for path, (time_ns, _) in self.written_for.items()}
+        runs = {path.parent for path in times if path.name == METRICS}
+        contents = {
+            path: content
+            for path, stamp in self.written_for.items()
+            if not (path.suffix in ARRAYS and runs.intersection(path.parents))  # The report shows these.
+            and self._resolve(path.relative_to(self.folder).as_posix())
+            and (content := find_content(path, stamp))
         }
-        kinds = list_gallery(self.folder, files)
+        sections = list_gallery(self.folder, times, contents)
         links = [(LIVE_REPORT, "Report of the runs in this folder")] if _has_runs(self.folder) else []
         if address != FILES:
             drives = find_drives(self.folder, self.written_for)
             records = (path for path in self.written_for if path.name == RECORD)
             problems = [problem for record in records for problem in read_failures(record.parent)]
             if drives or problems:
-                gallery = [(FILES, "All videos, tables, flow files and images")] if files else []
-                return render_index(
-                    self.folder, drives, problems, gallery + links, kinds["Videos"][:INDEX_VIDEOS]
-                )
-        return self._report() if links and not files else gallery_page(self.folder, kinds, number, links)
+                links[:0] = [(FILES, "All videos, tables, flow files and images")] if contents else []
+                videos = sections["Videos"][:INDEX_VIDEOS]
+                return render_index(self.folder, drives, problems, links, videos, name_cut_files(sections))
+        return (
+            self._report() if links and not contents else gallery_page(self.folder, sections, number, links)
+        )
 
     def _report(self) -> str:
         try:
@@ -215,13 +216,18 @@ class Pages:
 
 
 def _send(file: Path, request: Request) -> Response:
-    """Respond with a file or the requested range of it. A flow file is drawn as an image."""
-    if is_flow(file):
-        image, media_type = draw_flow(file)
+    """Respond with a file or the requested range of it. A flow file or an array is drawn as an image."""
+    if (content := _content_of(file)) in ("flow", "map"):
+        image, media_type = draw_file(file, content)
         return Response(image, mimetype=media_type)
     media_type = (MEDIA_TYPES | {".json": "application/json"}).get(file.suffix.lower(), "text/plain")
     # By default, the name and the tag are made from the path, which may not be valid in a header.
     return send_file(file, request.environ, media_type, download_name="", etag=str(file.stat().st_mtime_ns))
+
+
+def _content_of(file: Path) -> Content | None:
+    status = file.stat()
+    return find_content(file, (status.st_mtime_ns, status.st_size))
 
 
 def _read_back(write: Callable[[Path], object]) -> str:

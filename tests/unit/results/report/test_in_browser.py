@@ -282,7 +282,7 @@ def test_a_video_can_be_sought(browser, tmp_path):
 
 
 def test_the_gallery_shows_all_files_in_the_order_of_their_numbers(browser, tmp_path, monkeypatch):
-    monkeypatch.setattr(gallery, "FILES_PER_PAGE", 8)
+    monkeypatch.setattr(gallery, "SAMPLES_PER_PAGE", 8)
     names = [f"f_{number}.png" for number in range(12)]
     for name in names:
         cv2.imwrite(str(tmp_path / name), np.zeros((4, 4, 3), np.uint8))

@@ -10,11 +10,14 @@ import numpy as np
 import pytest
 import werkzeug.utils
 
+import semraft
 from semraft.cli.main import run
 from semraft.data.files.formats import write_flow
-from semraft.results.report.gallery import draw_flow
 from semraft.results.report.report import write_report
+from semraft.results.report.shown_files import draw_file
 from semraft.results.report.viewer import LIVE_REPORT, Pages, make_server
+from semraft.storage.checksums import is_cut_off
+from semraft.storage.pages.page import render_message
 from tests.systems import needs_symlinks
 from tests.unit.results.analysis.fake_runs import make_run, make_study
 from tests.unit.results.analysis.page import Page
@@ -58,7 +61,8 @@ def test_a_study_is_shown_before_and_after_its_runs_finish(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "encoding"), [("a.flo", None), ("a.png", "kitti"), ("a.png", "virtual-kitti")]
+    ("name", "encoding"),
+    [("a.flo", None), ("a.npy", None), ("a.npz", None), ("a.png", "kitti"), ("a.png", "virtual-kitti")],
 )
 def test_flow_files_are_shown_as_color_images(tmp_path, name, encoding):
     flow = np.zeros((20, 40, 2), np.float32)
@@ -69,7 +73,7 @@ def test_flow_files_are_shown_as_color_images(tmp_path, name, encoding):
     page = shown(tmp_path)
     assert page.outline == [("h1", tmp_path.name), ("h2", "Flow"), ("h2", "Images")]
     assert page.text.index(name) < page.text.index("Images") < page.text.index("photo.png")
-    content, kind = draw_flow(Pages(tmp_path).file(f"/{name}"))
+    content, kind = draw_file(tmp_path / name, "flow")
     image = cv2.imdecode(np.frombuffer(content, np.uint8), cv2.IMREAD_COLOR)[..., ::-1].astype(int)
     assert kind == "image/png"
     assert image[5, 5] == pytest.approx((255, 0, 0), abs=5)
@@ -81,7 +85,7 @@ def test_flow_files_are_shown_as_color_images(tmp_path, name, encoding):
 
 def test_a_corrupt_flow_file_shows_the_reason(tmp_path):
     (tmp_path / "cut.flo").write_bytes(b"PIEH")
-    content, kind = draw_flow(tmp_path / "cut.flo")
+    content, kind = draw_file(tmp_path / "cut.flo", "flow")
     assert (kind, b"cut.flo" in content) == ("image/svg+xml", True)
 
 
@@ -164,17 +168,19 @@ def test_seeking_reads_only_the_requested_range(tmp_path, monkeypatch):
 def write_results(folder, *names):
     for name in names:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(name)
+        (folder / name).write_bytes(f"{name}\n".encode())
 
 
 def test_the_gallery_shows_the_video_first_and_each_current_pair_once(tmp_path):
-    current = ["z.mp4", "a_pairs.csv", "a_1_flow.png", "a_2.flo", "a_1_moving.png"]
+    current = ["z.mp4", "a_pairs.csv", "a_1_flow.png", "a_1_moving.png", "a_2.flo"]
     hidden = [".semraft-earlier/a_0_flow.png", ".semraft-jobs/key/part_0.mp4", ".a_3.flo"]
-    write_results(tmp_path, *current, *hidden, "a_1.flo", "a_1_kitti.png", "a_2_kitti.png", "notes.csv")
+    write_results(tmp_path, *current, *hidden, "a_1.flo", "notes.csv")
+    for name in ("a_1_kitti.png", "a_2_kitti.png", "a_2.npy"):
+        write_flow(tmp_path / name, np.zeros((4, 4, 2), np.float32), encoding="kitti")
     addresses = (tag.get("src") or tag.get("href") or "" for _, tag in shown(tmp_path).tags)
     assert [address[1:].partition("?")[0] for address in addresses if address[:1] == "/"] == current
     with serving(tmp_path) as site:
-        assert get(site, "/a_pairs.csv") == (200, b"a_pairs.csv")
+        assert get(site, "/a_pairs.csv") == (200, b"a_pairs.csv\n")
         assert get(site, "/notes.csv")[0] == 404
 
 
@@ -210,3 +216,82 @@ def test_a_study_serves_its_stored_pages_but_no_outdated_diagnosis(tmp_path):
         assert get(site, "/runs/v1-seed0/config.json")[0] == 404
         os.utime(diagnosis, (1e9, 1e9))
         assert b"diagnosis of v1-seed0" in get(site, "/runs/v1-seed0/diagnosis.html")[1]
+
+
+def write_any(path):
+    """Write an intact file of the format that its name states."""
+    noise = np.random.default_rng(0).integers(0, 256, (32, 48, 3), np.uint8)
+    if path.suffix in (".mp4", ".webm"):
+        with semraft.Overlay(path, 10, 1.0) as overlay:
+            for _ in range(3):
+                overlay.append(noise)
+    elif path.suffix in (".html", ".csv"):
+        path.write_text(
+            render_message("a", "b") if path.suffix == ".html" else "frame,speed\n1,23.5\n", "utf-8"
+        )
+    elif path.name.endswith((".jpg", "_flow.png")):
+        cv2.imwrite(str(path), noise)
+    else:
+        write_flow(path, noise[..., :2].astype(np.float32), encoding="kitti")
+
+
+@pytest.mark.parametrize("kept_frac", [0, 0.5, 0.9])
+@pytest.mark.parametrize(
+    "ending",
+    [
+        *("_flow.png", "_kitti.png", ".flo", ".pfm", ".npy", ".npz", ".jpg"),
+        *(".mp4", ".webm", "_report.html", "_pairs.csv"),
+    ],
+)
+def test_a_file_that_is_cut_off_is_named_and_an_intact_one_is_not(tmp_path, ending, kept_frac, capfd):
+    write_any(path := tmp_path / f"a{ending}")
+    assert "cut off" not in shown(tmp_path).text
+    os.truncate(path, int(kept_frac * path.stat().st_size))
+    assert f"a{ending} is cut off" in shown(tmp_path).text
+    assert capfd.readouterr().err == ""
+
+
+def test_a_cut_file_is_named_at_its_sample_which_shows_an_intact_one(tmp_path):
+    for name in ("a_flow.png", "a.flo", "b_flow.png", "b.flo", "c_flow.png"):
+        write_any(tmp_path / name)
+    for name in ("a_flow.png", "b.flo"):
+        os.truncate(tmp_path / name, 100)
+    text = shown(tmp_path).text.partition("no valid flow")[2]
+    order = ["a.flo", "a_flow.png is cut off", "b_flow.png", "b.flo is cut off", "c_flow.png"]
+    assert sorted(order, key=text.index) == order
+
+
+def test_bytes_after_the_end_of_an_image_are_no_damage(tmp_path):
+    write_any(path := tmp_path / "a.jpg")
+    path.write_bytes(path.read_bytes() + bytes(1000))
+    assert not is_cut_off(path)
+
+
+def test_a_page_that_is_cut_off_is_not_served_as_if_it_were_whole(tmp_path):
+    write_any(path := tmp_path / "a_report.html")
+    os.truncate(path, path.stat().st_size // 2)
+    with serving(tmp_path) as site:
+        assert b"is cut off" in get(site, "/a_report.html")[1]
+
+
+def test_a_depth_is_drawn_and_other_arrays_are_omitted(tmp_path):
+    depth = np.tile(np.linspace(2, 50, 40, dtype=np.float32), (20, 1))
+    depth[0] = np.nan
+    np.save(tmp_path / "a_depth.npy", depth)
+    np.save(tmp_path / "matrix.npy", np.eye(3))
+    np.save(tmp_path / "objects.npy", np.array([{}]))
+    np.savez(tmp_path / "camera.npz", matrix=np.eye(3), distortion=np.zeros(5))
+    assert [tag["data-name"] for name, tag in shown(tmp_path).tags if name == "figure"] == ["a_depth.npy"]
+    with serving(tmp_path) as site:
+        image = cv2.imdecode(np.frombuffer(get(site, "/a_depth.npy")[1], np.uint8), cv2.IMREAD_GRAYSCALE)
+        assert get(site, "/camera.npz")[0] == 404
+    assert image[0, 20] == 0 < image[5, 0] < image[5, 20] < image[5, 39]
+
+
+def test_the_files_of_a_datasets_sample_stand_together(tmp_path):
+    kinds = {"flow": ".npz", "img": ".jpg", "cls": ".jpg"}
+    names = [f"train/{kind}/{scene}/1{suffix}" for scene in "ab" for kind, suffix in kinds.items()]
+    for name in names:
+        (tmp_path / name).parent.mkdir(parents=True)
+        write_any(tmp_path / name)
+    assert [tag["data-name"] for name, tag in shown(tmp_path).tags if name == "figure"] == names
