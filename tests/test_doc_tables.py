@@ -20,6 +20,8 @@ OF_VIDEOS = {
 }
 HELD_OUT = {"held-out", "held-out-cars", "held-out-compression", "held-out-dashcams", "held-out-vehicles"}
 """No script can measure these tables, because the folder of real data omits their pairs."""
+WITHOUT_GEOMETRY = {"held-out-compression"}
+"""These tables score only networks, so no revision of the method changes them."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
@@ -39,7 +41,7 @@ def test_the_scores_belong_to_the_present_method_or_name_their_release():
     in_manual = {mark["name"] for page in MANUAL for mark in MARKED.finditer(page.read_text("utf-8"))}
     assert stale & in_manual <= HELD_OUT, "measure them as benchmarks/README.md describes"
     texts = [page.read_text("utf-8") for page in WITH_TABLES]
-    for name in stale:
+    for name in stale - WITHOUT_GEOMETRY:
         (text,) = (text for text in texts if f"<!-- table: {name} -->" in text)
         assert f"release {load_tables()[name].release}" in text, name
 

@@ -1,10 +1,11 @@
-"""Time each way to predict a video, in turn with another checkout such as the last release.
+"""Time each way to predict a video, alone or in turn with another checkout such as the last release.
 
-    python -m benchmarks.timing.real_time OTHER VIDEO [--first 0] [--pairs 300] [--only TEXT ...] [--store]
+    python -m benchmarks.timing.real_time [OTHER] VIDEO [--first 0] [--pairs 300] [--only TEXT ...]
+    python -m benchmarks.timing.real_time VIDEO --first 500 --rounds 1 --store
 
 The streams and OpenCV's DIS (medium) get each frame in turn, and their times are CPU times on one thread.
-The time of a command is its wall time with its start, so the machine must be idle. `--store` enters the rates
-of a video with 360 or 1080 rows into the README's table.
+The time of a command is its wall time with its start, so the machine must be idle. `--store` measures the
+README's whole table on the same pairs, which it scales to both of the table's sizes.
 """
 
 import argparse
@@ -15,6 +16,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import ExitStack
 from itertools import islice
 from pathlib import Path
 
@@ -22,9 +24,9 @@ import av
 import cv2
 import numpy as np
 from benchmarks.results.tables import (
+    Cell,
     Table,
     add_store_option,
-    load_tables,
     print_header,
     print_row,
     report_table,
@@ -47,91 +49,113 @@ COMMANDS = [
     for objects in ("", "--objects detect ")
     for output in ("--overlay", "--out")
 ]
-COLUMNS = {360: "640 x 360", 1080: "1080p"}
-Row = tuple[str, float, float]
-"""A way to predict, and its seconds per pair in the other checkout and in ours."""
+README_COMMANDS = [
+    "predict --overlay",
+    "predict --fast --overlay",
+    "predict --fast --objects detect --overlay",
+]
+WARM_UP_PAIRS = 12
+SIZES = {"640 x 360": (640, 360), "1080p": (1920, 1080)}
+Row = tuple[str, list[float]]
+"""A way to predict, and its seconds per pair in each checkout."""
 
 
-def time_streams(options: argparse.Namespace) -> Iterator[Row]:
+def time_streams(checkouts: list[Path], path: Path, first: int, pairs: int) -> Iterator[Row]:
     """Time the streams and DIS. The first frames load the kernels, and do not count."""
     seconds: Counter[tuple[str, int]] = Counter()
-    with (
-        start_worker(options.other) as theirs,
-        start_worker(OURS) as ours,
-        av.open(str(options.video)) as video,
-    ):
+    with ExitStack() as stack:
+        workers = [stack.enter_context(start_worker(checkout)) for checkout in checkouts]
+        video = stack.enter_context(av.open(str(path)))
         rate = float(video.streams.video[0].average_rate)
-        frames = islice(video.decode(video=0), options.first, options.first + options.pairs + 1)
+        frames = islice(video.decode(video=0), first, first + pairs + 1)
         previous = None
         for number, image in enumerate(frame.to_ndarray(format="rgb24") for frame in frames):
             if number == WARM_UP_FRAMES:
                 seconds.clear()
             for name, (fast, objects) in STREAMS.items():
-                for side, worker in enumerate((theirs, ours)):
+                for side, worker in enumerate(workers):
                     seconds[name, side] += worker.submit(push, image, fast, rate, objects).result()["all"]
             dis_s = 0 if previous is None else time_dis(previous, image)[1]
-            seconds.update({("DIS", side): dis_s for side in (0, 1)})
+            seconds.update({("DIS", side): dis_s for side in range(len(workers))})
             previous = image
     count = number + 1 - WARM_UP_FRAMES
     for name in ("DIS", *STREAMS):
-        yield name, seconds[name, 0] / count, seconds[name, 1] / count
+        yield name, [seconds[name, side] / count for side in range(len(workers))]
 
 
-def run_command(checkout: Path, command: str, options: argparse.Namespace) -> float:
+def run_command(checkout: Path, command: str, video: Path, first: int, pairs: int) -> float:
     """Return the wall time of a command, which ends with the option of its output."""
     environment = os.environ | {"PYTHONPATH": str(checkout / "src")}
     with tempfile.TemporaryDirectory() as folder:
         output = Path(folder, "flow.mp4" if command.endswith("--overlay") else "flow")
-        frames = ["--frames", str(options.first), str(options.first + options.pairs)]
-        words = [sys.executable, "-m", "semraft", *command.split(), output, options.video, *frames]
+        frames = ["--frames", str(first), str(first + pairs)]
+        words = [sys.executable, "-m", "semraft", *command.split(), output, video, *frames]
         started_s = time.perf_counter()
         subprocess.run(words, env=environment, check=True, capture_output=True)
         return time.perf_counter() - started_s
 
 
-def time_ways(options: argparse.Namespace) -> Iterator[Row]:
-    """Time the chosen ways. A command takes turns in both checkouts, and its medians count."""
-    if "streams" in options.only:
-        yield from time_streams(options)
-    for command in (command for command in COMMANDS if command in options.only):
+def time_ways(ways: list[str], video: Path, first: int, options: argparse.Namespace) -> Iterator[Row]:
+    """Time some ways. A command takes turns in the checkouts, ours last, and its medians count."""
+    checkouts = [options.other, OURS] if options.other else [OURS]
+    if "streams" in ways:
+        yield from time_streams(checkouts, video, first, options.pairs)
+    for command in (command for command in COMMANDS if command in ways):
+        for checkout in checkouts:  # This compiles the kernels.
+            run_command(checkout, command, video, first, min(options.pairs, WARM_UP_PAIRS))
         times_s = [
-            [run_command(checkout, command, options) for checkout in (options.other, OURS)]
+            [run_command(checkout, command, video, first, options.pairs) for checkout in checkouts]
             for _ in range(options.rounds)
         ]
-        other_s, our_s = np.median(times_s, axis=0) / options.pairs
-        yield f"`{command}`", other_s, our_s
+        yield f"`{command}`", list(np.median(times_s, axis=0) / options.pairs)
 
 
-def store_rates(video: Path, rates: dict[str, float]) -> None:
-    """Replace the cells of the README's table that were measured."""
-    table = load_tables()["frame-rates"]
-    with av.open(str(video)) as container:
-        column = list(table.columns).index(COLUMNS[container.streams.video[0].height])
-    rows = [list(row) for row in table.rows]
-    for row in rows:
-        row[column] = rates.get(str(row[0]), row[column])
-    report_table("frame-rates", Table(table.columns, rows), store=True)
+def write_scaled(options: argparse.Namespace, out: Path, size: tuple[int, int]) -> None:
+    """Write the chosen frames as a video of this width and height."""
+    with av.open(str(options.video)) as source, av.open(str(out), "w") as target:
+        stream = target.add_stream("libx264", source.streams.video[0].average_rate, {"crf": "18"})
+        stream.codec_context.width, stream.codec_context.height = size
+        for frame in islice(source.decode(video=0), options.first, options.first + options.pairs + 1):
+            image = cv2.resize(frame.to_ndarray(format="rgb24"), size, interpolation=cv2.INTER_CUBIC)
+            target.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
+        target.mux(stream.encode(None))
+
+
+def measure_readme(options: argparse.Namespace) -> Table:
+    """Measure every cell of the README's table."""
+    rows: dict[str, list[Cell]] = {}
+    with tempfile.TemporaryDirectory() as folder:
+        for size in SIZES.values():
+            video = Path(folder, f"drive{size[1]}.mp4")
+            write_scaled(options, video, size)
+            for name, seconds in time_ways(["streams", *README_COMMANDS], video, 0, options):
+                cores = os.process_cpu_count() if name.startswith("`predict") else 1
+                rows.setdefault(name, [name, str(cores)]).append(round(1 / seconds[-1], 1))
+                print_row(*rows[name])
+    columns = {f"frames per second, over {options.pairs} pairs": "", "cores": ""} | dict.fromkeys(
+        SIZES, ".0f"
+    )
+    return Table(columns, list(rows.values()))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("other", type=Path)
+    parser.add_argument("other", type=Path, nargs="?")
     parser.add_argument("video", type=Path)
     parser.add_argument("--first", type=int, default=0, help="the first frame")
     parser.add_argument("--pairs", type=int, default=300, help="the video must have this many after it")
-    parser.add_argument("--rounds", type=int, default=3, help="of a command, whose first may compile kernels")
+    parser.add_argument("--rounds", type=int, default=3, help="of a command")
     parser.add_argument("--only", nargs="+", choices=["streams", *COMMANDS], default=["streams", *COMMANDS])
     add_store_option(parser)
     options = parser.parse_args()
     cv2.setNumThreads(1)
     runtime.keep_freed_memory()  # Without it, DIS would be slower.
-    print_header("way", "other, frames/s", "ours, frames/s", "time, ours / the other's")
-    rates = {}
-    for name, other_s, our_s in time_ways(options):
-        print_row(name, f"{1 / other_s:.1f}", f"{1 / our_s:.1f}", f"{our_s / other_s:.2f}")
-        rates[name] = round(1 / our_s, 1)
     if options.store:
-        store_rates(options.video, rates)
+        report_table("frame-rates", measure_readme(options), store=True)
+        return
+    print_header("way", "first checkout, frames/s", "ours, frames/s", "time, ours / the first's")
+    for name, seconds in time_ways(options.only, options.video, options.first, options):
+        print_row(name, f"{1 / seconds[0]:.1f}", f"{1 / seconds[-1]:.1f}", f"{seconds[-1] / seconds[0]:.2f}")
 
 
 if __name__ == "__main__":
