@@ -35,8 +35,6 @@ BLURRED = {
     "probabilities": cv2.GaussianBlur(WHITE, (0, 0), 3) // 10 * 9 + 5,
     "soft mask in 16 bits": soft(WHITE * np.uint16(257)),
     "soft gray levels": soft(np.uint8([0, 120, 240])[CARS]),
-    "interpolated numbers": soft(CARS),
-    "interpolated class number": soft(WHITE // 255 * 26),
     "soft colors": soft(COLORS[CARS]),
     "jpeg mask": jpeg(WHITE),
     "jpeg colors": jpeg(COLORS[CARS]),
@@ -112,6 +110,8 @@ def test_unknown_classes_are_chosen_by_number(tmp_path):
         (CITYSCAPES + 100, "mask.png", "label_table"),
         (NOISE, "mask.png", "photograph"),
         (WHITE[:48], "mask.png", "160x48"),
+        (soft(CARS), "mask.png", "nearest-neighbor"),
+        (soft(WHITE // 255 * 26), "mask.png", "nearest-neighbor"),
         (CARS * 5, "mask.jpg", "PNG"),
     ],
 )
