@@ -222,7 +222,6 @@ def describe(
     from semraft.data.describe import folder as described
     from semraft.data.describe.stated import Stated
     from semraft.data.files.flow_units import FlowUnits
-    from semraft.data.labels.converted import trial_conversion
 
     is_usable = all(0 < abs(factor) < math.inf for factor in flow_scale)
     require(is_usable, "flow-scale", flow_scale, "two nonzero numbers")
@@ -251,8 +250,8 @@ def describe(
     if not folder.is_dir():
         raise ValueError(f"{folder} is not a folder: pass the folder that holds the frames")
     require_output_folder(where)
-    with description.writing_tables(folder, where, overwrite), trial_folder(where), trial_conversion(where):
-        findings = described.describe(folder, stated, where)
+    with description.writing_tables(folder, where, overwrite), trial_folder(where):
+        findings = described.describe(folder, stated)
         written = description.write(findings, where)
     print(description.as_text(findings, where))
     print(f"tables: {' '.join(map(str, written))}")

@@ -42,13 +42,6 @@ class AnnotatedImages:
         self._other_scenes: dict[tuple[Path, str], set[Path]] = {}
         self._has_own_labels: dict[tuple[Path, Path], bool] = {}
 
-    def is_left_out(self, content: DetectionFile, file: Path) -> bool:
-        """Return whether the options exclude the image that a file of Labelme embeds."""
-        image = self._left_out.find_labeled(content.images[0], file)
-        if image is None or image.parent == file.parent:
-            return image is not None
-        return not shows_other_image(content.embedded, self._folder / image)
-
     def find_labeled(self, content: DetectionFile, file: Path) -> Path | None:
         """Return the image that a file of Labelme belongs to."""
         text = content.images[0]

@@ -20,7 +20,7 @@ from semraft.data.files.pictures import read_grid
 from semraft.data.labels.label_sizes import has_same_aspect
 from semraft.data.objects.boxes.json_files import read_json_file
 from semraft.data.objects.detections import Detection, DetectionFile, exact_region
-from semraft.data.objects.masks.labelme import draw_shapes, extract_image
+from semraft.data.objects.masks.labelme import draw_shapes
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels
 from semraft.sample.classes import MAX_CLASSES
 from semraft.system.notices import join_some
@@ -34,14 +34,10 @@ class ImageEntry(NamedTuple):
     file: Path
     shapes: list[Detection]
     is_labelme: bool
-    is_embedded: bool = False
-    """Whether the image was extracted from the file."""
 
     @property
     def split(self) -> str:
         """The split that a COCO file is named after. Labelme's files are named after their images."""
-        if self.is_embedded:
-            return split_of_folder(self.file.parent)
         return "" if self.is_labelme else split_of_file(self.file)
 
 
@@ -64,22 +60,16 @@ class Annotations:
     replaced: list[str] = field(default_factory=list)
     """The images that are taken for copies of excluded ones."""
 
-    @property
-    def embedded(self) -> dict[Path, Path]:
-        """The file from which each embedded image was extracted. Such an image may lie outside the folder."""
-        return {image: first.file for image, (first, *_) in self.entries.items() if first.is_embedded}
-
 
 def read_annotations(
-    folder: Path, out: Path, files: Sequence[Path], excluded: Collection[Path], is_stated: bool
+    folder: Path, files: Sequence[Path], excluded: Collection[Path], is_stated: bool
 ) -> Annotations:
     """Parse each JSON file among `files` once, and find its images among the others.
 
     Files of other formats are skipped, unless `is_stated` declares them as labels.
 
     Args:
-        out: The folder of the tables. It gets the images that exist only inside the files.
-        excluded: The files that the options leave out. An embedded copy does not bring such an image back.
+        excluded: The files that the options leave out.
     """
     annotations = Annotations()
     documents = [path for path in files if path.suffix.lower() == ".json"]
@@ -102,10 +92,7 @@ def read_annotations(
         else:
             if content.format == "labelme":
                 image = images.find_labeled(content, path)
-                is_embedded = bool(content.embedded) and not (image or images.is_left_out(content, path))
-                if is_embedded:
-                    image = extract_image(folder, out, path, content.embedded)
-                _add_file(annotations, path, content, {content.images[0]: image}, is_embedded)
+                _add_file(annotations, path, content, {content.images[0]: image})
             elif content.images:
                 _add_file(annotations, path, content, images.find_listed(content, path))
             elif is_stated and not describe_unread([folder / path]):
@@ -173,18 +160,13 @@ def annotated_labels(folder: Path, annotations: Annotations, frames: set[Path]) 
         used={entry.file for entries in ranked.values() for entry in entries},
         is_export=True,
         conversions={image: partial(_draw, entry, sizes[image], ids) for image, entry in chosen.items()},
-        splits={image: entry.split for image, entry in chosen.items() if entry.split or entry.is_embedded},
-        embedded={image for image, entry in chosen.items() if entry.is_embedded},
+        splits={image: entry.split for image, entry in chosen.items() if entry.split},
         notes=notes,
     )
 
 
 def _add_file(
-    annotations: Annotations,
-    path: Path,
-    content: DetectionFile,
-    images: Mapping[str, Path | None],
-    is_embedded: bool = False,
+    annotations: Annotations, path: Path, content: DetectionFile, images: Mapping[str, Path | None]
 ) -> None:
     """Add the entries of a file, given the image that each of its names refers to."""
     is_labelme = content.format == "labelme"
@@ -202,7 +184,7 @@ def _add_file(
             missing.append(f"{text} of {path}")
             continue
         image_shapes = shapes if is_labelme else [shape for shape in content.frames[text] if shape.has_area]
-        annotations.entries[image].append(ImageEntry(path, image_shapes, is_labelme, is_embedded))
+        annotations.entries[image].append(ImageEntry(path, image_shapes, is_labelme))
     annotations.classes[path] = content.classes
     annotations.unmatched += missing
     if len(missing) == len(content.images):

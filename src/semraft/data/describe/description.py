@@ -14,7 +14,7 @@ from semraft.data.describe.label_set import LabelSet, with_progress
 from semraft.data.files.locate import protect_path
 from semraft.data.files.pictures import encode_palette
 from semraft.data.labels.class_table import write_classes
-from semraft.data.labels.converted import CONVERTED, SOURCES, record_sources
+from semraft.data.labels.converted import CONVERTED, SOURCES, converted_path, record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
@@ -104,7 +104,7 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
     )
     palette[IGNORE_LABEL] = 255  # The background is black.
     for image, convert in with_progress(labels.conversions.items(), "writing masks"):
-        path = out / labels.converted_path(image)
+        path = out / converted_path(image)
         path.parent.mkdir(parents=True, exist_ok=True)
         content = encode_palette(convert(), palette)
         # Waiting for the disk after each mask would take most of the time, and no table names them yet.

@@ -13,7 +13,7 @@ from semraft.data.describe.roles import Roles
 from semraft.data.describe.series import Series
 from semraft.data.describe.stated import Stated
 from semraft.data.file_names import group_name
-from semraft.data.labels.converted import CONVERTED, EMBEDDED
+from semraft.data.labels.converted import CONVERTED
 from semraft.data.labels.label_images import Sure
 from semraft.system.notices import join_some
 
@@ -91,8 +91,6 @@ def guesses_of_labels(labels: LabelSet | None, paired: set[Path]) -> Iterator[Gu
     if missing := len(paired - labels.files.keys()):
         summary += f"; {missing} frames have none"
     why = classes.why + (f"; training reads them as masks from {CONVERTED}/" if labels.conversions else "")
-    if labels.embedded:
-        why += f"; {len(labels.embedded)} images are extracted from these files into {EMBEDDED.as_posix()}/"
     if labels.rival:
         yield Guess(
             "labels",

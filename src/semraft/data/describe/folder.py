@@ -37,14 +37,10 @@ from semraft.data.describe.stated import Role, Stated
 from semraft.data.describe.stills import is_video, separate_stills
 from semraft.data.file_names import files_in, group_name
 from semraft.data.files.pictures import used_bits
-from semraft.data.objects.masks.labelme import embedded_folder
 
 
-def describe(folder: Path, stated: Stated | None = None, out: Path | None = None) -> Description:
+def describe(folder: Path, stated: Stated | None = None) -> Description:
     """Describe a folder by its file names, its labels, a sample of its other files, and the options.
-
-    Args:
-        out: The folder of the tables, into which embedded images are extracted. Default: `folder`.
 
     Raises:
         ValueError: If the folder has no pair of frames and no labeled image, or an option does not fit it.
@@ -55,10 +51,9 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
     paths = files_in(folder)
     stated_roles = stated.roles_of(folder, paths)
     files = [path for path in paths if stated_roles.get(path) != ("ignore",)]
-    out = out or folder
     inputs = _annotation_inputs(files, stated_roles, stated)
-    annotations = read_annotations(folder, out, inputs, {*paths} - {*inputs}, stated.has("labels"))
-    series = classify(folder, [*paths, *annotations.embedded], stated_roles, annotations, stated)
+    annotations = read_annotations(folder, inputs, {*paths} - {*inputs}, stated.has("labels"))
+    series = classify(folder, paths, stated_roles, annotations, stated)
     kinds = {path: kind for kind, paths in series for path in paths}
     frames = sorted(path for path, kind in kinds.items() if kind.name == "frames")
     ground_truth = {
@@ -117,8 +112,6 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
         raise ValueError(f"--flow {' '.join(stated.patterns['flow'])}: {next(iter(sizes.values()))}")
     _require_stated_roles(stated, roles, fit, labels)
     scene_of = group_scenes(folder, pairs, fit)
-    extracted = f"{embedded_folder(folder, out).as_posix()}/"
-    scene_of = {sequence: scene.removeprefix(extracted) for sequence, scene in scene_of.items()}
     split_of = assign_splits(folder, [pair for pair, _ in pairs], scene_of, splits)
     sparse = fit is not None and is_sparse(folder, fit)
     unused = describe_unusable(series) + describe_left_out(pairs, split_of)

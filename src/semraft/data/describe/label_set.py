@@ -4,7 +4,6 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from semraft.data.labels.converted import converted_path
 from semraft.data.labels.label_images import ClassGuess
 from semraft.sample import Labels
 from semraft.system.progress_bar import ProgressBar
@@ -35,12 +34,6 @@ class LabelSet:
     """The split of each image whose annotation file is named after one."""
     notes: list[str] = field(default_factory=list)
     """What was left out or assumed."""
-    embedded: set[Path] = field(default_factory=set)
-    """The images that were extracted from their annotation files, and may lie outside the folder."""
-
-    def converted_path(self, image: Path) -> Path:
-        """Return the path of an image's converted mask, relative to the tables."""
-        return converted_path(self.files[image] if image in self.embedded else image)
 
 
 def note_on(subject: str, examples: Collection[object]) -> list[str]:

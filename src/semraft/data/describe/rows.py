@@ -10,6 +10,7 @@ from semraft.data.describe.label_set import LabelSet
 from semraft.data.describe.pairing import Fit, Pairs
 from semraft.data.describe.roles import Roles
 from semraft.data.describe.stated import Role
+from semraft.data.labels.converted import converted_path
 from semraft.storage.paths import with_slashes
 
 
@@ -27,7 +28,7 @@ def table_rows(
     files: dict[Role, dict[Path, Path]] = defaultdict(dict)
     files |= {role: choice.family.of_frame() for role, choice in roles.chosen.items()}
     if labels:
-        files["labels"] = labels.files | {image: labels.converted_path(image) for image in labels.conversions}
+        files["labels"] = labels.files | {image: converted_path(image) for image in labels.conversions}
     scale_u, scale_v = fit.units.scale if fit and fit.units.scale != (1, 1) else (None, None)
     holds_occlusion = fit is not None and fit.family.kind.holds_occlusion
     for (pair, flow), split in zip(pairs, splits, strict=True):

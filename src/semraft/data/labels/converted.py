@@ -4,10 +4,8 @@ Training reads these masks, so no process parses the annotations again or holds 
 """
 
 import json
-import os
-import shutil
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from semraft.storage.atomic import write_text
@@ -17,26 +15,12 @@ from semraft.storage.records import read_json
 from semraft.storage.table_rows import notify_once
 
 CONVERTED = "converted-labels"
-EMBEDDED = Path(CONVERTED, "embedded-images")
-"""The folder of the images that exist only inside annotation files."""
 SOURCES = Path(CONVERTED, "sources.json")
 
 
 def converted_path(image: Path) -> Path:
     """Return the path of an image's mask relative to the tables."""
     return Path(CONVERTED, f"{image}.png")
-
-
-@contextmanager
-def trial_conversion(root: Path) -> Iterator[None]:
-    """Remove the folder of masks after an error in the block, if the block has created it."""
-    is_new = not os.path.lexists(root / CONVERTED)
-    try:
-        yield
-    except BaseException:
-        if is_new:
-            shutil.rmtree(root / CONVERTED, ignore_errors=True)
-        raise
 
 
 def record_sources(root: Path, sources: Iterable[Path]) -> None:

@@ -1,6 +1,5 @@
 """The exports of labeling tools, from `data describe` to the class name of each pixel."""
 
-import base64
 import json
 import re
 from pathlib import Path
@@ -342,23 +341,6 @@ def test_annotations_without_a_size_lie_on_the_upright_photograph(tmp_path):
     save_labelme(tmp_path / "a.json", [("car", "rectangle", [[0, 0], [9, 9]])])
     describe(tmp_path)
     assert read_names(tmp_path, ["train"])["a"].shape == upright.shape[:2]
-
-
-@pytest.mark.parametrize("out", ["export", "export/tables", "val"])
-def test_labelmes_embedded_images_are_read(tmp_path, out):
-    root = tmp_path / "export"
-    for k, stem in enumerate(["train/a", "train/b", "train/ignored", "test/a", "test/b"]):
-        image = save(root / f"{stem}.png", frame(0, k))
-        embedded = base64.b64encode(image.read_bytes()).decode()
-        save_labelme(root / f"{stem}.json", [("car", "rectangle", [[0, 0], [k, 1]])], imageData=embedded)
-        if stem not in ("train/a", "train/ignored"):
-            image.unlink()
-    assert run(["data", "describe", str(root), "--out", str(tmp_path / out), "--ignore", "*ignored.png"]) == 0
-    for split, numbers in (("train", [0, 1]), ("val", [3, 4])):
-        dataset = semraft.open_dataset("files", tmp_path / out, split)
-        found = {sample.class_ids1[0].sum() - 1: sample.image1 for sample in dataset}
-        np.testing.assert_equal(found, {k: frame(0, k) for k in numbers})
-    assert len(list(tmp_path.rglob("*.png"))) == 2 + 3 + 4  # The user's images, the embedded ones, the masks.
 
 
 @pytest.mark.parametrize(

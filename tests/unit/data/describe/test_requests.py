@@ -84,17 +84,19 @@ def test_an_embedded_image_is_not_replaced_by_another_of_its_name(is_same, tmp_p
     embedded = {"imageData": base64.b64encode(encode(".jpg", FRAME)).decode()}
     file.write_text(json.dumps(json.loads(file.read_text("utf-8")) | embedded), "utf-8")
     (tmp_path / "0.png").write_bytes(encode(".png", FRAME if is_same else FRAME // 4 + 190))
-    (image,) = read_labels(tmp_path, ["0.png"])
-    assert (image == "0.png") == is_same
+    if is_same:
+        assert list(read_labels(tmp_path, ["0.png"])) == ["0.png"]
+    else:
+        assert run(["data", "describe", str(tmp_path), "--frames", "0.png"]) == 2
 
 
-def test_a_refused_description_leaves_no_extracted_image(tmp_path):
+def test_labels_without_their_image_files_are_refused(tmp_path, capsys):
     shape = {"label": "car", "points": [[0, 0], [9, 0], [9, 9]]}
     content = {"shapes": [shape], "imageData": base64.b64encode(encode(".png", FRAME)).decode()}
     (tmp_path / "a.json").write_text(json.dumps(content), "utf-8")
-    assert run(["data", "describe", str(tmp_path), "--label-table", "train-ids"]) == 2
+    assert run(["data", "describe", str(tmp_path)]) == 2
     assert [path.name for path in tmp_path.iterdir()] == ["a.json"]
-    assert run(["data", "describe", str(tmp_path)]) == 0
+    assert "with their images" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

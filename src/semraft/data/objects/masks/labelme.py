@@ -12,19 +12,14 @@ import cv2
 import numpy as np
 from PIL import Image, ImageDraw
 
-from semraft.data.files import png
-from semraft.data.labels.converted import EMBEDDED
 from semraft.data.labels.label_sizes import resize_labels
 from semraft.data.objects.detections import Detection, scale_of
 from semraft.sample import Labels
-from semraft.storage.atomic import errors_with_path
 
 LINE_WIDTH_PX = 10
 POINT_RADIUS_PX = 5
 MAX_COPY_DIFFERENCE = 3.0
 """The thumbnails of an image and its compressed copy differ by at most this many gray levels on average."""
-_SUFFIXES = {png.SIGNATURE: ".png", b"BM": ".bmp", b"RIFF": ".webp"}
-"""The suffix of an image file that starts with these bytes. Any other embedded image is taken for JPEG."""
 
 
 def draw_shapes(shapes: Sequence[Detection], size: tuple[int, int], ids: Mapping[str, int]) -> Labels:
@@ -60,15 +55,6 @@ def _draw_disc(pen: ImageDraw.ImageDraw, center: tuple[float, float], radius: fl
     pen.ellipse((x - radius, y - radius, x + radius, y + radius), fill=value)
 
 
-def embedded_folder(folder: Path, out: Path) -> Path:
-    """Return the folder of the embedded images, relative to the described `folder` if it lies inside it."""
-    place = (out / EMBEDDED).absolute()
-    if not place.is_relative_to(folder.absolute()):
-        return place
-    relative = place.relative_to(folder.absolute())
-    return place if ".." in relative.parts else relative
-
-
 def shows_other_image(embedded: str, image: Path) -> bool:
     """Return whether an embedded image differs from a file. If one cannot be read, the result is False."""
     try:
@@ -87,22 +73,3 @@ def _thumbnail(content: bytes) -> np.ndarray:
 
 def _decode(embedded: str) -> bytes:
     return base64.b64decode(embedded.rpartition(",")[2])  # Some tools write a data URL.
-
-
-def extract_image(folder: Path, out: Path, file: Path, embedded: str) -> Path | None:
-    """Write the image that a file embeds beside the converted labels in `out`.
-
-    Returns:
-        The image's path below `embedded_folder`, or None if the text is not base64.
-    """
-    try:
-        content = _decode(embedded)
-    except ValueError:
-        return None
-    suffix = next((suffix for start, suffix in _SUFFIXES.items() if content.startswith(start)), ".jpg")
-    image = embedded_folder(folder, out) / file.with_suffix(suffix)
-    (folder / image).parent.mkdir(parents=True, exist_ok=True)
-    with errors_with_path(folder / image):
-        (folder / image).unlink(missing_ok=True)
-        (folder / image).write_bytes(content)
-    return image
