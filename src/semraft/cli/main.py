@@ -25,7 +25,6 @@ from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
-from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, Overwrite, print_table
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
 from semraft.cli.plugin_option import command_edits, command_plugins, split_plugins
@@ -225,7 +224,7 @@ def run(arguments: Sequence[str]) -> int:
                 raise SystemExit(0)
             if command in ("train", "study run"):  # These options depend on the recipe or study.
                 return function(options) or 0
-            return tyro.cli(function, args=options, prog=f"semraft {command}", registry=plain_metavars()) or 0
+            return tyro.cli(function, args=options, prog=f"semraft {command}") or 0
     except KeyboardInterrupt:
         print("semraft: stopped", file=sys.stderr)
         return 1

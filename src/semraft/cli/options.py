@@ -7,7 +7,6 @@ from typing import Annotated, Any, Literal
 import tyro
 from tyro.conf import FlagCreatePairsOff, arg
 
-from semraft.cli.metavars import plain_metavars
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
 from semraft.plugins.resolution import resolve_config
@@ -139,7 +138,7 @@ def run_config(
         is_instance=lambda value: isinstance(value, TermConfig),
         str_from_instance=lambda term: [term_text(term)],
     )
-    registry = plain_metavars()
+    registry = tyro.constructors.ConstructorRegistry()
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     flags = {word.partition("=")[0] for word in options if word.startswith("--")}

@@ -12,7 +12,6 @@ import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.listings import All, Entry, print_groups
-from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
@@ -71,7 +70,6 @@ def run(arguments: Sequence[str]) -> int:
         args=list(arguments),
         prog="semraft study run",
         return_unknown_args=True,
-        registry=plain_metavars(),
     )
     from semraft.studies.built_in.catalog import STUDIES
 
