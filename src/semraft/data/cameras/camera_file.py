@@ -16,7 +16,7 @@ from semraft.data.cameras.camera_entries import (
     normalize_name,
     read_numbers,
 )
-from semraft.data.cameras.camera_syntax import parse_document, read_text, reject_unsupported_format
+from semraft.data.cameras.camera_syntax import parse_document, read_text
 from semraft.data.cameras.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_stated_size
 from semraft.sample.geometry.camera import (
     ASSUMED_DISTORTION,
@@ -89,7 +89,6 @@ def _parse_camera(text: str, path: Path, fisheye: bool) -> Camera:
     text, height = _extract_height(text)
     entries, unread, unread_distortion, unread_point = find_entries(parse_document(text))
     if "camera_matrix" not in entries and "fx" not in entries:
-        reject_unsupported_format(text)
         unread_note = f", and these keys are not read: {', '.join(unread)}" if unread else ""
         raise ValueError(f"camera_matrix is missing{unread_note}")
     if unread_distortion:

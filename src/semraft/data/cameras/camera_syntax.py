@@ -21,35 +21,15 @@ MAX_VALUES_PER_CHARACTER = 10
 """YAML's aliases may repeat values up to this number for each character of the text."""
 MAX_ARRAY_SIZE = 100
 """A larger array holds points or maps, and is no entry of a camera."""
-BINARY_FORMATS = {
-    rb"\x93NUMPY": "NumPy's .npy",
-    rb"\x80[\x02-\x05]": "a Python pickle",
-    rb"MATLAB \d": "MATLAB's .mat",
-    rb"\x89HDF": "HDF5",
-    rb"\x1f\x8b": "a gzip archive",
-    rb"#ROSBAG|\x89MCAP": "a ROS bag",
-}
-"""Unsupported formats, by their first bytes."""
-TEXT_FORMATS = {
-    r"^(P_rect_0\d|P[0-3]): +\d": "KITTI's calibration text",
-    r"^\d+ (SIMPLE_|FULL_)?(PINHOLE|RADIAL|OPENCV)\w* \d|^# Camera list": "COLMAP's cameras.txt",
-    r"^Camera1?\.fx *:": "ORB-SLAM's settings file",
-    r"^projection_parameters *:": "CamOdoCal's YAML",
-    r"^\[.+\]\s+[\w.]+ *=": "TOML or INI with `key = value` lines",
-}
-"""Unsupported formats, by a typical line."""
 
 
 def read_text(path: Path) -> str:
-    """Read a camera file as text, or raise a ValueError that names its binary format."""
+    """Read a camera file as text, or raise a ValueError if it is in another binary format than .npz."""
     if path.stat().st_size > MAX_BYTES:
         raise ValueError("the file is too large")
     content = path.read_bytes()
     if content.startswith(b"PK\x03\x04"):
         return json.dumps(_read_arrays(path), default=str)
-    for pattern, name in BINARY_FORMATS.items():
-        if re.match(pattern, content):
-            raise _unsupported(name)
     try:
         return decode_text(content)
     except ValueError as error:
@@ -69,17 +49,6 @@ def _read_arrays(path: Path) -> dict[str, Any]:
             if array.size <= MAX_ARRAY_SIZE:
                 arrays[name] = array.tolist()
     return arrays
-
-
-def reject_unsupported_format(text: str) -> None:
-    """Raise a ValueError that names the format of a text, if it is one of `TEXT_FORMATS`."""
-    for pattern, name in TEXT_FORMATS.items():
-        if re.search(pattern, text, re.MULTILINE):
-            raise _unsupported(name)
-
-
-def _unsupported(name: str) -> ValueError:
-    return ValueError(f"the format is {name}, which is not supported")
 
 
 def parse_document(text: str) -> dict[str, Any]:
@@ -135,7 +104,6 @@ def _parse_yaml(text: str) -> Any:
     try:
         return next(yaml.load_all(text, _Loader), None)
     except yaml.YAMLError as error:
-        reject_unsupported_format(text)
         mark = getattr(error, "problem_mark", None)
         raise ValueError("the text is not YAML" + (f" at line {mark.line + 1}" if mark else "")) from None
 
@@ -146,7 +114,7 @@ def _parse_xml(text: str) -> Any:
     except ElementTree.ParseError as error:
         raise ValueError(f"the XML is malformed at line {error.position[0]}") from None
     if root.tag != "opencv_storage":
-        raise _unsupported(f"XML with the root <{root.tag}>")
+        raise ValueError(f"XML with the root <{root.tag}> is not supported")
     return _convert_element(root)
 
 
