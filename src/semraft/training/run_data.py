@@ -9,7 +9,6 @@ from semraft.config.data import parse_augment_entry
 from semraft.config.dataset_options import DatasetOptions, resolve_datasets
 from semraft.config.per_dataset import SAME_FOLDER
 from semraft.data import DATASETS, find_split, kind_of, needs_root, open_dataset
-from semraft.data.checks.class_coverage import describe_coverage
 from semraft.data.checks.leaks import describe_leaks
 from semraft.data.checks.overlap import split_overlaps
 from semraft.data.checks.requirements import (
@@ -49,8 +48,6 @@ from semraft.training.required_roles import ALL_ROLES, required_by
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
-MAX_COUNTED_LABELS = 2000
-"""With more label files, only `data check` compares the classes of the splits, so that a run starts soon."""
 
 
 def training_data(
@@ -293,8 +290,7 @@ def _digests(dataset: FlowDataset, indices: Sequence[int], use: Use) -> dict[str
 
 
 def _compare_own_splits(training: list[FlowDataset], validation: FlowDataset) -> Iterator[str]:
-    """Warn of images that both splits of a user's table have, and of classes that only one of them has."""
+    """Warn of images that both splits of a user's table have."""
     for dataset in training:
         if dataset.name == validation.name and kind_of(dataset.name) == "files":
             yield from filter(None, [describe_leaks({"train": dataset.pairs, "val": validation.pairs})])
-            yield from describe_coverage(dataset, validation, MAX_COUNTED_LABELS)

@@ -94,7 +94,7 @@ class Report:
     leaks: str = ""
     """A message if some images are in two splits, and empty otherwise."""
     label_warnings: tuple[str, ...] = ()
-    """Warnings about classes that only one split has, and about labels that may lie on another grid."""
+    """Warnings about labels that may lie on another grid."""
 
     @property
     def sound(self) -> bool:

@@ -9,7 +9,6 @@ from semraft.config import WorldConfig
 from semraft.config.data import IdTable, Split
 from semraft.data import open_dataset
 from semraft.data.checks.check import Report
-from semraft.data.checks.class_coverage import describe_coverage
 from semraft.data.checks.leaks import describe_leaks
 from semraft.data.checks.overlap import split_overlaps
 from semraft.data.datasets.turned_images import describe_doubts
@@ -19,7 +18,7 @@ from semraft.sample import FlowDataset, spread
 def check_splits(
     report: Report, checked: FlowDataset, root: Path, label_table: IdTable | None, read_pairs: int | None
 ) -> Report:
-    """Add to the report on one split what it shares with the other splits, and what it lacks."""
+    """Add to the report on one split what it shares with the other splits."""
     splits = {checked.split: checked}
     for other in get_args(Split):
         if other != checked.split:
@@ -30,7 +29,6 @@ def check_splits(
     scored = splits.get("test" if checked.split == "test" else "val")
     if "train" in splits and scored is not None:
         overlaps = split_overlaps([splits["train"]], scored, range(len(scored)))
-        warnings += describe_coverage(splits["train"], scored)
     pairs = {name: dataset.pairs for name, dataset in splits.items()}
     leaks = describe_leaks(pairs, scores_test=checked.split == "test")
     return replace(report, split_overlaps=tuple(overlaps), leaks=leaks, label_warnings=tuple(warnings))

@@ -147,15 +147,11 @@ def test_a_held_out_list_takes_the_frames_of_its_pairs_out_of_training(tmp_path)
 
 
 @pytest.mark.extended
-def test_photographs_are_held_out_evenly_and_a_class_of_one_split_is_named(tmp_path, capsys):
+def test_photographs_are_held_out_evenly(tmp_path):
     write(tmp_path / "class_names.txt", "background", "car", "road", "cone", "deer", "unused")
     for number in range(20):
         mask = np.uint8(MASK > 0) * (1 if number < 15 else 2)
-        mask[0, 0] = {0: 3, 2: 4}.get(number, 0)
         save(tmp_path / f"images/{number}.jpg", frame(0, number))
         save(tmp_path / f"masks/{number}.png", mask)
     assert frames_by_split(describe(tmp_path))["val"] == {2, 7, 12, 17}
     assert check(tmp_path) == 0
-    for text in (capsys.readouterr().out, "\n".join(training_warnings(tmp_path))):
-        assert "only the validation split has 'deer', which" in text
-        assert "only the training split has 'cone', which" in text
