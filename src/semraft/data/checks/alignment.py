@@ -21,7 +21,6 @@ from semraft.data.checks.alignment_errors import (
     Errors,
     Sums,
 )
-from semraft.storage.pickles import accepts_old_pickles
 
 Verdict = Literal["aligned", "not aligned", "undecided"]
 
@@ -74,7 +73,6 @@ CRITERION = (
 )
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Alignment:
     """The result of the alignment test. Photometric errors are in 0..255, averaged over the channels.

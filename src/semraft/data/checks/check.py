@@ -35,7 +35,6 @@ from semraft.sample import (
     spread,
 )
 from semraft.sample.datasets import count_text
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.limits import usable_cores
 from semraft.system.notices import join_some, limit_lines, option
 
@@ -57,7 +56,6 @@ class FlowStatistics:
     magnitude_max_px: float
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
     """The result of `check_dataset`. A field is None if no pair with the data for it could be read."""

@@ -23,7 +23,6 @@ from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.output_tree import writing_tree
 from semraft.storage.paths import relative_path
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.spreadsheet import format_csv
 from semraft.system.notices import limit_lines
 from semraft.system.quoting import shell_command
@@ -41,7 +40,6 @@ class Guess(NamedTuple):
     why: str
 
 
-@accepts_old_pickles
 @dataclass(kw_only=True)
 class Description:
     """A draft of the table of pairs and the class table for a folder."""
