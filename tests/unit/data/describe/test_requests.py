@@ -20,7 +20,7 @@ def test_an_image_does_not_get_the_shapes_of_its_namesake(listed, ignored, tmp_p
         {"image_id": name, "category_id": name, "segmentation": [[0, 0, 9, 0, 9, 9]]} for name in listed
     ]
     (tmp_path / "coco.json").write_text(json.dumps({"images": images, "annotations": shapes}), "utf-8")
-    found = read_annotations(tmp_path, tmp_path, [Path("coco.json"), Path("a/0.png")], ignored, False)
+    found = read_annotations(tmp_path, [Path("coco.json"), Path("a/0.png")], ignored, False)
     names = [entry.shapes[0].name for entry in found.entries[Path("a/0.png")]]
     assert names == list(listed.removesuffix("b"))
 
@@ -44,7 +44,7 @@ def annotate(root, layout, scene, count):
 def read_labels(root, images, ignored=()):
     """Return the name of the first shape in each file of each image."""
     files = [*(path.relative_to(root) for path in sorted(root.rglob("*.json"))), *map(Path, images)]
-    found = read_annotations(root, root, files, [*map(Path, ignored)], False)
+    found = read_annotations(root, files, [*map(Path, ignored)], False)
     return {image.as_posix(): [one.shapes[0].name for one in some] for image, some in found.entries.items()}
 
 
