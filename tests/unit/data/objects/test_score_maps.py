@@ -61,13 +61,10 @@ def test_a_mask_with_a_low_score_is_left_out_and_reported(convert):
     np.testing.assert_array_equal(found.ids, CARS == 1)
 
 
+FAINT_LOGITS = np.where(CARS, 0.3, -0.3) + np.random.default_rng(0).uniform(-0.1, 0.1, SIZE)
 PROOFS = {
     "probabilities": (MEAN, CARS / 2, 1),
-    "logits": (
-        draw_logits(6),
-        np.where(CARS, 0.3, -0.3) + np.random.default_rng(0).uniform(-0.1, 0.1, SIZE),
-        2,
-    ),
+    "logits": (draw_logits(6), FAINT_LOGITS, 2),
     "ids": (np.where(np.roll(CARS == 1, -34, 0), 3, CARS) / 3, np.array([0, 0.2, 1])[CARS], 2),
 }
 """A frame that proves a meaning, a frame that would be read otherwise, and the objects in the latter."""
