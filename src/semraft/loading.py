@@ -16,8 +16,10 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.plugin_facts import inspect_network
 from semraft.models.running.settings import require_one_of
 from semraft.models.trained_code import describe_other_equations
+from semraft.models.update import MaskHead
 from semraft.models.weights import load_model
 from semraft.ops.kernels.backends import cpu_by_default
+from semraft.ops.upsampling_stats import RAFT_FACTOR
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.runs.find import spell_weights
@@ -35,6 +37,7 @@ def load(
     plugins: Plugins = (),
     device: str | torch.device | None = None,
     accept_edits: bool = False,
+    unscaled_mask: bool = False,
 ) -> FlowNetwork:
     """Load a network, in evaluation mode.
 
@@ -54,6 +57,8 @@ def load(
         device: A device such as "cuda:1", or "auto" for a GPU if there is one. Default: the CPU.
         accept_edits: Load the weights although the network's code differs from the code that they were
             trained with.
+        unscaled_mask: The weights were trained in code that lacks RAFT's factor 0.25 on the mask of the
+            upsampling. The result is an ordinary network with the flow of that code.
 
     Returns:
         An `IterativeNetwork`, or a `CustomNetwork` whose attribute `module` is a plugin's module.
@@ -83,6 +88,8 @@ def load(
     if other := describe_other_equations(model):
         with accepting_edits(accept_edits):
             require_accepted(other, "load them with")
+    if unscaled_mask:
+        _cancel_mask_factor(model)
     if isinstance(model, IterativeNetwork):
         model.correlation = correlation
     for head in model.untrained_heads:
@@ -104,6 +111,15 @@ def describe_network(network: FlowNetwork) -> str:
     kind = network.arch if network.plugin else network.architecture.title
     source = "included weights" if network.source == shipped.DEFAULT else network.source
     return f"{kind}{f' ({source})' if source else ''} on {reference_tensor(network).device}"
+
+
+@torch.no_grad()
+def _cancel_mask_factor(model: FlowNetwork) -> None:
+    head = getattr(model, "mask_head", None)
+    if not isinstance(head, MaskHead):
+        raise ValueError(f"{option('unscaled_mask')}: {model.source} does not have RAFT's convex upsampling")
+    for parameter in head.layers[-1].parameters():
+        parameter.div_(RAFT_FACTOR)
 
 
 def _default_network() -> FlowNetwork:
