@@ -1,13 +1,9 @@
 """The guide gives the command of each experiment of the original study."""
 
 import fnmatch
-from pathlib import Path
 
 import pytest
-import torch
-from benchmarks.tools.wheel_check import find_block
 
-import semraft
 from semraft.studies.built_in.catalog import STUDIES
 from tests.manual import GUIDE, ROOT, commands_in_table, commands_of
 
@@ -43,14 +39,3 @@ def test_a_selection_names_variants_and_includes_their_references(command: list[
     assert all(matches)
     first, *others = (name for names in matches for name in names)
     assert {study.against.get(name, study.base) for name in others} <= {first, *others}
-
-
-def test_a_checkpoint_without_the_factor_is_saved_as_it_was_trained(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    model = semraft.raft_tiny()
-    torch.save(model.state_dict(), "60000_raft-viper.pth")
-    exec(find_block("docs/findings.md", "semraft.load"), {})
-    saved = semraft.load("60000_as-trained.pth", device="cpu")
-    torch.testing.assert_close(saved.mask_head.layers[-1].weight, 4 * model.mask_head.layers[-1].weight)

@@ -89,7 +89,7 @@ def load(
         with accepting_edits(accept_edits):
             require_accepted(other, "load them with")
     if unscaled_mask:
-        _cancel_mask_factor(model)
+        cancel_mask_factor(model)
     if isinstance(model, IterativeNetwork):
         model.correlation = correlation
     for head in model.untrained_heads:
@@ -114,7 +114,8 @@ def describe_network(network: FlowNetwork) -> str:
 
 
 @torch.no_grad()
-def _cancel_mask_factor(model: FlowNetwork) -> None:
+def cancel_mask_factor(model: FlowNetwork) -> None:
+    """Give a network the flow that its weights have in code without RAFT's factor 0.25, in place."""
     head = getattr(model, "mask_head", None)
     if not isinstance(head, MaskHead):
         raise ValueError(f"{option('unscaled_mask')}: {model.source} does not have RAFT's convex upsampling")

@@ -7,6 +7,7 @@ from typing import Any
 
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.checkpoint_diagnosis import CheckpointDiagnosis, judge_checkpoints, measure_checkpoint
+from semraft.evaluation.mask_factor import select_unscaled
 from semraft.evaluation.upsampling import MAX_SIZE, synthetic_pairs
 from semraft.models.state_dicts import shorten
 from semraft.results.diagnosis import upsampling as rule
@@ -34,15 +35,16 @@ CAUSES = {
 
 
 def diagnose_checkpoints(
-    names: Sequence[str], images: tuple[Path, Path] | None
+    names: Sequence[str], images: tuple[Path, Path] | None, unscaled_mask: Sequence[str] | None
 ) -> tuple[list[CheckpointDiagnosis], dict[str, str]]:
     """Return the diagnoses of the usable checkpoints, and the reason why each other one is unusable."""
+    unscaled = select_unscaled(names, unscaled_mask)
     pairs = synthetic_pairs() if images is None else [_read_pair(*images)]
     measured = []
     unreadable = {}
     for name in names:
         try:
-            measured.append(measure_checkpoint(name, pairs))
+            measured.append(measure_checkpoint(name, pairs, name in unscaled))
         except (ValueError, OSError) as error:
             unreadable[name] = str(error) if name in str(error) else f"{name}: {error}"
     return list(judge_checkpoints(measured)), unreadable
@@ -82,7 +84,9 @@ def _cells(diagnosis: CheckpointDiagnosis) -> tuple[str, ...]:
     if (measured := diagnosis.upsampling) is None:
         return diagnosis.checkpoint.name, "-", "-", "-", "not measured", step, "-"
     figures = (f"{measured.top_logit:z.1f}", f"{measured.mean_logit:z.1f}", f"{measured.top_weight:.2f}")
-    unscaled = "-" if diagnosis.checkpoint.run else f"{measured.unscaled_top_weight:.2f}"
+    unscaled = (
+        "-" if diagnosis.checkpoint.run or diagnosis.is_unscaled else f"{measured.unscaled_top_weight:.2f}"
+    )
     return diagnosis.checkpoint.name, *figures, ", ".join(diagnosis.states) or "none", step, unscaled
 
 
@@ -109,13 +113,13 @@ def _explain_factor(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
     weights = {
         diagnosis.checkpoint.name: diagnosis.upsampling.unscaled_top_weight
         for diagnosis in diagnoses
-        if diagnosis.upsampling and not diagnosis.checkpoint.run
+        if diagnosis.upsampling and not (diagnosis.checkpoint.run or diagnosis.is_unscaled)
     }
     if not weights:
         return
     text = (
         "The findings assume RAFT's factor 0.25 on the mask. If the training code lacked that factor, the "
-        "top weight is in the column `unscaled`."
+        "top weight is in the column `unscaled`, and --unscaled-mask gives the findings."
     )
     if saturated := [name for name, weight in weights.items() if weight > rule.COLLAPSED_WEIGHT]:
         text += f" In that case, the weights of {shorten(saturated, 3)} are saturated."

@@ -10,7 +10,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.options import Json, Overwrite
+from semraft.cli.options import Json, Overwrite, UnscaledMask
 from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_writable_folder
@@ -36,14 +36,16 @@ def diagnose(
     device: str = "",
     data_root: Annotated[str, tyro.conf.arg(name="data.root", metavar="ROOT")] = "",
     overwrite: Overwrite = False,
+    unscaled_mask: UnscaledMask = None,
 ) -> int:
     """Report the outcome and the symptoms of a run, and find the cause of a failure by experiment.
 
-    In checkpoints of RAFT and SEA-RAFT, also from other training code, the upsampling is checked.
+    In checkpoints of RAFT and SEA-RAFT, also from other training code, the upsampling is checked. The
+    TensorBoard folders and CSV exports of such code get an outcome, but no cause.
 
     Args:
-        paths: Runs, finished or not, studies, files of weights, or folders of these. Several runs get one
-            line each, and the checkpoints of one training run are compared in the order of their steps.
+        paths: Runs, finished or not, studies, files of weights or curves, or folders of these. Several runs
+            get one line each, and the checkpoints of one training run are compared in the order of steps.
         against: A sound run to compare with, ideally with the same seed.
         out: The HTML page to write. Default: RUN/diagnosis.html.
         checks: Also list the values of the invariants that were checked.
@@ -66,11 +68,15 @@ def diagnose(
     if images is not None and only is None:  # Frames ask for the last checkpoint of each run that is named.
         targets.checkpoints += [name for name in paths if Path(expand_home(name)) in targets.runs]
     if images is not None and not targets.checkpoints:
-        raise ValueError(
-            f"--images is for checkpoints: pass {targets.runs[0] / 'checkpoints'} or a file in it"
-        )
+        folder = (targets.runs or [Path("RUN")])[0] / "checkpoints"
+        raise ValueError(f"--images is for checkpoints: pass {folder} or a file in it")
     if not targets.runs and (against or out or checks or experiments):
-        raise ValueError("--against, --out, --checks and --experiments need the folder of a run: remove them")
+        remedy = "remove them" + ", or draw and compare the curves with `semraft report`" * bool(
+            targets.curves
+        )
+        raise ValueError(f"--against, --out, --checks and --experiments need a run of semraft: {remedy}")
+    if unscaled_mask is not None and not targets.checkpoints:
+        raise ValueError("--unscaled-mask is for the checkpoints of other code: remove it")
     is_single = only is not None and targets.runs == [only]
     if out is not None and not is_single:
         named = f"{only} is a folder of runs" if only else "there are several paths"
@@ -89,8 +95,10 @@ def diagnose(
     output = _Output(unreadable=dict(targets.missing))
     if targets.runs:
         _add_runs(output, only, targets.runs, against, checks, experiments, overwrite)
+    if targets.curves:
+        _add_curves(output, targets.curves)
     if targets.checkpoints:
-        _add_checkpoints(output, targets, images)
+        _add_checkpoints(output, targets, images, unscaled_mask)
     output.show(json)
     return 0 if is_complete and not output.unreadable.keys() - targets.beside_runs else 1
 
@@ -183,13 +191,28 @@ def _add_runs(
     output.blocks.append(overview(folder, diagnoses))
 
 
-def _add_checkpoints(output: _Output, targets: Targets, images: tuple[Path, Path] | None) -> None:
+def _add_curves(output: _Output, files: list[Path]) -> None:
+    from semraft.results.analysis.foreign_runs import load_curves
+    from semraft.results.report.curve_diagnosis import curves_to_json, describe_curves
+
+    runs = load_curves(files)
+    output.entries.setdefault("runs", []).extend(map(curves_to_json, runs))
+    output.blocks.append(describe_curves(runs))
+
+
+def _add_checkpoints(
+    output: _Output, targets: Targets, images: tuple[Path, Path] | None, unscaled_mask: UnscaledMask
+) -> None:
     """Diagnose the checkpoints. An unusable one is skipped, unless nothing else was asked for."""
     with fast_imports():
         from semraft.cli.diagnose_checkpoints import as_json, as_text, diagnose_checkpoints
 
-    diagnoses, unreadable = diagnose_checkpoints(targets.checkpoints, images)
-    if unreadable and len(targets.checkpoints) == 1 and not (targets.runs or targets.missing):
+    diagnoses, unreadable = diagnose_checkpoints(targets.checkpoints, images, unscaled_mask)
+    if (
+        unreadable
+        and len(targets.checkpoints) == 1
+        and not (targets.runs or targets.curves or targets.missing)
+    ):
         raise ValueError(unreadable[targets.checkpoints[0]])
     output.unreadable |= unreadable
     output.entries["checkpoints"] = [as_json(diagnosis) for diagnosis in diagnoses]

@@ -1,21 +1,15 @@
 """The arguments of `semraft diagnose`, sorted into runs and checkpoints by what each path holds."""
 
-import os
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from semraft.config import load_config
-from semraft.runs.directory import CONFIG, ENVIRONMENT, PULSE
-from semraft.runs.find import find_runs, is_run
-from semraft.runs.request import WEIGHTS_SUFFIXES
+from semraft.runs.foreign.curves import find_curve_files
+from semraft.runs.foreign.files import WEIGHTS_ENDINGS, find_foreign_weights, find_own_runs
 from semraft.storage.paths import expand_home
 from semraft.storage.shipped import hugging_face, shipped_names
 from semraft.storage.shipped.public import find_downloadable
 from semraft.system.notices import warn
-
-WEIGHTS_ENDINGS = (*WEIGHTS_SUFFIXES, ".pth.tar", *hugging_face.FILES)
 
 
 @dataclass(slots=True)
@@ -24,6 +18,8 @@ class Targets:
 
     runs: list[Path] = field(default_factory=list)
     checkpoints: list[str] = field(default_factory=list)
+    curves: list[Path] = field(default_factory=list)
+    """The event files and the CSV exports of other code."""
     beside_runs: set[str] = field(default_factory=set)
     """The checkpoints that were only found in a folder of runs. An unusable one does not fail the command."""
     missing: dict[str, str] = field(default_factory=dict)
@@ -40,21 +36,24 @@ def find_targets(names: Sequence[str]) -> Targets:
     unrelated = []
     for name in map(expand_home, names):
         path = Path(name)
-        runs, files = _search(path) if path.is_dir() else ([], [])
-        if runs or files:
+        runs = find_own_runs(path)
+        files = find_foreign_weights(path)
+        curves = [] if runs else find_curve_files(path)
+        if runs or files or curves:
+            targets.curves += curves
             targets.runs += runs
             targets.checkpoints += files
-            targets.beside_runs.update(files if runs else ())
+            targets.beside_runs.update(files if runs or curves else ())
         elif _names_weights(name) or (len(names) > 1 and hugging_face.is_repository(name)):
             targets.checkpoints.append(name)
         elif path.is_dir():
-            unrelated.append(f"{name} is not a run, and holds neither runs nor files of weights")
+            unrelated.append(f"{name} is not a run, and holds no runs, curves or files of weights")
         elif path.exists():
             unrelated.append(f"{name} is neither a run nor a file of weights")
         else:
             hint = ": if the shell does not expand patterns, pass the folder" if "*" in name else ""
             targets.missing[name] = f"{name} does not exist{hint}"
-    if not (targets.runs or targets.checkpoints):
+    if not (targets.runs or targets.checkpoints or targets.curves):
         raise ValueError("; ".join([*targets.missing.values(), *unrelated]))
     for reason in unrelated:
         warn(f"skipped: {reason}")
@@ -75,33 +74,3 @@ def _names_weights(name: str) -> bool:
         start = file.read(10)
     # torch writes a zip file or a pickle. A safetensors file begins with a length and JSON.
     return start.startswith((b"PK", b"\x80")) or start[8:] == b'{"'
-
-
-def _search(folder: Path) -> tuple[list[Path], list[str]]:
-    """Return the runs in a folder, and the files of weights that belong to no run or study."""
-    runs = []
-    with suppress(ValueError):
-        runs = [run for run in find_runs(folder) if not _is_of_other_code(run)]
-    return runs, list(_find_weights(folder, runs))
-
-
-def _is_of_other_code(folder: Path) -> bool:
-    """Return whether a folder with a config.json holds the weights of other code, and is not a run."""
-    if (folder / ENVIRONMENT).exists() or (folder / PULSE).exists() or not any(_find_weights(folder, ())):
-        return False
-    try:
-        load_config(folder / CONFIG)
-    except ValueError:
-        return True
-    return not is_run(folder)
-
-
-def _find_weights(folder: Path, runs: Collection[Path]) -> Iterator[str]:
-    for parent, subfolders, files in os.walk(folder):
-        if Path(parent) in runs or "study.json" in files:
-            subfolders.clear()
-            continue
-        subfolders[:] = sorted(name for name in subfolders if not name.startswith("."))
-        for name in sorted(files):
-            if name.endswith(WEIGHTS_ENDINGS) and not name.startswith("."):
-                yield str(Path(parent, name))

@@ -38,6 +38,7 @@ def convert(
     mix_frac: float = MIX_FRAC,
     drop_heads: FlagCreatePairsOff[bool] = False,
     overwrite: Overwrite = False,
+    unscaled_mask: FlagCreatePairsOff[bool] = False,
 ) -> None:
     """Convert weights to another layout or file format, and verify that the flow does not change.
 
@@ -55,10 +56,14 @@ def convert(
         mix_with: Weights of the same architecture to mix with, given in the same way as the source.
         mix_frac: The fraction of the --mix-with weights in the mean, from 0 to 1.
         drop_heads: Remove the decoder and the occlusion head, also from the --mix-with weights.
+        unscaled_mask: The source was trained without RAFT's factor 0.25 on the mask of the upsampling. The
+            result has the same flow in all commands, and in RAFT's own code.
     """
     if Path(source).suffix.lower() in FLOW_SUFFIXES:
-        if mix_with or drop_heads or layout != "semraft":
-            raise ValueError(f"{source} is a flow file: omit --layout, --mix-with and --drop-heads")
+        if mix_with or drop_heads or unscaled_mask or layout != "semraft":
+            raise ValueError(
+                f"{source} is a flow file: omit --layout, --mix-with, --drop-heads and --unscaled-mask"
+            )
         output = open_output(out, "image", [source], overwrite, argument="")
         from semraft.evaluation.export.flow_image import draw_flow_file
 
@@ -69,13 +74,14 @@ def convert(
     from semraft.plugins.records import present_code
 
     options = {"layout": layout, "mix_frac": mix_with and mix_frac, "drop_heads": drop_heads}
+    options |= {"unscaled_mask": True} if unscaled_mask else {}
     output = open_output(out, "weights", [source, mix_with], overwrite, "", options, present_code())
     if mix_frac != MIX_FRAC and not mix_with:
         warn("--mix-frac has no effect without --mix-with")
     from semraft.evaluation.export.conversion import convert_weights, mix_weights, remove_heads
     from semraft.loading import load
 
-    models = [load(source), load(mix_with)] if mix_with else [load(source)]
+    models = [load(source, unscaled_mask=unscaled_mask), *([load(mix_with)] if mix_with else [])]
     if drop_heads:
         remove_heads(*models)
     model = mix_weights(models[0], models[1], mix_frac) if mix_with else models[0]

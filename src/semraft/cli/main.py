@@ -57,7 +57,8 @@ def report(
     """Compare runs and write a self-contained HTML report, tables of their scores, or a figure.
 
     Args:
-        runs: Run directories, folders of runs, or studies. The first run's variant is the base.
+        runs: Run directories, folders of runs, studies, or the TensorBoard folders and CSV exports of other
+            training code. The first run's variant is the base.
         out: The file to write: a page (.html), tables (.csv, .md or .tex), or a figure of the curves (.pdf,
             .svg or .png). Default: report.html.
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are

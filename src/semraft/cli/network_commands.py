@@ -21,6 +21,7 @@ from semraft.cli.options import (
     NumUpdates,
     Overwrite,
     PrecisionName,
+    UnscaledMask,
     print_table,
 )
 from semraft.config.data import ScoredClasses, Split
@@ -64,6 +65,7 @@ def evaluate(
     classes: ScoredClasses = "auto",
     car_shape: CarShape = True,
     overwrite: Overwrite = False,
+    unscaled_mask: UnscaledMask = None,
 ) -> None:
     """Score checkpoints, studies, classical methods or existing flow files on a dataset.
 
@@ -72,10 +74,12 @@ def evaluate(
 
     A study or a folder of runs gets each variant's mean over seeds and its paired differences, as in its
     report. Only finished runs are scored, each with its own iterations, and the folder is not changed.
+    In a folder of other code's checkpoints, the names give the variants, the seeds and the steps.
 
     Args:
         checkpoints: Weights (a name, a file, a run folder for its last checkpoint, or a plugin's pretrained
-            network), a study, a folder of runs, or the baselines zero, constant, farneback and dis.
+            network), a study, a folder of runs or checkpoints, or the baselines zero, constant, farneback
+            and dis.
         root: The folder of the dataset.
         split: The split to score. Only `camvid` and `files` have `test`.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
@@ -90,6 +94,7 @@ def evaluate(
             PNG). Repeat the option for several folders. They are refined only with --finish or --objects.
         out: Write tables (.csv, .md or .tex) with each network's parameters and time for a pair, or a figure
             (.pdf, .svg or .png) of each method's flow and error on the pairs of --ids, or on the first pair.
+            Without --ids, checkpoints of several steps give a figure of their curves.
         ids: Score only the pairs with these ids, as --per-sample lists them.
         size: Height and width of the scenes of `world` or `shapes`.
         photographs: Render the scenes of `world` with the blur, noise and exposure of a camera.
@@ -103,6 +108,7 @@ def evaluate(
         from semraft import runtime
         from semraft.evaluation import evaluate_command, score_table
         from semraft.evaluation.baselines import BASELINES
+        from semraft.evaluation.checkpoint_series import order_by_step
         from semraft.evaluation.compared_runs import compare_evaluations, expand_folders
         from semraft.evaluation.paper_files import write_paper_file
         from semraft.evaluation.score_files import ScoreFiles
@@ -113,11 +119,11 @@ def evaluate(
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
     options = object_options(objects, reading, label_table, model, mask_model)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
-    names = [spell_weights(name, BASELINES) for name in checkpoints]
+    names = order_by_step([spell_weights(name, BASELINES) for name in checkpoints])
     files = ScoreFiles(
-        json, per_sample, [*names, *map(str, flow), f"{dataset} {split}", root, objects], overwrite, out
+        json, per_sample, [*names, *map(str, flow), f"{dataset} {split}", root, objects], overwrite, out, ids
     )
-    methods, runs = expand_folders({name: name for name in names})
+    methods, runs = expand_folders({name: name for name in names}, arch)
     runtime.keep_freed_memory()
     with use_kernels(kernels):
         evaluations = evaluate_command.score(
@@ -148,9 +154,10 @@ def evaluate(
             classes=classes,
             files=files,
             car_shape=car_shape,
-            compares_runs=runs is not None,
+            compares_runs=runs.has_runs,
+            unscaled_mask=unscaled_mask,
         )
-    compared = compare_evaluations(runs, evaluations) if runs else None
+    compared = compare_evaluations(runs, evaluations) if runs.has_runs else None
     table = compared.table() if compared else score_table.table(evaluations)
     if per_sample == STANDARD_OUTPUT:  # The rows do not hold the table's warnings.
         print(table, file=sys.stderr)

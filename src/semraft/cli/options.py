@@ -21,6 +21,14 @@ NAME_LISTS = (
 """The options of a run that take several names."""
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
+UnscaledMask = Annotated[
+    tuple[str, ...] | None,
+    tyro.conf.arg(
+        metavar="[PATTERN ...]",
+        help="The checkpoints that were trained without RAFT's factor 0.25 on the mask of the upsampling: "
+        "files, folders or patterns such as 'v1*'. Without a value, it means all files of other code.",
+    ),
+]
 Overwrite = Annotated[
     FlagCreatePairsOff[bool],
     arg(help="Replace an existing output, even if you have changed it or it comes from another input."),

@@ -25,7 +25,8 @@ from semraft.models.network import FlowNetwork
 from semraft.models.running.settings import Finish, NamedStart
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
-from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
+from semraft.runs.find import is_built_in_name, spell_weights
+from semraft.runs.foreign.files import holds_several_weights
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
 from semraft.storage.paths import PathName, expand_home, optional_path, user_paths
@@ -68,6 +69,7 @@ def evaluate(
     overwrite: bool = False,
     out: PathName = "",
     ids: Sequence[str] = (),
+    unscaled_mask: bool | PathName | Sequence[PathName] = False,
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -78,7 +80,7 @@ def evaluate(
         model: A module as for `predict`, which runs on its own device; weights as for `load`; or one of the
             baselines "zero", "constant", "farneback" and "dis". A list or a dict of these is scored on the
             same pairs. None scores only `flow`. A study or a folder of runs stands for its finished runs,
-            each with its own iterations.
+            each with its own iterations. A folder of other code's checkpoints stands for all of them.
         dataset: A dataset from `open_dataset`, a `torch.utils.data.Subset` of one, or the name of a dataset.
         root: The folder of a dataset that is given by name.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
@@ -116,6 +118,8 @@ def evaluate(
         out: Write tables (.csv, .md or .tex) with each network's parameters and time for a pair, or a figure
             (.pdf, .svg or .png) of each method's flow and error on the pairs of `ids`, or on the first pair.
         ids: Score only the pairs with these ids.
+        unscaled_mask: The checkpoints that were trained without RAFT's factor 0.25 on the mask of the
+            upsampling, as files, folders or patterns such as "v1*". True means all files of other code.
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
@@ -143,6 +147,7 @@ def evaluate(
     if not isinstance(dataset, str) and label_table not in (None, dataset.label_table):
         raise ValueError("label_table cannot change a dataset that is already open: pass it to open_dataset")
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
+    ids = [ids] if isinstance(ids, str) else ids
     is_several = isinstance(model, list | tuple | Mapping)
     folders = user_paths(() if flow is None else flow)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
@@ -153,14 +158,16 @@ def evaluate(
         inputs += [method.source for method in named.values() if isinstance(method, FlowNetwork)]
         if not isinstance(dataset, str):
             inputs += [str(file.parent) for pair in dataset.pairs[:1] for file in frame_files(pair)]
-        files = ScoreFiles(expand_home(json), expand_home(per_sample), inputs, overwrite, expand_home(out))
-        methods, runs = expand_folders(named)
+        files = ScoreFiles(
+            expand_home(json), expand_home(per_sample), inputs, overwrite, expand_home(out), ids
+        )
+        methods, runs = expand_folders(named, arch)
         results = evaluate_command.score(
             methods,
             dataset,
             root=optional_path(root),
             flow=folders,
-            ids=[ids] if isinstance(ids, str) else ids,
+            ids=ids,
             objects=expand_home(objects),
             device=str(device),
             split=split,
@@ -183,17 +190,24 @@ def evaluate(
             classes=classes,
             files=files,
             car_shape=car_shape,
-            compares_runs=runs is not None,
+            compares_runs=runs.has_runs,
+            unscaled_mask=_list_patterns(unscaled_mask),
         )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
-    if runs:
-        warn_of_runs(runs)
-    compared = compare_evaluations(runs, results) if runs and (files.json or files.out) else None
+    if runs.chosen:
+        warn_of_runs(runs.chosen)
+    compared = compare_evaluations(runs, results) if runs.has_runs and (files.json or files.out) else None
     files.write(results, compared.to_json() if compared else None)
     write_paper_file(files, results, compared)
-    return results if is_several or runs or len(results) > 1 else first
+    return results if is_several or methods.keys() != named.keys() or len(results) > 1 else first
+
+
+def _list_patterns(chosen: bool | PathName | Sequence[PathName]) -> list[str] | None:
+    if isinstance(chosen, bool):
+        return [] if chosen else None
+    return list(map(str, user_paths(chosen))) or None
 
 
 def _to_flow_dataset(dataset: object) -> FlowDataset:
@@ -230,5 +244,9 @@ def _spell_method(method: Any) -> Any:
     if not isinstance(method, str | os.PathLike):
         return method
     text = spell_weights(method, BASELINES)
-    is_hidden = not isinstance(method, str) and is_built_in_name(text, BASELINES) and holds_runs(Path(text))
+    is_hidden = (
+        not isinstance(method, str)
+        and is_built_in_name(text, BASELINES)
+        and holds_several_weights(Path(text))
+    )
     return f"./{text}" if is_hidden else text

@@ -8,6 +8,7 @@ import numpy as np
 
 from semraft.evaluation.checkpoint_series import CheckpointFile, group_series, read_step
 from semraft.evaluation.upsampling import Upsampling, measure_upsampling
+from semraft.loading import cancel_mask_factor
 from semraft.models.known_part import load_known_part
 from semraft.models.layouts import UnknownNetwork
 from semraft.models.tensor_files import read_tensors
@@ -32,11 +33,15 @@ class CheckpointDiagnosis:
     """The tensors of the file that do not belong to the measured network."""
     states: Sequence[str] = ()
     causes: Sequence[str] = ()
+    is_unscaled: bool = False
+    """Whether the user has stated that it was trained without RAFT's factor 0.25."""
     is_in_series: bool = False
     """Whether checkpoints of the same training run were measured at other steps."""
 
 
-def measure_checkpoint(name: str, pairs: Sequence[tuple[Image, Image]]) -> CheckpointDiagnosis:
+def measure_checkpoint(
+    name: str, pairs: Sequence[tuple[Image, Image]], is_unscaled: bool
+) -> CheckpointDiagnosis:
     """Load the weights of a path or a name, and measure their upsampling.
 
     Raises:
@@ -52,9 +57,13 @@ def measure_checkpoint(name: str, pairs: Sequence[tuple[Image, Image]]) -> Check
     model.source = name
     if other := describe_other_equations(model):
         require_accepted(other)
+    if is_unscaled:
+        cancel_mask_factor(model)
     checkpoint = CheckpointFile(name=name, file=file, arch=model.arch, step=read_step(content))
     upsampling = measure_upsampling(model, pairs)
-    return CheckpointDiagnosis(checkpoint=checkpoint, upsampling=upsampling, left_out=left_out)
+    return CheckpointDiagnosis(
+        checkpoint=checkpoint, upsampling=upsampling, left_out=left_out, is_unscaled=is_unscaled
+    )
 
 
 def judge_checkpoints(measured: Sequence[CheckpointDiagnosis]) -> Iterator[CheckpointDiagnosis]:

@@ -1,7 +1,7 @@
 """The steps of checkpoints, and the series that the checkpoints of one training run form."""
 
 import re
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,8 +15,12 @@ from semraft.storage.paths import absolute_path
 STEP_KEYS = ("step", "global_step", "iteration", "iter")
 """The entries in which training code stores the step."""
 NUMBER = re.compile(r"(\d+(?:\.\d+)?(?:k(?![a-z]))?)")
-NOT_A_STEP = re.compile(r"(?<![a-z])(seed|run|exp|fold|trial|rank|version|v|kitti|fp|bf|lr|bs|e-)[-_=]?$")
+NOT_A_STEP = re.compile(
+    r"(?<![a-z])(seed|s|run|rep|exp|fold|trial|rank|version|v|kitti|fp|bf|lr|bs|e-)[-_=]?$"
+)
 """A number after one of these words distinguishes runs, and not the checkpoints of one run."""
+STEP_WORD = re.compile(r"(?<![a-z])(step|it|iter|iteration|epoch|ep|e|ckpt|checkpoint|model)s?[-_=]?$")
+USUAL_SEEDS = {42, 1234}
 SCORE_OR_EPOCH = re.compile(r"(epoch|epe|loss)[-_=]?$")
 """A number after one of these words changes with the step."""
 
@@ -71,6 +75,12 @@ def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointF
     return [sorted(run, key=lambda checkpoint: checkpoint.step or 0) for run in series]
 
 
+def order_by_step(names: Sequence[str]) -> list[str]:
+    """Order the files of each series among some names by their step, which a shell's pattern does not."""
+    named = [CheckpointFile(name=name, file=Path(name), arch="", step=None) for name in names]
+    return [checkpoint.name for series in group_series(named) for checkpoint in series]
+
+
 def _split_runs(group: list[CheckpointFile], step_place: int | None) -> list[list[CheckpointFile]]:
     """Split a group whose steps repeat, because a number that was taken for a score is then a setting."""
     if len({checkpoint.step for checkpoint in group}) == len(group) or group[0].run:
@@ -90,11 +100,11 @@ def _split_runs(group: list[CheckpointFile], step_place: int | None) -> list[lis
     return [run for part in by_value.values() for run in _split_runs(part, step_place)]
 
 
-def _split_numbers(file: Path) -> list[str]:
+def _split_numbers(file: Path, fold: Callable[[str], str] = str.lower) -> list[str]:
     """Split a path into text and numbers in turn. Its folder counts only if the file's name has no number."""
     path = absolute_path(file)
     above = path.parent if NUMBER.search(path.name) else path.parent.parent
-    text, *rest = NUMBER.split(path.relative_to(above).as_posix().lower())
+    text, *rest = NUMBER.split(fold(path.relative_to(above).as_posix()))
     return [f"{above}/{text}", *rest]
 
 
@@ -102,10 +112,40 @@ def _find_step(paths: Sequence[list[str]]) -> int | None:
     """Return the place of the step among the parts of paths that differ only in their numbers."""
     spans = {}
     for place in range(1, len(paths[0]), 2):
-        steps = [step for parts in paths if (step := _parse_step(parts[place])) is not None]
-        if len(steps) == len(paths) and len(set(steps)) > 1 and not NOT_A_STEP.search(paths[0][place - 1]):
-            spans[place] = max(steps) - min(steps)
+        steps = {_parse_step(parts[place]) for parts in paths}
+        if _are_steps(steps, paths[0][place - 1]):
+            known = [step or 0 for step in steps]
+            spans[place] = max(known) - min(known), max(known)
     return max(spans, key=spans.__getitem__, default=None)
+
+
+def _are_steps(numbers: set[int | None], before: str) -> bool:
+    """Return whether the numbers at one place of some names may be steps. A single one must be round."""
+    steps = {number for number in numbers if number is not None}
+    if steps != numbers or NOT_A_STEP.search(before):
+        return False
+    if STEP_WORD.search(before):
+        return True
+    if len(steps) == 1:
+        return min(steps) % 500 == 0 and min(steps) > 0
+    may_count_seeds = max(steps) <= 5 and re.search(r"[-_]$", before)
+    return not (may_count_seeds or (USUAL_SEEDS & steps and len(steps) < 10))
+
+
+def without_step(series: Sequence[CheckpointFile]) -> Path:
+    """Return the path that the files of a series share, without their suffix, steps and scores."""
+    file = absolute_path(series[0].file)
+    paths = [_split_numbers(checkpoint.file, str) for checkpoint in series]
+    parts = list(paths[0])
+    for place in range(1, len(parts), 2):
+        is_step = _parse_step(parts[place].lower()) == series[0].step and not NOT_A_STEP.search(
+            parts[place - 1]
+        )
+        if is_step or any(other[place : place + 1] != [parts[place]] for other in paths):
+            parts[place - 1] = SCORE_OR_EPOCH.sub("", STEP_WORD.sub("", parts[place - 1]))
+            parts[place] = ""
+    path = "".join(parts).removesuffix(file.suffix).removesuffix(".pth")
+    return Path(re.sub(r"(?<=/)[-_. ]+(?=[^/]*$)|[-_. ]+$", "", path))
 
 
 def _parse_step(number: str) -> int | None:

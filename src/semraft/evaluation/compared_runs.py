@@ -7,6 +7,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from semraft.evaluation.baselines import BASELINES
+from semraft.evaluation.checkpoint_folders import Series, find_series, read_checkpoints, score_series
 from semraft.evaluation.evaluate import Evaluation, logged_metrics
 from semraft.evaluation.score_files import describe_evaluations
 from semraft.evaluation.score_table import remarks_on_runs
@@ -23,10 +24,22 @@ from semraft.results.analysis.other_data import (
 )
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run
-from semraft.results.report.score_grids import difference_grids, score_grids
+from semraft.results.analysis.study_selection import select_foreign
+from semraft.results.analysis.summary import summarize_folders
+from semraft.results.analysis.variants import format_value
+from semraft.results.report.grid import Grid
+from semraft.results.report.score_grids import (
+    describe_set,
+    difference_grids,
+    paper_label,
+    paper_metrics,
+    score_grids,
+)
 from semraft.results.report.tables import Row, Table, tables
 from semraft.results.report.text_layout import wrap_each
-from semraft.runs.find import holds_runs, is_built_in_name
+from semraft.runs.find import is_built_in_name
+from semraft.runs.foreign.files import find_foreign_weights, find_own_runs, holds_several_weights
+from semraft.runs.study_layout import STUDY
 from semraft.storage.pages.places import hide_places, shorten_names
 from semraft.system.notices import warn
 
@@ -37,32 +50,84 @@ SUMMARY_KEYS = (
 """The entries of a summary that the JSON file has. The others concern the training."""
 
 
+class Folders(NamedTuple):
+    """What the folders among the methods hold: runs of semraft, or else checkpoints of other code."""
+
+    chosen: ChosenRuns | None = None
+    series: Sequence[Series] = ()
+
+    @property
+    def has_runs(self) -> bool:
+        """Whether there are runs to compare."""
+        return bool(self.chosen or self.series)
+
+
 class ComparedRuns(NamedTuple):
     """The evaluations of some runs and of any other methods, and the summary of the runs' scores."""
 
     evaluations: dict[str, Evaluation]
-    chosen: ChosenRuns
+    folders: Folders
     runs: list[Run]
     numbers: Summary
+    shorter: Sequence[Run] = ()
+    """The series of checkpoints that lack the compared step."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the statistics under the keys of summary.json, followed by each evaluation."""
         numbers: Mapping[str, Any] = self.numbers
-        return {
-            "metric": self.chosen.metric,
-            **{key: numbers[key] for key in SUMMARY_KEYS},
-            "without_checkpoint": self.chosen.without_checkpoint,
+        chosen, series = self.folders
+        content = {
+            "metric": numbers["verdict"]["metric"],
+            **{key: numbers.get(key, []) for key in SUMMARY_KEYS},
+            "without_checkpoint": chosen.without_checkpoint if chosen else [],
             "evaluations": describe_evaluations(self.evaluations),
             "run_outcomes": numbers["run_outcomes"],
             "warnings": numbers["warnings"],
             "answer": self.numbers["verdict"]["headline"],
         }
+        if series:
+            content |= {
+                "checkpoints": {run.name: files for run, files in series},
+                "by_step": numbers["by_step"],
+            }
+        return content
+
+    @property
+    def has_curves(self) -> bool:
+        """Whether a run has several checkpoints."""
+        return any(len(files) > 1 for _, files in self.folders.series)
+
+    @property
+    def run_names(self) -> dict[str, str]:
+        """The name of each evaluation that belongs to a run."""
+        of_series = {file: file for _, files in self.folders.series for file in files.values()}
+        return of_series or {str(run.path): run.name for run in self.runs}
 
     @property
     def others(self) -> dict[str, Evaluation]:
         """The evaluations of the methods that are not runs."""
-        paths = {str(run.path) for run in self.runs}
-        return {name: evaluation for name, evaluation in self.evaluations.items() if name not in paths}
+        return {name: each for name, each in self.evaluations.items() if name not in self.run_names}
+
+    def list_checkpoints(self) -> Grid:
+        """Return a row of scores for each file of a series, in the order of the steps."""
+        (table,) = tables(self.numbers)
+        metrics = list(dict.fromkeys([*paper_metrics(table), *({"1px"} & set(table.metrics))]))
+        short = shorten_names(self.evaluations)
+        rows = []
+        for run, files in self.folders.series:
+            for step, file in files.items():
+                scores = logged_metrics(self.evaluations[file])
+                cells = [format_value(metric, scores.get(metric, math.nan)) for metric in metrics]
+                rows.append([short[file], run.variant, str(run.seed), str(step or "-"), *cells])
+        heading = [
+            "checkpoint",
+            "variant",
+            "seed",
+            "step",
+            *(paper_label(name, table.split) for name in metrics),
+        ]
+        title = f"The checkpoints on {describe_set(table)}."
+        return Grid(title, heading, rows, key_columns=4, name_columns=2, label="checkpoints")
 
     def score_table(self) -> Table:
         """Return the means of the variants, followed by the scores of the other methods."""
@@ -81,18 +146,17 @@ class ComparedRuns(NamedTuple):
 
     def list_remarks(self) -> list[str]:
         """List the settings and the warnings of the evaluations."""
-        return remarks_on_runs(self.evaluations, {str(run.path): run.name for run in self.runs})
+        return remarks_on_runs(self.evaluations, self.run_names)
 
     def table(self) -> str:
         """Format the means and the differences, followed by what a reader must know about them."""
         table = self.score_table()
-        blocks = [
-            grid.to_text() for grid in (*score_grids(table), *difference_grids(self.numbers, table.split))
-        ]
+        grids = [self.list_checkpoints()] if self.folders.series else []
+        grids += [*score_grids(table), *difference_grids(self.numbers, table.split)]
         lines = self.list_remarks()
         lines += [f"! {text}" for text in warning_texts(self.numbers)]
         lines.append(wrap_each(answer_lines(self.numbers), "Answer: "))
-        return "\n\n".join([*blocks, "\n".join(lines)])
+        return "\n\n".join([*(grid.to_text() for grid in grids), "\n".join(lines)])
 
 
 def method_rows(evaluations: Mapping[str, Evaluation], of_variants: Sequence[Row] = ()) -> list[Row]:
@@ -134,23 +198,32 @@ def _median_costs(evaluations: Sequence[Evaluation]) -> dict[str, float]:
     )
 
 
-def expand_folders(methods: Mapping[str, Any]) -> tuple[dict[str, Any], ChosenRuns | None]:
-    """Replace the studies and folders of runs among some methods by the checkpoints of their runs.
+def expand_folders(methods: Mapping[str, Any], arch: str = "") -> tuple[dict[str, Any], Folders]:
+    """Replace the studies, the folders of runs and the folders of checkpoints among some methods by files.
 
-    Returns:
-        The methods, in which a run is named after its folder, and the runs, or None if there is no folder.
+    A run of semraft is named after its folder, and another checkpoint after its file.
     """
-    folders = {name: Path(method) for name, method in methods.items() if _is_folder_of_runs(method)}
-    if not folders:
-        return dict(methods), None
-    chosen = choose_runs(list(folders.values()))
+    folders = {name: Path(method) for name, method in methods.items() if _is_folder_of_weights(method)}
     others = {name: method for name, method in methods.items() if name not in folders}
-    checkpoints = {str(run): str(file) for run, file in chosen.checkpoints.items()}
-    return checkpoints | {name: others[name] for name in others if name not in checkpoints}, chosen
+    own = [folder for folder in folders.values() if (folder / STUDY).is_file() or find_own_runs(folder)]
+    foreign = [
+        file for folder in folders.values() if folder not in own for file in find_foreign_weights(folder)
+    ]
+    chosen = choose_runs(own) if own else None
+    files = {str(run): str(file) for run, file in chosen.checkpoints.items()} if chosen else {}
+    series: list[Series] = []
+    if foreign:
+        checkpoints = read_checkpoints(list(dict.fromkeys(foreign)), arch)
+        series = find_series(checkpoints)
+        files |= {file: file for _, by_step in series for file in by_step.values()}
+        files |= {checkpoint.name: checkpoint.name for checkpoint in checkpoints}
+    return files | {name: others[name] for name in others if name not in files}, Folders(
+        chosen, [] if own else series
+    )
 
 
-def _is_folder_of_runs(method: object) -> bool:
-    if not isinstance(method, str) or not method or not holds_runs(Path(method)):
+def _is_folder_of_weights(method: object) -> bool:
+    if not isinstance(method, str) or not method or not holds_several_weights(Path(method)):
         return False
     if is_built_in_name(method, BASELINES) or names_plugin_network(method):
         warn(f"{method} names a method, so the runs in the folder {method} are not used: pass ./{method}")
@@ -158,20 +231,22 @@ def _is_folder_of_runs(method: object) -> bool:
     return True
 
 
-def compare_evaluations(chosen: ChosenRuns, evaluations: dict[str, Evaluation]) -> ComparedRuns:
+def compare_evaluations(folders: Folders, evaluations: dict[str, Evaluation]) -> ComparedRuns:
     """Compare the runs, given the evaluations of the methods of `expand_folders`."""
     scores = {}
-    for run in chosen.runs:
-        evaluation = evaluations[str(run.path)]
-        # A run's log has no infinite values either.
-        metrics = logged_metrics(evaluation)
-        scores[run.path] = NewScores(
-            dict.fromkeys(metrics, math.nan) | _finite(metrics),
-            evaluation.per_sample,
-            evaluation.is_generated,
-        )
+    for name, evaluation in evaluations.items():
+        metrics = logged_metrics(evaluation)  # A run's log has no infinite values either.
+        finite = dict.fromkeys(metrics, math.nan) | _finite(metrics)
+        scores[name] = NewScores(finite, evaluation.per_sample, evaluation.is_generated)
     first = next(iter(evaluations.values()))
-    return ComparedRuns(evaluations, chosen, *compare_on(f"{first.dataset} {first.split}", chosen, scores))
+    split = f"{first.dataset} {first.split}"
+    if folders.chosen:
+        by_folder = {run.path: scores[str(run.path)] for run in folders.chosen.runs}
+        return ComparedRuns(evaluations, folders, *compare_on(split, folders.chosen, by_folder))
+    selection = select_foreign([score_series(series, split, scores) for series in folders.series])
+    return ComparedRuns(
+        evaluations, folders, selection.runs, summarize_folders([], selection), selection.unfinished
+    )
 
 
 def warn_of_runs(chosen: ChosenRuns) -> None:

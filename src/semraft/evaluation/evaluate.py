@@ -104,6 +104,8 @@ class Evaluation:
     """The size and the speed of the network. They are measured only for the tables of `out`."""
     kept: tuple[tuple[FlowSample, Flow], ...] = field(default=(), repr=False, compare=False)
     """The samples that the figure of `out` shows, each with its predicted flow."""
+    mask_factor: str = ""
+    """A notice if the weights are stated or seem to be trained without RAFT's factor 0.25, or else empty."""
 
     @property
     def like_zero_flow(self) -> str:

@@ -24,6 +24,7 @@ from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.generated import has_generated_files
 from semraft.evaluation.geometry import score_other_method, score_with_finish
+from semraft.evaluation.mask_factor import describe_factor, select_unscaled
 from semraft.evaluation.pair_choice import (
     find_pairs,
     held_out_rule,
@@ -83,6 +84,7 @@ def score(
     files: ScoreFiles | None = None,
     car_shape: bool = True,
     compares_runs: bool = False,
+    unscaled_mask: Sequence[str] | None = None,
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and folders of flow files on the same pairs, and list the skipped pairs.
 
@@ -102,6 +104,7 @@ def score(
     if not methods and not flow:
         raise ValueError(f"pass weights, a baseline ({', '.join(BASELINES)}), or {option('flow', 'FOLDER')}")
     names = [method for method in methods.values() if isinstance(method, str)]
+    unscaled = select_unscaled(names, unscaled_mask)
     sources = [*names, *(method.source for method in methods.values() if isinstance(method, FlowNetwork))]
     held_out = held_out_rule(held_out, dataset_name if isinstance(dataset_name, str) else dataset_name.name)
     files.require_writable([*sources, objects, expand_home(held_out)])
@@ -156,6 +159,7 @@ def score(
     }
     stated |= {"fast": fast, "max_side": max_side, "no_car_shape": not car_shape, "classes": classes}
     stated |= {"objects": bool(objects), "held_out": bool(held_out), "label_table": label_table}
+    stated |= {"unscaled_mask": sorted(Path(file).name for file in unscaled)} if unscaled else {}
     if dataset.name in MADE:
         stated |= {
             "size": (world if dataset.name == "world" else shapes).size,
@@ -169,7 +173,8 @@ def score(
         if isinstance(method, str) and method in BASELINES:
             continue
         if isinstance(method, str):
-            method = load(method, arch if arch and Path(method).is_file() else None, device=torch_device)
+            stated_arch = arch if arch and Path(method).is_file() else None
+            method = load(method, stated_arch, device=torch_device, unscaled_mask=method in unscaled)
         networks[name] = network = as_network(method)
         if dataset.stills and not isinstance(network, CustomNetwork):
             require_decoder(network, f"scoring the still images of {dataset.name} {dataset.split}")
@@ -220,7 +225,7 @@ def score(
             predict = baseline(str(method), dataset, indices, damaged)
             evaluations[name] = score_other_method(scored, predict, finish, source, car_shape)
             continue
-        network, used = networks[name], settings[name]
+        network, used = networks.pop(name), settings[name]  # A folder may hold a hundred networks.
         network_objects = decoders.get(name, source)
         predict = predictor_with(network, used, partial(predict_processed, network, used, network_objects))
         evaluation = score_with_finish(scored, predict, used.finish, network_objects, car_shape)
@@ -233,6 +238,7 @@ def score(
         evaluations[name] = replace(
             evaluation,
             costs=costs,
+            mask_factor=describe_factor(network, method, method in unscaled),
             precision=used.precision,
             num_updates=used.num_updates,
             start=str(used.start),

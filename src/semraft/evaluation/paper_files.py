@@ -10,10 +10,12 @@ from semraft.evaluation.score_files import ScoreFiles
 from semraft.evaluation.score_table import list_warnings
 from semraft.results.analysis.introduction import title_generated
 from semraft.results.analysis.runs import SavedPair
+from semraft.results.report.figures import plot_runs
 from semraft.results.report.pair_figure import ScoredPair, write_pair_figure
 from semraft.results.report.pair_pictures import shown_runs
+from semraft.results.report.paper_figure import write_figure
 from semraft.results.report.score_grids import score_grids, variant_grid
-from semraft.results.report.tables import KEY_METRICS, Table
+from semraft.results.report.tables import KEY_METRICS, Table, tables
 from semraft.results.report.text_forms import format_document, format_tables
 from semraft.storage.atomic import write_text
 from semraft.storage.pages.places import hide_places, shorten_names
@@ -28,7 +30,10 @@ def write_paper_file(
     if not files.out:
         return
     with files.output_file("out").writing() as out:
-        if files.has_figure:
+        if files.has_figure and compared and compared.has_curves and not files.ids:
+            plotted = plot_runs([*compared.runs, *compared.shorter], compared.numbers)
+            write_figure(plotted, tables(compared.numbers), (), compared.numbers["step"], out)
+        elif files.has_figure:
             _write_figure(out, _choose_shown(evaluations, compared))
         else:
             write_text(out, _format_tables(out, evaluations, compared))
@@ -38,7 +43,10 @@ def _format_tables(out: Path, evaluations: dict[str, Evaluation], compared: Comp
     notes = list(dict.fromkeys(of.costs.conditions for of in evaluations.values() if of.costs))
     if compared:
         notes += hide_places([line.removeprefix("! ").strip() for line in compared.list_remarks()])
-        return format_tables(compared.numbers, [compared.score_table()], out, notes)
+        listed = [compared.list_checkpoints()] if compared.has_curves else []
+        if listed and out.suffix.lower() == ".csv":
+            return format_csv([listed[0].heading, *listed[0].rows])
+        return format_tables(compared.numbers, [compared.score_table()], out, notes, listed)
     evaluations = {short: evaluations[name] for name, short in shorten_names(evaluations).items()}
     table = _tabulate(evaluations)
     notes += [
@@ -85,8 +93,9 @@ def _choose_shown(
     """Title the methods of a figure. A variant is shown by one seed, as in its report."""
     shown = {}
     if compared:
+        kinds = {entry["path"]: entry["kind"] for entry in compared.numbers["runs"]}
         for run, _, variant in shown_runs(compared.runs):
-            kind = compared.chosen.breakdown.run_outcomes[run.path]["kind"]
+            kind = kinds[str(run.path)]
             shown[f"{variant}, seed {run.seed}" + f" ({kind})" * (kind != "sound")] = evaluations[
                 str(run.path)
             ]

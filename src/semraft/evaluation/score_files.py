@@ -31,6 +31,8 @@ class ScoreFiles:
     overwrite: bool = False
     out: str = ""
     """The tables or the figure for a paper."""
+    ids: Sequence[str] = ()
+    """The pairs that the user has chosen."""
 
     @property
     def has_figure(self) -> bool:

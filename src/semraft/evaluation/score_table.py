@@ -7,9 +7,11 @@ from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU, 
 from semraft.ops.class_lists import advise_common_classes
 from semraft.runs.scores import head_texts
 from semraft.sample.datasets import count_text
+from semraft.system.notices import join_some
 
 SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
 """The columns of the printed table. The other metrics are written only to files."""
+MAX_NAMED = 10
 FEWER_FRAC = 0.98
 """An earlier iteration is reported as better if its EPE is below this fraction of the final EPE."""
 _SINTEL_SETTING = "with 32 iterations, as with --num-updates 32"
@@ -132,7 +134,7 @@ def remarks_on_runs(evaluations: dict[str, Evaluation], run_names: Mapping[str, 
         names = [run_names.get(key, key) for key in keys]
         if len(run_names) > 1 and run_names.keys() <= set(keys):
             names = ["every run", *(key for key in keys if key not in run_names)]
-        lines.append(f"{mark} {', '.join(names)}: {text}")
+        lines.append(f"{mark} {join_some(names, MAX_NAMED)}: {text}")
     return [*lines, *(f"! {text}" for text in _common_lines(evaluations)), *_skipped_lines(first)]
 
 
@@ -154,7 +156,9 @@ def _skipped_lines(evaluation: Evaluation) -> list[str]:
 def _circumstances(name: str, evaluation: Evaluation) -> Iterator[str]:
     if evaluation.like_zero_flow and name != "zero":
         yield evaluation.like_zero_flow
-    yield from filter(None, [evaluation.training_overlap, evaluation.unlike_validation])
+    yield from filter(
+        None, [evaluation.training_overlap, evaluation.unlike_validation, evaluation.mask_factor]
+    )
     if evaluation.max_side is not None:
         yield f"predicted with --max-side {evaluation.max_side}, and scored at the full size"
     if missing := int(evaluation.metrics["non_finite"]):

@@ -11,7 +11,7 @@ from semraft.runs.course import Curve
 from semraft.runs.directory import CONFIG, FIXED_PAIRS, METRICS, VERDICT
 from semraft.runs.outcome import BROKEN, Evidence, Halt, explain, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, MetricsLine, StepLine, VerdictFile
-from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
+from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC, zero_flow_name
 from semraft.storage.records import read_json, read_lines
 from semraft.system.notices import join_some
 
@@ -131,7 +131,8 @@ def _on_same_pairs(rows: Rows) -> Rows:
 
 
 def _curve_of(rows: Rows) -> Curve | None:
-    metric = PHOTOMETRIC if any(PHOTOMETRIC in row for row in rows.values()) else EPE
+    logged = {name for row in rows.values() for name in row}
+    metric = next((name for name in (PHOTOMETRIC, EPE) if name in logged), IMAGE_MEAN)
     errors = {}
     zero_flow = math.nan
     for step, row in rows.items():

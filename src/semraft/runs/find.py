@@ -43,17 +43,6 @@ def find_compared_runs(folders: Sequence[Path]) -> list[Path]:
     return list({run.resolve(): run for runs in by_folder for run in runs}.values())
 
 
-def holds_runs(path: Path) -> bool:
-    """Return whether a path is a study or a folder of runs, and does not stand for one file of weights."""
-    if not os.path.isdir(path) or kept_checkpoints(path) or hugging_face.file_in(path):
-        return False
-    if (path / CONFIG).is_file() or (path / "last.pt").is_file():
-        return False
-    with suppress(ValueError):
-        return (path / STUDY).is_file() or bool(find_runs(path))
-    return False
-
-
 def is_run(folder: Path) -> bool:
     """Return whether a folder is a run directory."""
     # Other tools also write files called config.json, so a second entry of a run must be present.

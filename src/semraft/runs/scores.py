@@ -14,6 +14,7 @@ from semraft.storage.records import read_lines
 
 EPE, PHOTOMETRIC = "epe", "photometric_error"
 """Names of the main metric of a validation set with and without ground truth."""
+IMAGE_MEAN = "epe_image_mean"
 HEAD_TITLES = {MIOU: "mIoU", COVERED_F1: "covered F1"}
 """The scores of heads that can select best.pt, in the order of preference."""
 

@@ -94,7 +94,7 @@ def test_a_folder_shows_a_runaway_in_the_order_of_its_steps(capsys):
     save("out/checkpoints/7000_base.pth", shift=90, lead=2)
     Path("out/config.json").write_text('{"lr": 0.1}', "utf-8")
     rows = diagnose(capsys, "out")["checkpoints"]
-    assert [row["step"] for row in rows] == [5000, 20000, 100000, None]
+    assert [row["step"] for row in rows] == [5000, 20000, 100000, 7000]
     assert [row["findings"] for row in rows] == [[], ["rising-logits"], ["rising-logits"], []]
 
 

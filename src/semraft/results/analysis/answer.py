@@ -259,7 +259,7 @@ def _describe_scores(numbers: Summary) -> Iterator[str]:
             names = [name for name in SHOWN_TOGETHER.get(main, (main,)) if values.get(name) is not None]
             scores = [f"the {metric_label(name)} is {with_unit(name, values[name])}" for name in names]
             step = max(run["step"] for run in numbers["runs"] if run["split"] == split)
-            place = f"{numbers['split_titles'].get(split, split)} at step {step}"
+            place = numbers["split_titles"].get(split, split) + f" at step {step}" * bool(step)
             yield f"On {place}, {list_words(scores)} with {quoted(mean['variant'])}."
 
 

@@ -168,7 +168,7 @@ def find_breakdown(
 
 def find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]]:
     """Yield a run for each seed that another variant has beyond a variant's own, except across studies."""
-    seeds = {name: {run.seed for run in group} for name, group in groups.items()}
+    seeds = {name: {run.seed for run in group} for name, group in groups.items() if not group[0].is_foreign}
     studies = {name: study_of(group[0].path) for name, group in groups.items()}
     for name, present in seeds.items():
         fuller = [

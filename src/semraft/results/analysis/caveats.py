@@ -20,6 +20,7 @@ from semraft.results.analysis.runs import Run, broken_losses, describe_dead_term
 from semraft.results.analysis.variants import covers_same_pixels, quoted, variants
 from semraft.runs.data_records import validation_record
 from semraft.runs.schema import warnings_of
+from semraft.runs.scores import IMAGE_MEAN
 from semraft.system.notices import join_some
 
 MAX_NAMED = 10
@@ -55,11 +56,13 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
         all_caveats += [
             Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
         ]
+    all_caveats += [Caveat("warning", text) for text in describe_foreign(runs)]
+    own = [run for run in runs if not run.is_foreign]
     for field in ("semraft", "commit", "torch", "device"):
-        versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
+        versions = list(dict.fromkeys(str(run.environment.get(field)) for run in own))
         if len(versions) > 1:
             all_caveats.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
-    updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in runs))
+    updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in own))
     if len(updates) > 1:
         text = f"The runs were validated with {' and '.join(updates)} iterations"
         all_caveats.append(Caveat("warning", f"{text}, which may explain differences."))
@@ -71,6 +74,22 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
         who = "Every run" if len(names) == len(runs) > 1 else ", ".join(names)
         all_caveats.append(Caveat("warning", f"{who}: {text}"))
     return _by_severity(all_caveats)
+
+
+def describe_foreign(runs: Sequence[Run]) -> list[str]:
+    """State what the files of other training code cannot show."""
+    foreign = [run for run in runs if run.is_foreign]
+    texts = []
+    if foreign and len(runs) > 1:
+        texts.append(
+            "The files of other training code do not show whether the seeds were independent, or in which "
+            "settings and data the runs differ."
+        )
+    if any(run.fixed_pairs for run in foreign):
+        texts.append(
+            "For other code, the error on training pairs is the median logged EPE between two validations."
+        )
+    return texts
 
 
 def _by_severity(all_caveats: Iterable[Caveat]) -> list[Caveat]:
@@ -167,7 +186,7 @@ def _start_caveats(numbers: Summary) -> Iterable[Caveat]:
 def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
     chosen = numbers["verdict"]["metric"]
     replaced = [result["split"] for result in numbers["verdict"]["results"] if result["metric"] != chosen]
-    if replaced:
+    if replaced and chosen != IMAGE_MEAN:  # Only on KITTI do papers report that EPE.
         text = f"The {metric_label(chosen)} is not available on {list_words(list(dict.fromkeys(replaced)))}"
         yield Caveat("warning", f"{text}, so the overall EPE decides there.")
 

@@ -90,7 +90,9 @@ def pair_runs(counted: Counted, variant: str, reference: str) -> list[tuple[Run,
 
 def without_fingerprints(runs: Sequence[Run]) -> list[str]:
     """Return the names of the runs that lack a fingerprint."""
-    return [run.name for run in runs if not FINGERPRINTS.keys() <= run.fingerprints.keys()]
+    return [
+        run.name for run in runs if not (run.is_foreign or FINGERPRINTS.keys() <= run.fingerprints.keys())
+    ]
 
 
 def require_settings(run: Run, protocol: Mapping[str, Any]) -> None:
@@ -121,6 +123,8 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
 def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
     if run.seed == earlier.seed:
         yield "seed"
+    if run.is_foreign and run.splits and run.logged == earlier.logged:
+        yield "scores"
     # A plugin's function may load pretrained weights, which are the same for every seed.
     parts = [part for plugin in run.environment.get("plugins", []) for part in plugin["parts"]]
     is_custom = f"architecture {run.config.get('model.arch')}" in parts

@@ -63,7 +63,7 @@ def training_set_name(run: Run, name: str) -> str:
 
 def validation_difference(runs: Sequence[Run], split: str) -> DataDifference | None:
     """Return a difference in the pairs, the files or the ground truth of a validation set."""
-    scored = [run for run in runs if split in _validation_sets(run)]
+    scored = [run for run in runs if split in _validation_sets(run) and not run.is_foreign]
     records = ((run, validation_record(run.environment.get("data", {}), split)) for run in scored)
     if mismatch := _first_difference(split, records):
         return mismatch

@@ -50,6 +50,11 @@ def describe_setup(
 ) -> str:
     """Describe what the runs share, how the variants differ, which metric decides, and what is scored."""
     runs = [run for group in groups.values() for run in group]
+    if any(run.is_foreign for run in runs):
+        members = (
+            f"{quoted(name)}: {', '.join(run.name for run in group)}" for name, group in groups.items()
+        )
+        return f"The names of the files give the variants and their runs ({'; '.join(members)})."
     datasets = _DATASETS | {split.removesuffix("-val"): title for split, title in titles.items()}
     varying = differences(runs)
     shared = {field: value for field, value in runs[0].config.items() if field not in varying}

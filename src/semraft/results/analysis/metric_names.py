@@ -16,9 +16,7 @@ from semraft.metrics import (
     split_metric_name,
 )
 from semraft.results.analysis.variants import is_compared
-from semraft.runs.scores import EPE, PHOTOMETRIC
-
-IMAGE_MEAN = "epe_image_mean"
+from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
 _METRIC_LABELS = {
     "epe": "EPE",
@@ -156,5 +154,5 @@ def usual_epe(split: str) -> str:
 
 def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | None:
     """Return the deciding metric, or else the most important metric that a validation set has."""
-    preferred = (deciding, EPE, MIOU, COVERED_F1, PHOTOMETRIC)
+    preferred = (deciding, EPE, IMAGE_MEAN, MIOU, COVERED_F1, PHOTOMETRIC)
     return next((name for name in preferred if metrics.get(name) is not None), None)

@@ -16,7 +16,7 @@ from semraft.results.analysis.caveats import Caveat
 from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_broken
-from semraft.results.analysis.runs import Run, add_conditions
+from semraft.results.analysis.runs import PairTables, Run, add_conditions
 from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import select_folders, select_runs
@@ -59,6 +59,11 @@ class NewScores(NamedTuple):
     rows: Sequence[Mapping[str, Any]]
     """The `id`, the `scene` and the metrics of each pair."""
     is_generated: bool = False
+
+    @property
+    def validation(self) -> dict[str, Any]:
+        """The entry of these pairs in environment.json."""
+        return {"ids": [row["id"] for row in self.rows], "generated": self.is_generated}
 
 
 class RescoredRuns(NamedTuple):
@@ -159,23 +164,27 @@ def _with_doubt(outcome: RunOutcome, run: Run, split: str) -> RunOutcome:
     return outcome | {"kind": "unlearned", "splits": [split], "reason": reason}
 
 
-def _with_scores(run: Run, split: str, scores: NewScores) -> Run:
-    """Replace the validations of a run, and drop its recorded warnings, which mostly concern them."""
+def tabulate_scores(split: str, scores: NewScores) -> tuple[dict[str, float], PairTables]:
+    """Return the metrics, and the tables of the pairs, as a loaded run has them."""
     per_sample = {
         (split, row["id"]): {name: float(row[name]) for name in row if name not in ("id", "scene")}
         for row in scores.rows
     }
     metrics = dict(scores.metrics)
     add_conditions(per_sample, split, metrics)
-    step = _result_step(run)
-    validation = {split: {"ids": [row["id"] for row in scores.rows], "generated": scores.is_generated}}
-    data = run.environment.get("data", {}) | {"validation": validation, "left_out": []}
+    return metrics, (per_sample, {(split, row["id"]): row["scene"] for row in scores.rows})
+
+
+def _with_scores(run: Run, split: str, scores: NewScores) -> Run:
+    """Replace the validations of a run, and drop its recorded warnings, which mostly concern them."""
+    metrics, (per_sample, scenes) = tabulate_scores(split, scores)
+    data = run.environment.get("data", {}) | {"validation": {split: scores.validation}, "left_out": []}
     return replace(
         run,
         environment=run.environment | {"data": data, "warnings": []},
-        logged={"train": run.logged.get("train", {}), split: {step: metrics}},
+        logged={"train": run.logged.get("train", {}), split: {_result_step(run): metrics}},
         per_sample=per_sample,
-        scenes={(split, row["id"]): row["scene"] for row in scores.rows},
+        scenes=scenes,
         pair_files={},
         _whole=None,
     )

@@ -21,7 +21,12 @@ DOUBTS = {"unlearned": "did not beat zero flow", "suspected": "got worse"}
 
 def judge_run(run: Run) -> Outcome:
     """Return the outcome of a run, as far as it is loaded."""
-    halt = find_halt(run.verdict, run.logged.get("train", {}))
+    training = run.logged.get("train", {})
+    if run.is_foreign:  # Other code may skip a step whose loss is not finite, so only the last ones count.
+        sound = (step for step, row in training.items() if not find_halt({}, {step: row}))
+        last_sound = max(sound, default=-1)
+        training = {step: row for step, row in training.items() if step > last_sound}
+    halt = find_halt(run.verdict, training)
     return find_outcome(collect_evidence(run.config, run.logged, run.fixed_pairs, halt))
 
 

@@ -20,7 +20,7 @@ from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 from semraft.runs.evidence import group_by_split, read_fixed_pairs
-from semraft.runs.pair_scores import read_pair_scores
+from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.schema import (
     PAIR_LAYOUT,
     PAIR_MAY_LACK,
@@ -35,6 +35,9 @@ from semraft.storage.npz import read_npz
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
 from semraft.storage.table_rows import read_table
+
+type PairTables = tuple[dict[tuple[str, str], dict[str, float]], dict[tuple[str, str], str]]
+"""The scores and the scene of each (split, pair id)."""
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """The metrics that are also pooled by scene condition, such as night, fog or rain."""
@@ -78,10 +81,20 @@ class Run:
     _whole: Run | None = None
     _variant: str = ""
     """The name of the run's variant, if it is compared with the runs of another study."""
+    _foreign_name: str = ""
+    _step_scores: Mapping[int, PairTables] | None = None
+    """The scores of the pairs by step, if they are not stored in the run's folder."""
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether other code has trained the run, so that its settings and its data are unknown."""
+        return bool(self._foreign_name)
 
     @property
     def name(self) -> str:
         """The name of the run directory. It begins with the study's if that is needed to tell runs apart."""
+        if self.is_foreign:
+            return self._foreign_name
         return f"{self._variant}-seed{self.seed}" if self._variant else self.path.resolve().name
 
     @property
@@ -209,10 +222,12 @@ def is_finished(run: Run) -> bool:
     return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
 
 
-def load_step_scores(
-    run: Run, step: int
-) -> tuple[dict[tuple[str, str], dict[str, float]], dict[tuple[str, str], str]]:
-    """Load the scores and the scene of each (split, pair id) from the validation at a step."""
+def load_step_scores(run: Run, step: int) -> PairTables | None:
+    """Load the scores of the pairs from the validation at a step, if they were kept."""
+    if run.is_foreign:
+        return (run._step_scores or {}).get(step)
+    if step not in scored_steps(run.path):
+        return None
     stored = read_pair_scores(run.path, step)
     scores = stored.rows()
     for row in scores.values():
@@ -285,9 +300,7 @@ def _pooled(rows: Iterable[Mapping[str, float]], metric: str) -> float:
     return math.fsum(value * count for value, count in parts) / pixels if pixels else math.nan
 
 
-def _read_per_sample(
-    path: Path,
-) -> tuple[dict[tuple[str, str], dict[str, float]], dict[tuple[str, str], str]]:
+def _read_per_sample(path: Path) -> PairTables:
     """Read per_sample.csv, and return the scores and the scene of each (split, pair id)."""
     scores: dict[tuple[str, str], dict[str, float]] = {}
     scenes: dict[tuple[str, str], str] = {}

@@ -10,7 +10,6 @@ from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Basis, Comparison, DecidingInterval, StepResult
 from semraft.results.analysis.runs import Run, add_conditions, load_step_scores
 from semraft.results.analysis.statistics import CONFIDENCE
-from semraft.runs.pair_scores import scored_steps
 from semraft.system.notices import option
 
 ONLY_SEEDS: Basis = "only-seeds"
@@ -39,14 +38,13 @@ def at_step(run: Run, step: int) -> Run:
     scores per pair for their earlier validations.
     """
     require_step([run], step)
-    is_kept = step in scored_steps(run.path)
     is_last = all(run.final(split)[0] == step for split in run.splits)
-    if is_last and (step == run.steps or not is_kept):
+    if is_last and step == run.steps:
         return run
-    per_sample: dict[tuple[str, str], dict[str, float]] = {}
-    scenes: dict[tuple[str, str], str] = {}
-    if is_kept:
-        per_sample, scenes = load_step_scores(run, step)
+    kept = load_step_scores(run, step)
+    if is_last and not kept:
+        return run
+    per_sample, scenes = kept or ({}, {})
     logged = dict(run.logged)
     for split in run.splits:
         metrics = dict(logged[split][step])

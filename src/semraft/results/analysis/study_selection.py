@@ -2,11 +2,13 @@
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
+from itertools import chain, compress
 from pathlib import Path
 from typing import Any
 
 from semraft.results.analysis.breakdown import Breakdown, Plan, find_breakdown, find_lacking_seeds
 from semraft.results.analysis.earlier_run import as_validated_at
+from semraft.results.analysis.foreign_runs import find_shared_step, load_curves
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.inputs import with_common_weights, with_study_weights
 from semraft.results.analysis.runs import Run, is_finished, load_run
@@ -16,7 +18,9 @@ from semraft.results.analysis.study_runs import as_planned, with_moved_starts
 from semraft.results.analysis.variants import variants, with_study_names
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import find_compared_runs
-from semraft.runs.scores import HEAD_TITLES
+from semraft.runs.foreign.curves import find_curve_files
+from semraft.runs.foreign.files import find_own_runs
+from semraft.runs.scores import HEAD_TITLES, IMAGE_MEAN
 from semraft.runs.study_layout import RUNS, STUDY
 
 
@@ -75,14 +79,25 @@ def select_folders(
 ) -> Selection:
     """Select the runs of several studies or of other folders. The first variant is the base.
 
-    A run outside a study counts with its last validation, unless `only_finished` is set.
+    A run outside a study counts with its last validation, unless `only_finished` is set. The paths without
+    runs of semraft may hold the curves of other code.
     """
     studies = {folder: read_study(folder) for folder in folders if (folder / STUDY).is_file()}
     planned = {path: job for study in studies for path, job in _planned_runs(study).items()}
     loaded: list[Run] = []
     unbegun: list[Path] = []
+    curve_files = {
+        folder: files
+        for folder in folders
+        if not find_own_runs(folder) and (files := find_curve_files(folder))
+    }
+    foreign = load_curves(list(chain(*curve_files.values()))) if curve_files else []
+    if len(curve_files) == len(set(folders)):
+        return select_foreign(foreign, step, metric)
     for folder in folders:
-        if folder in studies:
+        if folder in curve_files:
+            loaded += foreign
+        elif folder in studies:
             loaded += sorted(
                 begun_runs(folder), key=lambda run: planned[run.path][0] != studies[folder]["base"]
             )
@@ -131,6 +146,32 @@ def select_folders(
     )
 
 
+def select_foreign(runs: Sequence[Run], step: int | None = None, metric: str | None = None) -> Selection:
+    """Select the runs of other code that were validated at `step`, or else at `find_shared_step`."""
+    if step is not None:
+        require_step(runs, step)
+    step = step or find_shared_step(runs)
+    is_selected = [step is None or step in validated_steps(run) for run in runs]
+    begun = [
+        as_validated_at(run, step) if step and selected else replace(run, steps=max(run.steps, step or 0))
+        for run, selected in zip(runs, is_selected, strict=True)
+    ]
+    selected = list(compress(begun, is_selected))
+    base = selected[0]._variant
+    metric = default_metric(selected) if metric in (None, DEFAULT_METRIC) else str(metric)
+    left_out = [run for run, selected in zip(begun, is_selected, strict=True) if not selected]
+    return Selection(
+        runs=selected,
+        base=base,
+        against={},
+        metric=metric,
+        step=step,
+        breakdown=find_breakdown(begun, base, {}, metric),
+        missing=[run.name for run in left_out],
+        unfinished=left_out,
+    )
+
+
 def _select_step(
     runs: list[Run], step: int | None, required: Set[Path] = frozenset()
 ) -> tuple[list[Run], list[Run]]:
@@ -165,11 +206,12 @@ def begun_runs(study: Path) -> list[Run]:
 
 
 def default_metric(runs: Sequence[Run]) -> str:
-    """Return the EPE, or the main score of the heads if no run trains its flow."""
-    if not all(run.is_flow_frozen for run in runs):
-        return DEFAULT_METRIC
-    scored = {name for run in runs for split in run.splits for name in run.final(split)[1]}
-    return next((name for name in HEAD_TITLES if name in scored), DEFAULT_METRIC)
+    """Return the EPE, the main score of the heads if no run trains its flow, or a score of other code."""
+    finals = [run.final(split)[1] for run in runs for split in run.splits]
+    preferred = list(HEAD_TITLES) if all(run.is_flow_frozen for run in runs) else []
+    if any(run.is_foreign and not run.per_sample for run in runs):
+        preferred = [IMAGE_MEAN, DEFAULT_METRIC, "fl", "1px"]
+    return next((name for name in preferred if any(name in final for final in finals)), DEFAULT_METRIC)
 
 
 def _choose_base(runs: Sequence[Run], study: Mapping[str, Any]) -> str | None:

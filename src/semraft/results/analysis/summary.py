@@ -136,7 +136,15 @@ def summarize_folders(folders: Sequence[Path], selection: Selection) -> Summary:
             filter(None, (read_inputs(study).get("outdated") for study in studies)), ""
         )
         conclude(runs, numbers)
+    elif selection.missing:
+        conclude(runs, numbers, describe_shorter(selection))
     return numbers
+
+
+def describe_shorter(selection: Selection) -> Caveat:
+    """Name the runs of other code that the scores leave out."""
+    names = ", ".join(selection.missing)
+    return Caveat("warning", f"Runs without scores at step {selection.step} have only their curves: {names}.")
 
 
 def _explain_lack(place: str, base: str, selection: Selection) -> NothingToCompare:

@@ -76,7 +76,7 @@ def with_study_names(runs: Sequence[Run]) -> list[Run]:
     if len(set(studies.values())) < 2:
         return list(runs)
     folders = shorten_names(str(study) for study in studies.values() if study)
-    taken = variants([run for run in runs if not (studies[run.path] or _folder_name(run))])
+    taken = variants([run for run in runs if run.is_foreign or not (studies[run.path] or _folder_name(run))])
     names = {}
     for name in {_folder_name(run) for run in runs if studies[run.path]}:
         namesakes = [run for run in runs if _folder_name(run) == name]
@@ -87,7 +87,7 @@ def with_study_names(runs: Sequence[Run]) -> list[Run]:
                 names[run.path] = name
             elif study := studies[run.path]:
                 names[run.path] = f"{folders[str(study)].removeprefix('.../')}/{name}"
-    return [dataclasses.replace(run, _variant=names.get(run.path, "")) for run in runs]
+    return [dataclasses.replace(run, _variant=names.get(run.path, run._variant)) for run in runs]
 
 
 def _by_name(runs: Sequence[Run]) -> dict[str, list[Run]]:

@@ -71,6 +71,8 @@ _SETTINGS = {
 
 def describe_difference(run: Run, reference: Run) -> str:
     """Describe what a run adds, drops and changes, as in "adds a photometric loss on objects"."""
+    if run.is_foreign or reference.is_foreign:
+        return "differs in ways that the files do not record"
     clauses = []
     if added := list(_added_parts(run, reference)):
         clauses.append(f"adds {list_words(added)}")

@@ -21,7 +21,7 @@ from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.results.report.figures import iteration_charts, losses_by_iteration, make_chart
 from semraft.results.report.text_layout import align, wrap
 from semraft.runs.directory import METRICS
-from semraft.runs.outcome import explain
+from semraft.runs.outcome import Outcome, explain
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.pages.charts import Chart, Curve, Mark
@@ -43,17 +43,20 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
     Args:
         checks: Also list the invariants that hold, and those that could not be checked.
     """
-    head = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}", *map(wrap, _reasons(diagnosis))]
+    head = [
+        f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}",
+        *map(wrap, list_reasons(diagnosis.verdict.outcome)),
+    ]
     blocks = ["\n".join([*head, *(wrap(text, "! ") for text in diagnosis.notes)])]
-    blocks += [_block(title, lines) for title, lines in _findings(diagnosis).items()]
+    blocks += [format_block(title, lines) for title, lines in _findings(diagnosis).items()]
     if diagnosis.against:
         title, *lines = beside(diagnosis.against)
-        blocks.append(_block(title, lines))
+        blocks.append(format_block(title, lines))
     if losses := _losses(diagnosis):
         lines = [f"{loss}: {_first_and_last(curves)}" for loss, curves in losses.items()]
-        blocks.append(_block("Losses from the first to the last iteration (the page plots all)", lines))
+        blocks.append(format_block("Losses from the first to the last iteration (the page plots all)", lines))
     if checks:
-        blocks.append(_block("Checks", [f"{name}: {text}" for name, text in _checks(diagnosis)]))
+        blocks.append(format_block("Checks", [f"{name}: {text}" for name, text in _checks(diagnosis)]))
     blocks += _experiment_blocks(diagnosis)
     return "\n\n".join(blocks)
 
@@ -140,8 +143,9 @@ def state_of(diagnosis: Diagnosis) -> str:
     return f"{state} (step {record.last_step} of {record.config.optim.steps})"
 
 
-def _reasons(diagnosis: Diagnosis) -> list[str]:
-    reason = re.sub(r" \(.*\)", "", explain(diagnosis.verdict.outcome))  # The list of errors has the values.
+def list_reasons(outcome: Outcome) -> list[str]:
+    """Return the sentence that explains an outcome, if it needs one."""
+    reason = re.sub(r" \(.*\)", "", explain(outcome))  # The list of errors has the values.
     return [f"{reason[0].upper()}{reason[1:]}."] if reason else []
 
 
@@ -167,7 +171,8 @@ def beside(against: Comparison) -> Iterator[str]:
         yield "this run's error is not significantly higher"
 
 
-def _block(title: str, lines: Sequence[str]) -> str:
+def format_block(title: str, lines: Sequence[str]) -> str:
+    """Format a title and a list below it."""
     return "\n".join([title, *(wrap(line, "  - ") for line in lines)])
 
 
@@ -178,7 +183,7 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
     values = {
         "title": f"diagnosis of {names[0]}",
         "state": state_of(diagnosis),
-        "reasons": _reasons(diagnosis),
+        "reasons": list_reasons(diagnosis.verdict.outcome),
         "tone": "ill" if _has_fault(diagnosis) else "better" if diagnosis.outcome == "sound" else "",
         "diagnosis": diagnosis,
         "command": hide_places(diagnosis.command),

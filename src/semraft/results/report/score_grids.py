@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from semraft.metrics import MIOU
 from semraft.results.analysis.answer import Entry, table_rows
 from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change, format_interval, list_words
-from semraft.results.analysis.metric_names import IMAGE_MEAN, main_metric, metric_label, usual_epe
+from semraft.results.analysis.metric_names import main_metric, metric_label, usual_epe
 from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import deciding_comparison, stated_changes, tested_changes
 from semraft.results.report.grid import BEST, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
-from semraft.runs.scores import EPE, PHOTOMETRIC
+from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
 """What follows the name of a metric in a heading."""
@@ -28,7 +28,7 @@ def paper_metrics(table: Table) -> list[str]:
     deciding = main_metric(dict.fromkeys(table.metrics, 0), table.deciding)
     if deciding == EPE and sum(bool(row.seeds) for row in table.variant_rows) < 2:  # Nothing is decided.
         deciding = epe
-    of_flow = (epe, "fl") if EPE in table.metrics else (PHOTOMETRIC,)
+    of_flow = (epe, "fl") if {epe, "fl"} & set(table.metrics) else (PHOTOMETRIC,)
     return [name for name in dict.fromkeys((deciding, *of_flow, MIOU)) if name and name in table.metrics]
 
 
@@ -47,21 +47,22 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
         for row in table.variant_rows:
             by_variant.setdefault(row.variant, {})[table.split] = row
     every = [row for table in tables for row in table.variant_rows]
-    steps = [str(step) for step in sorted({row.step for row in every if row.seeds})]
+    steps = [str(step) for step in sorted({row.step for row in every if row.seeds} - {0})]
+    has_seeds = any(row.seeds for row in every)
     costs = [name for name in COSTS if any(name in row.costs for row in every)]
     cells = []
     for variant, rows in by_variant.items():
         shown = {split: row.matched or row for split, row in rows.items()}
-        seeds = [str(max(len(row.seeds) for row in shown.values()) or "-")] if steps else []
+        seeds = [str(max(len(row.seeds) for row in shown.values()) or "-")] if has_seeds else []
         known = next(iter(rows.values())).costs
         sizes = [_format_cost(known[name] / COSTS[name][1]) if name in known else "-" for name in costs]
         means = [
             _mean(shown[table.split], metric) if table.split in rows else "-" for table, metric in columns
         ]
         cells.append([variant, *seeds, *sizes, *means])
-    keys = [*(["variant", "seeds"] if steps else ["method"]), *(COSTS[name][0] for name in costs)]
+    keys = [*(["variant", "seeds"] if has_seeds else ["method"]), *(COSTS[name][0] for name in costs)]
     title = f"Scores on {list_words(list(map(describe_set, tables)))}"
-    title += f" at step {list_words(steps, 'or')}: {MEANS}" * bool(steps)
+    title += f" at step {list_words(steps, 'or')}" * bool(steps) + f": {MEANS}" * has_seeds
     title += " that the variants share" * any(row.matched for row in every)
     title += (
         ". The best mean is marked, whether or not the difference is significant."
@@ -125,7 +126,7 @@ def _heading(metric: str) -> str:
 
 
 def _keys_of(row: Row) -> list[str]:
-    step = str(row.step) if row.seeds or row.is_initial else "-"
+    step = str(row.step) if row.step or row.is_initial else "-"
     return [row.variant, str(len(row.seeds) or "-"), step]
 
 

@@ -93,7 +93,11 @@ def _grids(numbers: Summary, score_tables: Sequence[Table]) -> Iterator[Grid]:
 
 
 def format_tables(
-    numbers: Summary, score_tables: Sequence[Table], out: Path, notes: Sequence[str] = ()
+    numbers: Summary,
+    score_tables: Sequence[Table],
+    out: Path,
+    notes: Sequence[str] = (),
+    more: Sequence[Grid] = (),
 ) -> str:
     """Return the tables, the answer and the warnings of a summary, in the format of a file's suffix."""
     numbers = hide_places(numbers)
@@ -105,7 +109,7 @@ def format_tables(
     ]
     warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
     paragraphs = [f"Answer: {first}", *rest, *starts, *filter(None, [numbers.get("note")]), *notes, *warnings]
-    return format_document(list(_grids(numbers, score_tables)), paragraphs, out)
+    return format_document([*_grids(numbers, score_tables), *more], paragraphs, out)
 
 
 def format_document(grids: Sequence[Grid], paragraphs: Sequence[str], out: Path) -> str:

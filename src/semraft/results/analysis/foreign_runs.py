@@ -1,0 +1,68 @@
+"""Runs of other training code, of which only the curves or the checkpoints are known."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+from statistics import median
+
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.steps import validated_steps
+from semraft.runs.foreign.curves import Curves, read_curves
+from semraft.runs.scores import EPE
+
+WINDOWS = 20
+"""The number of parts into which the training error is divided if a run has no validations."""
+
+
+def load_curves(files: Sequence[Path]) -> list[Run]:
+    """Load the runs in event files and CSV exports."""
+    return list(map(make_run, read_curves(files)))
+
+
+def make_run(curves: Curves) -> Run:
+    """Return a run without settings, which ends with its last validation."""
+    named = curves.run
+    run = Run(
+        path=named.places[0],
+        recipe=named.variant,
+        seed=named.seed,
+        steps=0,
+        config={},
+        environment={},
+        logged=curves.logged,
+        per_sample={},
+        scenes={},
+        verdict={},
+        pair_files={},
+        skipped=[],
+        notes=curves.notes,
+        _variant=named.variant,
+        _foreign_name=named.name,
+    )
+    errors = {step: {EPE: error} for step, error in smooth_training(run, EPE).items()}
+    return replace(run, steps=max(validated_steps(run), default=run.last_step), fixed_pairs=errors)
+
+
+def smooth_training(run: Run, metric: str) -> dict[int, float]:
+    """Return the median of a training metric up to each validation, because single batches vary widely."""
+    logged = {step: row[metric] for step, row in run.logged.get("train", {}).items() if metric in row}
+    ends = sorted({step for split in run.splits for step in run.logged[split]} - {0})
+    if not ends:
+        ends = sorted(list(logged)[:: -math.ceil(len(logged) / WINDOWS) or 1])
+    medians = {}
+    for begin, end in pairwise([-1, *ends]):
+        if values := [value for step, value in logged.items() if begin < step <= end]:
+            medians[end] = median(list(filter(math.isfinite, values)) or [math.nan])
+    return medians
+
+
+def find_shared_step(runs: Sequence[Run]) -> int | None:
+    """Return the last step at which two variants were validated, or any run if there is only one variant."""
+    variants: dict[int, set[str]] = {}
+    for run in runs:
+        for step in validated_steps(run):
+            variants.setdefault(step, set()).add(run._variant)
+    needed = min(2, len(set[str]().union(*variants.values())))
+    return max((step for step in variants if len(variants[step]) >= needed), default=None)

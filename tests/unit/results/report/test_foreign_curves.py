@@ -1,0 +1,180 @@
+"""`report` and `diagnose` read the TensorBoard folders and CSV exports of RAFT's training script."""
+
+import csv
+import json
+import math
+from pathlib import Path
+
+import pytest
+from torch.utils.tensorboard import SummaryWriter
+
+from semraft.cli.main import run
+from semraft.results.analysis.foreign_runs import load_curves
+from semraft.runs.foreign.curves import find_curve_files
+from semraft.system.notices import SemraftWarning
+
+STEPS = range(5000, 100001, 5000)
+SLOPES = {"base": 0, "v1": 1e-4}
+
+
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def values_at(step, slope=0.0, seed=0):
+    error = 2.2 + seed / 100 + 5000 / step + slope * max(0, step - 55000)
+    return {"epe": error / 2, "1px": 1 / error, "kitti-epe": error, "kitti-f1": 3 * error}
+
+
+def write_events(folder, slope=0.0, seed=0, steps=STEPS, time_s=1e9, change=dict, **options):
+    with SummaryWriter(folder, filename_suffix=f".{time_s}") as writer:
+        for step in steps:
+            for tag, value in change(values_at(step, slope, seed)).items():
+                writer.add_scalar(tag, value, step, walltime=time_s + step, **options)
+
+
+def write_export(
+    file, slope=0.0, tag="kitti-epe", row="{time},{step},{value}", header="Wall time,Step,Value"
+):
+    rows = [row.format(time=1e9 + step, step=step, value=values_at(step, slope)[tag]) for step in STEPS]
+    Path(file).parent.mkdir(exist_ok=True, parents=True)
+    Path(file).write_text("\n".join([header, *rows]), "utf-8")
+
+
+def load(path="old"):
+    return load_curves(find_curve_files(Path(path)))
+
+
+def report(*arguments):
+    assert run(["report", *arguments, "--out", "table.csv", "--overwrite"]) == 0
+    return {row["variant"]: row for row in csv.DictReader(Path("table.csv").read_text("utf-8").splitlines())}
+
+
+def diagnose(capsys):
+    assert run(["diagnose", "old", "--json"]) == 0
+    return [(entry["outcome"], entry["first_step"]) for entry in json.loads(capsys.readouterr().out)["runs"]]
+
+
+@pytest.mark.extended
+def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
+    for variant, slope in SLOPES.items():
+        for seed in (0, 1, 2):
+            write_events(f"old/{variant}-seed{seed}", slope, seed)
+    assert diagnose(capsys) == [("sound", None)] * 3 + [("diverged", 60000)] * 3
+    v1 = report("old")["v1"]
+    assert (v1["epe_image_mean"], v1["epe_image_mean_difference"], v1["seeds"]) == ("6.760", "4.500", "3")
+    assert v1["epe_image_mean_verdict"] == "no scores per scene"
+    assert "step 55000" in v1["answer"]
+    assert report("old", "--step", "50000")["v1"]["epe_image_mean"] == "2.310"
+    assert run(["report", "old", "--out", "curves.html"]) == 0
+    page = Path("curves.html").read_text("utf-8")
+    assert "kitti-f1" in page
+    assert not any(claim in page for claim in ("same settings", "from scratch", "kitti-epe-pooled"))
+    assert run(["report", "old", "--out", "curves.svg"]) == 0
+    assert "pooled" not in Path("curves.svg").read_text("utf-8")
+
+
+def test_a_falling_training_error_is_no_divergence(capsys):
+    write_events("old", 1e-4, change=lambda values: values | {"epe": values["1px"]})
+    assert diagnose(capsys) == [("sound", None)]
+
+
+@pytest.mark.parametrize(
+    ("broken", "expected"), [([50000], ("sound", None)), (STEPS[9:], ("diverged", 50000))]
+)
+def test_only_a_loss_that_stays_undefined_is_a_divergence(capsys, broken, expected):
+    write_events("old")
+    with SummaryWriter("old") as writer:
+        for step in STEPS:
+            writer.add_scalar("flow_loss", math.nan if step in broken else 1, step)
+    assert diagnose(capsys) == [expected]
+
+
+def test_a_restart_replaces_the_later_steps_of_the_first_attempt():
+    write_events("old", 1e-4, steps=STEPS[:16])
+    write_events("old", steps=STEPS[10:13], time_s=2e9, new_style=True)
+    (loaded,) = load()
+    assert loaded.final("kitti")[0] == 65000
+    assert loaded.logged["kitti"][60000]["epe_image_mean"] == pytest.approx(values_at(60000)["kitti-epe"])
+    assert "55000 to 80000" in loaded.notes[0]
+
+
+def test_a_file_that_is_cut_off_keeps_its_whole_records():
+    write_events("old")
+    (file,) = Path("old").iterdir()
+    file.write_bytes(file.read_bytes()[:-5])
+    with pytest.warns(SemraftWarning, match="cut off"):
+        assert load()[0].final("kitti") == (100000, {"epe_image_mean": 2.25})
+
+
+def test_the_folder_of_the_validations_holds_no_training_error():
+    write_events("old/train", change=lambda values: {"epe": 1})
+    write_events("old/validation", change=lambda values: {"epe": 2})
+    (loaded,) = load()
+    assert (loaded.final("train")[1], loaded.final("val")[1]) == ({"epe": 1}, {"epe": 2})
+
+
+def test_runs_of_other_lengths_are_compared_at_a_step_that_they_share():
+    write_events("old/base-seed0")
+    write_events("old/v1-seed0", steps=STEPS[:14])
+    write_events("old/v1-seed1", steps=STEPS[:2])
+    rows = report("old")
+    assert [(row["step"], row["seeds"]) for row in rows.values()] == [("70000", "1")] * 2
+    assert "v1-seed1" in rows["v1"]["warnings"]
+
+
+def test_a_copy_is_no_further_seed():
+    for seed in (0, 1):
+        write_events(f"old/base-seed{seed}")
+    assert report("old")["base"]["seeds"] == "1"
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "run-{}-seed3-tag-kitti-epe.csv",
+        "run_{}_seed3-tag-kitti-epe (1).csv",
+        "{}-seed3/run-.-tag-kitti-epe.csv",
+        "{}-seed3/kitti-epe.csv",
+        "kitti-epe/{}-seed3.csv",
+        "{}_seed3_kitti_epe.CSV",
+    ],
+)
+def test_the_name_of_an_export_gives_its_run_and_tag(pattern):
+    for variant, slope in SLOPES.items():
+        write_export(f"old/{pattern.format(variant)}", slope)
+    finals = {loaded.name: loaded.final("kitti")[1] for loaded in load()}
+    assert finals == {"base-seed3": {"epe_image_mean": 2.25}, "v1-seed3": {"epe_image_mean": 6.75}}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_an_export_survives_a_spreadsheet(encoding):
+    file = Path("run-base-tag-kitti-epe.csv")
+    rows = ["My run;;", "wall time;STEP;Value", "14.04.2023;10.000;2,345", ";;", "14.04.2023;5,00E+03;3,1"]
+    file.write_text("\r\n".join(rows), encoding, newline="")
+    assert load(file)[0].logged == {
+        "kitti": {5000: {"epe_image_mean": 3.1}, 10000: {"epe_image_mean": 2.345}}
+    }
+
+
+def test_a_table_may_have_a_column_for_each_tag():
+    write_export("old/v1.csv", row="{step}\t{value}\t7\tfine", header="Step\tkitti-epe\tkitti-f1\tremark")
+    with pytest.warns(SemraftWarning, match="remark"):
+        assert load()[0].final("kitti")[1] == {"epe_image_mean": 2.25, "fl": 7}
+
+
+@pytest.mark.parametrize(
+    ("files", "named"),
+    [
+        ({"v1.csv": {}}, "run-v1-tag-kitti-epe.csv"),
+        ({"run-v1-tag-accuracy.csv": {}}, "accuracy"),
+        ({"run-v1-tag-epe.csv": {"row": "1,{step},2.345.678"}}, "line 2"),
+        ({"run-.-tag-epe.csv": {}, "run-.-tag-epe (1).csv": {"slope": 1e-4}}, "differ at step 60000"),
+    ],
+)
+def test_an_export_that_cannot_be_read_is_named(capsys, files, named):
+    for name, options in files.items():
+        write_export(f"old/{name}", **options)
+    assert run(["report", "old"]) == 2
+    assert named in capsys.readouterr().err
