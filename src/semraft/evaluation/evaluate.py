@@ -137,6 +137,7 @@ class Evaluation:
             "class_notes": list(self.class_notes),
             "mostly_ignored": self.mostly_ignored,
             "like_zero_flow": self.like_zero_flow,
+            "mask_factor": self.mask_factor,
         }
 
 

@@ -21,6 +21,7 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.update import MaskHead, upsample_convex
 from semraft.ops.upsampling_stats import RAFT_FACTOR
 from semraft.runs.find import run_of
+from semraft.runs.foreign.files import is_own_run
 from semraft.sample import FlowSample
 from semraft.storage.paths import absolute_path, expand_home
 from semraft.system.notices import option
@@ -34,7 +35,10 @@ MAX_RATIO = 0.99
 
 def is_foreign_file(weights: object) -> bool:
     """Return whether weights are a file outside a run of semraft, so that its training code is unknown."""
-    return isinstance(weights, str) and os.path.isfile(weights) and not run_of(Path(weights))
+    if not isinstance(weights, str) or not os.path.isfile(weights):
+        return False
+    run = run_of(Path(weights))
+    return not (run and is_own_run(run))
 
 
 def select_unscaled(weights: Iterable[object], patterns: Sequence[str] | None) -> set[str]:

@@ -114,8 +114,9 @@ def test_three_seeds_get_a_paired_test(capsys):
 @pytest.mark.extended
 @pytest.mark.usefixtures("without_trial")
 def test_the_option_restores_only_the_named_checkpoints(capsys):
-    save("v1-study/base.pth", 1, mask_times=40)
-    save("v1-study/v1.pth", 1, mask_times=10)
+    save("v1-study/checkpoints/base.pth", 1, mask_times=40)
+    v1 = save("v1-study/checkpoints/v1.pth", 1, mask_times=10)
+    Path("v1-study/config.json").write_text('{"lr": 0.0001}', "utf-8")
 
     def score(**options):
         results = semraft.evaluate("v1-study", "shapes", size=(64, 64), num_updates=1, pairs=1, **options)
@@ -123,9 +124,9 @@ def test_the_option_restores_only_the_named_checkpoints(capsys):
 
     base, wrong = score()
     assert wrong != base
-    assert score(unscaled_mask="v1*") == score(unscaled_mask=["v1-study/v1.pth"]) == [base, base]
+    assert score(unscaled_mask="v1*") == score(unscaled_mask=[v1]) == [base, base]
     assert score(unscaled_mask=True)[0] != base
-    assert run(["convert", "v1-study/v1.pth", "v1-study/x.pth", "--unscaled-mask"]) == 0
+    assert run(["convert", v1, "v1-study/checkpoints/x.pth", "--unscaled-mask"]) == 0
     assert score()[2] == base
     assert run(["evaluate", "v1-study", *QUICK, "--unscaled-mask", "v2*"]) == 2
     assert "v2*" in capsys.readouterr().err

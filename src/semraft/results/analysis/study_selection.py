@@ -19,7 +19,7 @@ from semraft.results.analysis.variants import variants, with_study_names
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import find_compared_runs
 from semraft.runs.foreign.curves import find_curve_files
-from semraft.runs.foreign.files import find_own_runs
+from semraft.runs.foreign.files import find_foreign_weights, find_own_runs
 from semraft.runs.scores import HEAD_TITLES, IMAGE_MEAN
 from semraft.runs.study_layout import RUNS, STUDY
 
@@ -101,6 +101,8 @@ def select_folders(
             loaded += sorted(
                 begun_runs(folder), key=lambda run: planned[run.path][0] != studies[folder]["base"]
             )
+        elif not find_own_runs(folder) and find_foreign_weights(folder):
+            raise ValueError(f"{folder} holds checkpoints, but no curves: score them with `semraft evaluate`")
         else:
             paths = find_compared_runs([folder])
             unbegun += [path for path in paths if only_finished and not (path / ENVIRONMENT).is_file()]

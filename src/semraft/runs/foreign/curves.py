@@ -68,7 +68,13 @@ def _read_scalars(files: Sequence[Path]) -> Iterator[Scalar]:
         if is_event_file(file):
             yield from read_events(file)
             continue
-        scalars = list(read_export(file))
+        try:
+            scalars = list(read_export(file))
+        except ValueError as error:
+            if not any(map(is_event_file, files)):
+                raise
+            warn(f"skipped: {error}")
+            continue
         for key, value in {(each.place, each.tag, each.step): each.value for each in scalars}.items():
             other, other_value = exported.setdefault(key, (file, value))
             if abs(value - other_value) > ROUNDING * abs(value):

@@ -19,7 +19,7 @@ WEIGHTS_ENDINGS = (*WEIGHTS_SUFFIXES, ".pth.tar", *hugging_face.FILES)
 def find_own_runs(folder: Path) -> list[Path]:
     """Return the runs of semraft in a folder, without the folders in which other code has a config.json."""
     with suppress(ValueError):
-        return list(filter(_is_own, find_runs(folder)))
+        return list(filter(is_own_run, find_runs(folder)))
     return []
 
 
@@ -28,7 +28,7 @@ def find_foreign_files(folder: Path) -> Iterator[Path]:
     seen = set()
     for parent, subfolders, files in os.walk(folder, followlinks=True):
         place = Path(parent).resolve()
-        if place in seen or STUDY in files or _is_own(Path(parent)):
+        if place in seen or STUDY in files or is_own_run(Path(parent)):
             subfolders.clear()
             continue
         seen.add(place)
@@ -45,7 +45,7 @@ def holds_several_weights(path: Path) -> bool:
     """Return whether a path is a study or a folder of runs or checkpoints, and stands for several files."""
     if not os.path.isdir(path) or kept_checkpoints(path) or hugging_face.file_in(path):
         return False
-    if _is_own(path) or (path / "last.pt").is_file():
+    if is_own_run(path) or (path / "last.pt").is_file():
         return False
     return (path / STUDY).is_file() or bool(find_own_runs(path) or find_foreign_weights(path))
 
@@ -55,7 +55,7 @@ def is_event_file(path: Path) -> bool:
     return "tfevents" in path.name and not path.name.endswith(".profile-empty")
 
 
-def _is_own(folder: Path) -> bool:
+def is_own_run(folder: Path) -> bool:
     """Return whether semraft wrote a folder. Without files of other code, it counts as a corrupt run."""
     if (folder / PULSE).exists() or all((folder / name).exists() for name in (ENVIRONMENT, METRICS)):
         return True

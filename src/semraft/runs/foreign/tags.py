@@ -15,8 +15,9 @@ _SETS = {"clean": "sintel", "sintel-clean": "sintel", "final": "sintel-final", "
 """RAFT logs the EPE of these sets under their bare names."""
 VALIDATION = "val(?:id(?:ation)?)?|eval|test"
 TAG_IN_NAME = re.compile(
-    rf"(?<![a-z\d])(?:(?:train|{VALIDATION}|kitti|viper|sintel|clean|final|chairs|flow|semantic|total)[-_ ])*"
-    r"(?:epe|f[1l]|[135]px|px[135]|loss)(?![a-z\d])|(?<![a-z\d])(?:clean|final|chairs)$",
+    rf"(?<![a-z\d])(?:(?:(?:train|{VALIDATION}|kitti|viper|sintel|clean|final|chairs)[-_ ])*"
+    r"(?:epe|f[1l]|[135]px|px[135])|(?:(?:flow|semantic|total)[-_ ])?loss$)(?![a-z\d])"
+    r"|^(?:clean|final|chairs)$",
     re.I,
 )
 """Matches the usual tags inside the name of a file."""

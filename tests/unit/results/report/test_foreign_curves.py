@@ -124,6 +124,22 @@ def test_runs_of_other_lengths_are_compared_at_a_step_that_they_share():
     assert "v1-seed1" in rows["v1"]["warnings"]
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("tag", ["epe", "kitti-f1"])
+def test_one_curve_is_enough_for_a_page(tag):
+    write_export(f"run-v1-tag-{tag}.csv", 1e-4, tag)
+    assert run(["report", f"run-v1-tag-{tag}.csv"]) == run(["diagnose", f"run-v1-tag-{tag}.csv"]) == 0
+    assert "v1" in Path("report.html").read_text("utf-8")
+
+
+def test_the_files_of_other_code_do_not_hide_its_curves():
+    write_events("old/v1")
+    Path("old/v1/checkpoints").mkdir()
+    Path("old/v1/config.json").write_text('{"lr": 0.0001}', "utf-8")
+    write_export("old/unnamed.csv")
+    assert list(report("old")) == ["v1"]
+
+
 def test_a_copy_is_no_further_seed():
     for seed in (0, 1):
         write_events(f"old/base-seed{seed}")
