@@ -9,11 +9,11 @@ import numpy as np
 import semraft
 from semraft.cli.main import run
 from semraft.config import changed
-from semraft.results.analysis.summary import summarize_study
 from semraft.results.report import report
 from semraft.studies import runner
 from semraft.studies.study import load_study
 from tests.e2e.jobs import run_jobs_in_this_process
+from tests.unit.results.summaries import summarize_study
 
 RUN = Path("st/runs/base-seed0")
 STUDY = """

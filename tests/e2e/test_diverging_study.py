@@ -8,12 +8,12 @@ import torch
 
 from semraft.cli import data_commands
 from semraft.config import changed
-from semraft.results.analysis.summary import summarize_study
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.study import override, with_seeds
 from semraft.training.loop import train
 from semraft.training.step import training_step
+from tests.unit.results.summaries import summarize_study
 
 pytestmark = pytest.mark.slow
 

@@ -10,13 +10,14 @@ from semraft.cli import main, study_commands
 from semraft.config.loss_warmup import describe_untested_terms
 from semraft.config.term import parse_term
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.summary import compare, finished_runs, summarize_study
+from semraft.results.analysis.summary import compare
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report.text_forms import short_summary
 from semraft.system.notices import warn
 from tests.e2e.small_study import STUDY, enter, run_study, write_inputs
 from tests.manual import TOY
 from tests.unit.results.analysis.fake_studies import plant
+from tests.unit.results.summaries import finished_runs, summarize_study
 
 pytestmark = pytest.mark.extended
 

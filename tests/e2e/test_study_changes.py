@@ -13,7 +13,6 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.config.resumable import RESUMABLE_FIELDS
-from semraft.results.analysis.summary import summarize_study
 from semraft.results.report.report import write_report
 from semraft.studies import runner
 from semraft.studies.data_checks import check_data
@@ -23,6 +22,7 @@ from semraft.studies.study import load_study
 from semraft.system.notices import flag_of
 from semraft.training import loop
 from tests.e2e.small_study import RUN, STUDY, enter, run_study, write_inputs
+from tests.unit.results.summaries import summarize_study
 
 pytestmark = [
     pytest.mark.extended,

@@ -6,9 +6,9 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.config import changed, to_json
-from semraft.results.analysis.summary import summarize_study
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
+from tests.unit.results.summaries import summarize_study
 
 SCENES = [f"scene{number}" for number in range(8)]
 INTERVAL = 100

@@ -16,13 +16,13 @@ import pytest
 
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.study_selection import select_runs
-from semraft.results.analysis.summary import summarize_study
 from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import full_text, short_summary
 from semraft.runs.study_layout import START
 from semraft.studies.built_in.catalog import STUDIES
 from tests.manual import GUIDE, commands_in_table
 from tests.property.drawn_studies import SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
+from tests.unit.results.summaries import summarize_study
 
 pytestmark = pytest.mark.extended
 

@@ -19,7 +19,7 @@ from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.other_data import NewScores, choose_runs, compare_on
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.study_selection import select_runs
-from semraft.results.analysis.summary import NothingToCompare, compare, summarize_study
+from semraft.results.analysis.summary import NothingToCompare, compare
 from semraft.results.report import report
 from semraft.results.report.tables import tables
 from semraft.results.report.text_forms import format_tables, full_text, short_summary
@@ -36,6 +36,7 @@ from tests.property.drawn_courses import (
     write_study,
 )
 from tests.property.read_forms import Form, plain
+from tests.unit.results.summaries import summarize_study
 
 pytestmark = pytest.mark.extended
 
@@ -167,7 +168,7 @@ def check_evaluation(study: DrawnStudy, folder, summary) -> None:
             if name == split
         ]
         scores[run.path] = NewScores(run.final(split)[1], rows)
-    compared = scoring.ComparedRuns({}, chosen, *compare_on("other", chosen, scores))
+    compared = scoring.ComparedRuns({}, scoring.Folders(chosen), *compare_on("other", chosen, scores))
     stored = json.loads(json.dumps(compared.to_json(), allow_nan=False))
     form = read_forms.read_json(stored, stored["answer"])
     for shown in (form, read_forms.read_terminal(compared.table())):

@@ -147,7 +147,6 @@ def evaluate(
             shapes=shapes,
             objects=objects,
             fast=fast,
-            mask_model=mask_model,
             object_options=options,
             arch=arch,
             max_side=max_side,

@@ -135,13 +135,8 @@ class ComparedRuns(NamedTuple):
         rows = []
         for row in table.variant_rows:
             paths = [run["path"] for run in self.numbers["runs"] if run["variant"] == row.variant]
-            rows.append(
-                row._replace(
-                    costs=_median_costs(
-                        [self.evaluations[path] for path in paths if path in self.evaluations]
-                    )
-                )
-            )
+            scored = [self.evaluations[path] for path in paths if path in self.evaluations]
+            rows.append(row._replace(costs=_median_costs(scored)))
         return table._replace(rows=method_rows(self.others, rows))
 
     def list_remarks(self) -> list[str]:
@@ -167,19 +162,8 @@ def method_rows(evaluations: Mapping[str, Evaluation], of_variants: Sequence[Row
         flaws = filter(None, [of.training_overlap, of.like_zero_flow * (name != "zero")])
         remark = "; ".join(f"{short}: {hide_places(flaw)}" for flaw in flaws)
         metrics = _finite(logged_metrics(of))
-        rows.append(
-            Row(
-                short,
-                0,
-                [],
-                0,
-                metrics,
-                is_variant=True,
-                best=metrics,
-                remark=remark,
-                costs=_median_costs([of]),
-            )
-        )
+        row = Row(short, 0, [], 0, metrics, is_variant=True, best=metrics, remark=remark)
+        rows.append(row._replace(costs=_median_costs([of])))
     means: list[dict[str, Any]] = [
         {"metrics": row.metrics, "remark": row.remark, "best_in": []} for row in rows
     ]
@@ -191,11 +175,9 @@ def method_rows(evaluations: Mapping[str, Evaluation], of_variants: Sequence[Row
 
 def _median_costs(evaluations: Sequence[Evaluation]) -> dict[str, float]:
     costs = [evaluation.costs for evaluation in evaluations if evaluation.costs]
-    return (
-        {"parameters": costs[0].parameters, "time_ms": median(each.time_ms for each in costs)}
-        if costs
-        else {}
-    )
+    if not costs:
+        return {}
+    return {"parameters": costs[0].parameters, "time_ms": median(each.time_ms for each in costs)}
 
 
 def expand_folders(methods: Mapping[str, Any], arch: str = "") -> tuple[dict[str, Any], Folders]:

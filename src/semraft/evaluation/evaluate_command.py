@@ -11,7 +11,7 @@ from torch import nn
 from semraft import runtime
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable, ScoredClasses, Split
-from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
+from semraft.config.label_models import ObjectOptions
 from semraft.data import MADE, find_split, is_built_in, kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.datasets.turned_images import warn_of_stored_grid
@@ -53,7 +53,7 @@ from semraft.system.notices import option, warn
 
 
 def score(
-    checkpoints: Sequence[str] | Mapping[str, str | nn.Module],
+    methods: Mapping[str, str | nn.Module],
     dataset_name: str | FlowDataset,
     *,
     root: Path | None,
@@ -74,8 +74,6 @@ def score(
     shapes: ShapesConfig,
     objects: str = "",
     fast: bool = False,
-    label_model: str = DETECTOR,
-    mask_model: str | None = MASK_MODEL,
     object_options: ObjectOptions | None = None,
     arch: str = "",
     max_side: int | None = None,
@@ -88,9 +86,9 @@ def score(
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and folders of flow files on the same pairs, and list the skipped pairs.
 
-    `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name. `files`
-    are checked against the inputs before the work starts, and the caller writes them. With `compares_runs`,
-    each network is scored by itself and keeps its iterations, as in its validation and in a report.
+    `semraft.evaluate` describes the arguments. The keys of `methods` name the rows. `files` are checked
+    against the inputs before the work starts, and the caller writes them. With `compares_runs`, each network
+    is scored by itself and keeps its iterations, as in its validation and in a report.
     """
     files = files or ScoreFiles()
     require_one_of("start", start, NamedStart)
@@ -98,7 +96,6 @@ def score(
     require_one_of("classes", classes, ScoredClasses)
     for name, choice in (("damaged", damaged), ("missing", missing)):
         require_one_of(name, choice, Literal["refuse", "skip"])
-    methods = dict(checkpoints) if isinstance(checkpoints, Mapping) else {name: name for name in checkpoints}
     if ids and pairs is not None:
         raise ValueError(f"{option('ids')} and {option('pairs')} both choose the pairs: omit one")
     if not methods and not flow:
@@ -145,9 +142,7 @@ def score(
         other_pairs += other.pairs
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
     torch_device = runtime.choose_device(device if needs_device else "cpu")
-    reading = object_options or ObjectOptions(
-        label_table=label_table, model=label_model, mask_model=mask_model
-    )
+    reading = object_options or ObjectOptions(label_table=label_table)
     if kind_of(dataset.name) == "files" or flow:
         warn_of_stored_grid(dataset.pairs[index] for index in indices)
     file_predictors = {str(folder): flow_files(folder, dataset, indices, other_pairs) for folder in flow}
@@ -179,15 +174,11 @@ def score(
         if dataset.stills and not isinstance(network, CustomNetwork):
             require_decoder(network, f"scoring the still images of {dataset.name} {dataset.split}")
         require_labels(network.conditioning, [dataset])
-        options, needs_geometry = (
-            (num_updates, precision, start, finish),
-            option("objects") if objects else "",
-        )
         network_settings[name] = resolve_settings(
             network,
-            *options,
+            *(num_updates, precision, start, finish),
             fast=fast,
-            needs_geometry=needs_geometry,
+            needs_geometry=option("objects") if objects else "",
             max_side=max_side,
             car_shape=car_shape,
             purpose="comparison" if compares_runs else "pair",

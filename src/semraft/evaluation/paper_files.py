@@ -74,16 +74,8 @@ def _format_csv(table: Table, warnings: str) -> str:
     lines: list[list[Cell]] = [["split", "variant", *table.metrics, *costs, "remark", "warnings"]]
     for row in table.rows:
         scores = [row.text(metric) if metric in row.metrics else "" for metric in table.metrics]
-        lines.append(
-            [
-                table.title,
-                row.variant,
-                *scores,
-                *(row.costs.get(name, "") for name in costs),
-                row.remark,
-                warnings,
-            ]
-        )
+        sizes = [row.costs.get(name, "") for name in costs]
+        lines.append([table.title, row.variant, *scores, *sizes, row.remark, warnings])
     return format_csv(lines)
 
 
@@ -96,9 +88,8 @@ def _choose_shown(
         kinds = {entry["path"]: entry["kind"] for entry in compared.numbers["runs"]}
         for run, _, variant in shown_runs(compared.runs):
             kind = kinds[str(run.path)]
-            shown[f"{variant}, seed {run.seed}" + f" ({kind})" * (kind != "sound")] = evaluations[
-                str(run.path)
-            ]
+            title = f"{variant}, seed {run.seed}" + f" ({kind})" * (kind != "sound")
+            shown[title] = evaluations[str(run.path)]
     others = compared.others if compared else evaluations
     return shown | {short: others[name] for name, short in shorten_names(others).items()}
 

@@ -1,6 +1,7 @@
 """The table that `semraft evaluate` prints."""
 
 from collections.abc import Iterator, Mapping
+from itertools import chain
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU, OBJECTS
@@ -102,48 +103,39 @@ def list_warnings(evaluations: dict[str, Evaluation]) -> list[str]:
     return [*_warnings(evaluations), *[f"Pairs that could not be scored: {len(skipped)}."] * bool(skipped)]
 
 
-def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:
+def _warnings(evaluations: dict[str, Evaluation], run_names: Mapping[str, str] = {}) -> list[str]:
     """List the settings and circumstances that a reader must know to interpret the scores."""
-    lines = _common_lines(evaluations)
-    lines += [f"{name}: {text}" for name, of in evaluations.items() for text in _circumstances(name, of)]
-    fused = [name for name, of in evaluations.items() if of.finish == "fused"]
-    if fused and len(evaluations) > 1:
-        lines.append(f"{' and '.join(fused)}: {FUSED}")
-    lines += [f"{name}: {text}" for name, of in evaluations.items() for text in _geometry_texts(of)]
-    return lines
+    texts = {key: [*_circumstances(key, of), *_geometry_texts(of)] for key, of in evaluations.items()}
+    for key, of in evaluations.items():
+        texts[key] += [FUSED] * (of.finish == "fused" and len(evaluations) > 1)
+        texts[key] += filter(None, [*of.class_notes, of.mostly_ignored] if run_names else ())
+    common = next((of.common_settings for of in evaluations.values() if of.common_settings), "")
+    advice = "pass other values, or evaluate each by itself"
+    settings = f"the weights store different settings, so all are scored with {common}; {advice}"
+    return [*[settings] * bool(common), *_state_once(texts, run_names)]
 
 
 def remarks_on_runs(evaluations: dict[str, Evaluation], run_names: Mapping[str, str]) -> list[str]:
-    """List the settings and the warnings of a table of runs. What several runs share is stated once.
-
-    Args:
-        run_names: The name of each run, by the key of its evaluation. The other keys are other methods.
-    """
-    keys_by_remark: dict[tuple[str, str], list[str]] = {}
-    for key, of in evaluations.items():
-        remarks = (
-            [(" ", f"iterations: {of.num_updates}, precision: {of.precision}")] if of.num_updates else []
-        )
-        warnings = [*_circumstances(key, of), *_geometry_texts(of), *of.class_notes, of.mostly_ignored]
-        warnings.append(FUSED if of.finish == "fused" else "")
-        for remark in (*remarks, *(("!", text) for text in warnings if text)):
-            keys_by_remark.setdefault(remark, []).append(key)
+    """List the settings and the warnings of a table of runs, given the name of each run's evaluation."""
+    settings = {
+        key: [f"iterations: {of.num_updates}, precision: {of.precision}"]
+        for key, of in evaluations.items()
+        if of.num_updates
+    }
     first = next(iter(evaluations.values()))
     lines = [] if first.metrics["valid"] else [NO_FLOW]
-    for (mark, text), keys in sorted(keys_by_remark.items(), key=lambda entry: entry[0][0]):
+    lines += [f"  {text}" for text in _state_once(settings, run_names)]
+    return [*lines, *(f"! {text}" for text in _warnings(evaluations, run_names)), *_skipped_lines(first)]
+
+
+def _state_once(texts: Mapping[str, list[str]], run_names: Mapping[str, str]) -> Iterator[str]:
+    """Yield each distinct text behind the names of the evaluations that have it."""
+    for text in dict.fromkeys(chain(*texts.values())):
+        keys = [key for key in texts if text in texts[key]]
         names = [run_names.get(key, key) for key in keys]
         if len(run_names) > 1 and run_names.keys() <= set(keys):
             names = ["every run", *(key for key in keys if key not in run_names)]
-        lines.append(f"{mark} {join_some(names, MAX_NAMED)}: {text}")
-    return [*lines, *(f"! {text}" for text in _common_lines(evaluations)), *_skipped_lines(first)]
-
-
-def _common_lines(evaluations: dict[str, Evaluation]) -> list[str]:
-    common = next((of.common_settings for of in evaluations.values() if of.common_settings), "")
-    advice = "pass other values, or evaluate each by itself"
-    return (
-        [f"the weights store different settings, so all are scored with {common}; {advice}"] if common else []
-    )
+        yield f"{join_some(names, MAX_NAMED)}: {text}"
 
 
 def _skipped_lines(evaluation: Evaluation) -> list[str]:

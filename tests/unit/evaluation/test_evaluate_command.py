@@ -51,7 +51,7 @@ def scored(
     num_updates: int | None = None,
 ) -> dict[str, Evaluation]:
     return score(
-        [checkpoint],
+        {checkpoint: checkpoint},
         dataset,
         root=root,
         split="val",
@@ -132,7 +132,7 @@ def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
 
     def ids(*checkpoints: str) -> set[str]:
         found = score(
-            checkpoints,
+            {name: name for name in checkpoints},
             "world",
             root=None,
             split="val",

@@ -51,8 +51,8 @@ def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> No
     assert found.metrics["non_finite"] == unknown.sum() > 0
     assert found.metrics["1px"] == pytest.approx(1 - unknown.sum() / sample.valid.sum())
     said = table({"flow": found, "small": replace(found, finish="fused")})
-    assert re.search(f"flow: {unknown.sum()} .*no finite", said)
-    assert re.search("small: .*fused", said)
+    assert re.search(f"flow, small: {unknown.sum()} .*no finite", said)
+    assert re.search("! small: .*fused", said)
 
 
 def test_a_pair_without_a_file_or_of_another_size_is_named(

@@ -7,12 +7,12 @@ import pytest
 
 from semraft.cli.main import run
 from semraft.config import changed
-from semraft.results.analysis.summary import summarize_study
 from semraft.studies import runner
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.job import training_command
 from semraft.studies.study import override
 from tests.unit.results.analysis.fake_runs import make_study
+from tests.unit.results.summaries import summarize_study
 from tests.unit.studies.fake_study import STUDY, engine
 
 

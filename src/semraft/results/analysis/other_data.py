@@ -66,13 +66,6 @@ class NewScores(NamedTuple):
         return {"ids": [row["id"] for row in self.rows], "generated": self.is_generated}
 
 
-class RescoredRuns(NamedTuple):
-    """Runs whose only validation is on the other data, with their summary."""
-
-    runs: list[Run]
-    numbers: Summary
-
-
 def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
     """Select the finished runs of one study, or of any folders of runs.
 
@@ -132,7 +125,7 @@ def _find_checkpoint(run: Run) -> Path | None:
     return next(filter(Path.is_file, candidates), None)
 
 
-def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores]) -> RescoredRuns:
+def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores]) -> tuple[list[Run], Summary]:
     """Compare the runs as if `scores` were their only validation.
 
     Args:
@@ -151,7 +144,7 @@ def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores])
     numbers["initial"]["missing"] = []  # The initial weights were not asked for.
     removed = [Caveat("warning", describe_removed(chosen))] if chosen.without_checkpoint else []
     conclude(runs, numbers, *removed)
-    return RescoredRuns(runs, numbers)
+    return runs, numbers
 
 
 def _with_doubt(outcome: RunOutcome, run: Run, split: str) -> RunOutcome:

@@ -41,11 +41,11 @@ from semraft.results.analysis.means import mark_best, mean_metrics
 from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, InitialScores, Result, Summary, ValidationSet
-from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms, is_finished
+from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms
 from semraft.results.analysis.steps import compare_each_step
 from semraft.results.analysis.study_file import DEFAULT_METRIC, ON_GENERATED_FRAMES, read_study
 from semraft.results.analysis.study_runs import protocol_of
-from semraft.results.analysis.study_selection import Selection, begun_runs, select_runs
+from semraft.results.analysis.study_selection import Selection
 from semraft.results.analysis.variants import Counted, comparable, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.code import describe_outdated, find_outdated
@@ -61,19 +61,6 @@ SUMMARY = "summary.json"
 
 class NothingToCompare(ValueError):
     """A study has no finished run, or none of a variant that the others are compared with."""
-
-
-def finished_runs(study: Path) -> list[Run]:
-    """Load the runs of a study that have completed their last step and validation, ordered by variant."""
-    return [run for run in begun_runs(study) if is_finished(run)]
-
-
-def summarize_study(study: Path, step: int | None = None, store: bool = True) -> tuple[list[Run], Summary]:
-    """Write the summary.json of a study, and return the finished runs and the summary.
-
-    With `step`, the validations at that step are compared, and summary.json keeps the study's own result.
-    """
-    return summarize_selection(study, select_runs(study, step), store and step is None)
 
 
 def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple[list[Run], Summary]:

@@ -7,12 +7,12 @@ import numpy as np
 import pytest
 
 from semraft.config import changed
-from semraft.results.analysis.summary import summarize_study
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.runner import report
 from semraft.studies.study import override, with_seeds
 from tests.property.drawn_studies import write_run
+from tests.unit.results.summaries import summarize_study
 
 STUDY = override(STUDIES["viper"], lambda config: changed(config, validate_start=False))
 STEPS = (25_000, 50_000, 75_000, 100_000)

@@ -13,7 +13,7 @@ from playwright.sync_api import expect
 from semraft.ops.class_lists import COMMON_LIST, class_records
 from semraft.results.analysis.answer import entries_of
 from semraft.results.analysis.conclusion import format_change, format_interval
-from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.analysis.summary import compare
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report.diagnosis_section import write_page as write_diagnosis
 from semraft.results.report.report import write_page, write_report
@@ -21,6 +21,7 @@ from tests.unit.results.analysis.fake_runs import SPLIT, make_pair, make_study
 from tests.unit.results.analysis.fake_runs import scale as scale_metrics
 from tests.unit.results.browsing import opened
 from tests.unit.results.diagnosis.made_runs import health, pulse, set_from, write_run
+from tests.unit.results.summaries import finished_runs
 
 pytestmark = pytest.mark.extended
 

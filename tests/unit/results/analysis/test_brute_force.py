@@ -13,8 +13,8 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from semraft.results.analysis.summary import summarize_study
 from tests.unit.results.analysis.fake_runs import SPLIT, make_study
+from tests.unit.results.summaries import summarize_study
 
 SEEDS = range(4)
 EFFECTS = {"base": (0.0,) * 4, "v1": (-0.3, -0.2, -0.35, -0.1), "v2": (0.1, -0.05, 0.2, 0.0)}

@@ -7,8 +7,9 @@ from pathlib import Path
 
 from semraft.results.analysis.caveats import caveats, replicate_caveats
 from semraft.results.analysis.runs import Run, load_run
-from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.analysis.summary import compare
 from tests.unit.results.analysis.fake_runs import make_config, make_environment, make_run, make_study
+from tests.unit.results.summaries import finished_runs
 
 
 def texts(runs: list[Run], level: str) -> str:

@@ -10,11 +10,12 @@ from semraft.config import changed
 from semraft.config.recipes import WORLD
 from semraft.results.analysis.introduction import default_question
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.summary import compare, finished_runs, summarize_study
+from semraft.results.analysis.summary import compare
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import change_tables
 from semraft.studies import Study
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_run, make_study, scale
+from tests.unit.results.summaries import finished_runs, summarize_study
 
 GOOD = (-0.3, -0.25, -0.35, -0.3, -0.31)
 NULL = (0.1, -0.1, 0.2, -0.2, 0.01)

@@ -13,13 +13,13 @@ from semraft.config.term import LABEL_TERMS
 from semraft.losses.terms import TERMS
 from semraft.results.analysis.controls import find_control
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.summary import summarize_study
 from semraft.results.analysis.wording import HEAD_WORDS, TERM_WORDS, describe_difference
 from semraft.results.report.report import write_report
 from semraft.runs.find import find_runs
 from semraft.studies.built_in.catalog import STUDIES
 from tests.unit.results.analysis.fake_runs import make_config, make_run
 from tests.unit.results.analysis.fake_studies import CENSUS, LABELS, plant
+from tests.unit.results.summaries import summarize_study
 
 
 def report(study):

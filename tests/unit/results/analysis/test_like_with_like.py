@@ -11,7 +11,7 @@ from semraft.config import changed, with_terms
 from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.summary import compare, finished_runs, summarize_study
+from semraft.results.analysis.summary import compare
 from semraft.results.analysis.wording import describe_difference
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.pair_pictures import pair_pictures
@@ -29,6 +29,7 @@ from tests.unit.results.analysis.fake_runs import (
     rewrite,
 )
 from tests.unit.results.analysis.fake_studies import plant
+from tests.unit.results.summaries import finished_runs, summarize_study
 
 
 @pytest.fixture

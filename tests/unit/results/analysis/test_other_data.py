@@ -6,9 +6,9 @@ import shutil
 import pytest
 
 from semraft.results.analysis.other_data import NewScores, choose_runs, compare_on
-from semraft.results.analysis.summary import summarize_study
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run, make_study
 from tests.unit.results.analysis.fake_studies import plant
+from tests.unit.results.summaries import summarize_study
 
 
 def add_checkpoints(folder, *names):
@@ -36,7 +36,7 @@ def test_the_same_scores_give_the_statistics_of_the_report(tmp_path, fields):
     described = json.loads((study / "study.json").read_text("utf-8"))
     (study / "study.json").write_text(json.dumps(described | fields), "utf-8")
     chosen = choose_runs([study])
-    numbers = compare_on("other val", chosen, own_scores(chosen)).numbers
+    _, numbers = compare_on("other val", chosen, own_scores(chosen))
     assert not (study / "summary.json").exists()
     expected = summarize_study(study)[1]
     assert expected["controls"]
@@ -67,7 +67,7 @@ def test_variants_keep_their_means_without_a_run_of_the_base(tmp_path):
     study = add_checkpoints(make_study(tmp_path, {"base": [0], "a": [0.5], "b": [0.25]}), "last.pt")
     shutil.rmtree(study / "runs/base-seed0")
     chosen = choose_runs([study])
-    numbers = compare_on("other val", chosen, own_scores(chosen)).numbers
+    _, numbers = compare_on("other val", chosen, own_scores(chosen))
     assert [mean["metrics"]["epe"] for mean in numbers["means"]] == [2.5, 2.25]
     assert (numbers["comparisons"], numbers["missing"]) == ([], ["base-seed0"])
 
@@ -88,7 +88,7 @@ def test_an_unfinished_run_that_diverged_has_broken_on_any_data(tmp_path, part):
     run = make_run(study / "runs/other-seed1", "other", seed=1, steps=(200,), validated=(200,))
     (run / "verdict.json").write_text('{"state": "diverged", "first_step": 250}', "utf-8")
     chosen = choose_runs([add_checkpoints(study, "last.pt") / part])
-    numbers = compare_on("other val", chosen, own_scores(chosen)).numbers
+    _, numbers = compare_on("other val", chosen, own_scores(chosen))
     assert [(entry["variant"], entry["seed"]) for entry in numbers["broken"]] == [("other", 1)]
     assert [mean["best_in"] for mean in numbers["means"]] == [[], []]
     assert numbers["comparisons"][0]["run_outcomes"]["other"] == ["sound", "diverged"]

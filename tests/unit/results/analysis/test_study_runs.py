@@ -4,9 +4,9 @@ import pytest
 
 from semraft.config import changed, to_json
 from semraft.results.analysis.caveats import caveats
-from semraft.results.analysis.summary import summarize_study
 from tests.unit.results.analysis.fake_runs import make_config
 from tests.unit.results.analysis.fake_studies import write_study
+from tests.unit.results.summaries import summarize_study
 
 
 def starting_from(weights, recipe="base"):

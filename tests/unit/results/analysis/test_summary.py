@@ -13,7 +13,7 @@ import pytest
 from semraft.config import OptimConfig
 from semraft.results.analysis.conclusion import explain_undecided
 from semraft.results.analysis.runs import Run, load_run
-from semraft.results.analysis.summary import compare, summarize_study
+from semraft.results.analysis.summary import compare
 from semraft.results.report.report import write_report
 from tests.unit.results.analysis.fake_runs import (
     SPLIT,
@@ -23,6 +23,7 @@ from tests.unit.results.analysis.fake_runs import (
     make_study,
     rewrite,
 )
+from tests.unit.results.summaries import summarize_study
 
 
 def two_variants(folder: Path) -> list[Run]:

@@ -11,10 +11,11 @@ from semraft.config import with_terms
 from semraft.metrics import measure, pool
 from semraft.ops.classes import CLASSES
 from semraft.results.analysis.object_scores import add_objects
-from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.analysis.summary import compare
 from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import full_text
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
+from tests.unit.results.summaries import finished_runs
 
 TERMS = {"base": (), "objects": ("class-weight:0.5",), "control": ("class-weight:0.5,labels=none",)}
 NOISE = (0.0, 0.004, -0.004)

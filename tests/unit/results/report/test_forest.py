@@ -5,11 +5,12 @@ from typing import Any
 
 import pytest
 
-from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.analysis.summary import compare
 from semraft.results.report.forest import STRIP_WIDTH, forests, linear_ticks, map_groups, shade, short_number
 from semraft.results.report.report import write_report
 from tests.unit.results.analysis.fake_runs import SPLIT, make_study
 from tests.unit.results.analysis.page import Page
+from tests.unit.results.summaries import finished_runs
 
 
 @pytest.fixture

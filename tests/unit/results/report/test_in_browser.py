@@ -13,11 +13,12 @@ import pytest
 from playwright.sync_api import expect
 
 from semraft.cli import main
-from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.analysis.summary import compare
 from semraft.results.report import gallery
 from semraft.results.report.report import write_page, write_report
 from tests.unit.results.analysis.fake_runs import SPLIT, make_pair, make_study
 from tests.unit.results.browsing import opened, serving
+from tests.unit.results.summaries import finished_runs
 
 pytestmark = pytest.mark.extended
 

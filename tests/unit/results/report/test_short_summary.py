@@ -8,12 +8,13 @@ import pytest
 from semraft.config import with_terms
 from semraft.results.analysis import records
 from semraft.results.analysis.answer import answer_lines, table_rows
-from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.analysis.summary import compare
 from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import short_summary
 from semraft.results.report.text_layout import WIDTH
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
 from tests.unit.results.analysis.page import Page
+from tests.unit.results.summaries import finished_runs
 
 TERMS = {
     "base": (),

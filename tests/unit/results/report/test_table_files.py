@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from semraft.cli import main
-from semraft.results.analysis.summary import summarize_study
 from semraft.results.analysis.variants import format_value
 from semraft.results.report.report import write_report
 from tests.latex import compile_paper, needs_latex
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run, make_study
 from tests.unit.results.analysis.fake_studies import plant
+from tests.unit.results.summaries import summarize_study
 
 ODD_NAMES = ("=a_b&c|d", "[x]*y*%#$~^{z}\\", '<b>"q"--`k`', "größe-λ")
 

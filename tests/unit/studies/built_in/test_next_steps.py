@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from semraft.results.analysis.study_file import read_study
-from semraft.results.analysis.summary import summarize_study
 from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.built_in.original import VIPER_NEXT
 from semraft.studies.folder import store_study
 from tests.unit.results.analysis.fake_runs import make_config
 from tests.unit.results.analysis.fake_studies import write_study
+from tests.unit.results.summaries import summarize_study
 
 GUIDE = Path(__file__).parents[4] / "docs/original-study.md"
 
