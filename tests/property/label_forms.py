@@ -20,7 +20,6 @@ AMBIGUOUS = {
     "masks like ids": "A mask of integers is wider than 8 bits, or its soft edges may also be ids.",
     "ids like scores": "The ids 4, 7 and 10, divided by their maximum, are also rounded probabilities.",
     "scores like ids": "Scores of few flat levels without a slope, or in 8 bits and weak, are also ids.",
-    "no positive score": "One map of log-probabilities is also the logits of a frame without objects.",
     "unknown classes": "The table, the scale, or the place of void or of the background is not stated.",
     "rival columns": "Two columns have equally explicit titles, and the values of both fit.",
     "corners or centers": "The columns are called x and y, and no box shows what they mean.",
@@ -197,7 +196,6 @@ def class_scores(street, choices):
 def foreground_scores(street, choices):
     scores = to_scores(street.ids > 0, 2, choices)
     if choices.pick("both classes", "one class") == "one class":
-        choices.mark("no positive score", choices.has("log_softmax"))
         return Labels(scores[1])
     order = choices.pick(1, -1)
     choices.mark("unknown classes", order < 0)

@@ -34,6 +34,7 @@ SCORES = {
     "empty street": (draw_logits(-10) * ABOVE_HOOD, 0),
     "rounded logits": (draw_logits(6).round(), 0),
     "masked with -inf": (np.where(ABOVE_HOOD, draw_logits(6), -np.inf), 0),
+    "log-probabilities": (np.log(CONFIDENT), np.log(0.5)),
 }
 
 
@@ -42,12 +43,6 @@ SCORES = {
 def test_scores_give_the_objects_of_their_cut_without_a_warning(kind, convert):
     scores, cut = SCORES[kind]
     np.testing.assert_array_equal(convert(scores).ids, to_instances(scores > cut, SIZE).ids)
-
-
-@pytest.mark.filterwarnings("ignore:.*found no object")
-def test_log_probabilities_are_reported(convert):
-    with pytest.warns(SemraftWarning, match="exp"):
-        assert convert(np.log(CONFIDENT)).count == 0
 
 
 def test_a_pooled_mask_in_8_bits_is_a_mask(convert):
@@ -61,10 +56,10 @@ def test_a_mask_with_a_low_score_is_left_out_and_reported(convert):
     np.testing.assert_array_equal(found.ids, CARS == 1)
 
 
-FAINT_LOGITS = np.where(CARS, 0.3, -0.3) + np.random.default_rng(0).uniform(-0.1, 0.1, SIZE)
 PROOFS = {
     "probabilities": (MEAN, CARS / 2, 1),
-    "logits": (draw_logits(6), FAINT_LOGITS, 2),
+    "logits": (draw_logits(6), np.where(CARS, -0.05, -8), 0),
+    "log-probabilities": (np.log(CONFIDENT), np.where(CARS, -0.4, -8), 2),
     "ids": (np.where(np.roll(CARS == 1, -34, 0), 3, CARS) / 3, np.array([0, 0.2, 1])[CARS], 2),
 }
 """A frame that proves a meaning, a frame that would be read otherwise, and the objects in the latter."""

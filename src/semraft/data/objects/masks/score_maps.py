@@ -2,6 +2,7 @@
 
 from typing import Literal, NamedTuple
 
+import cv2
 import numpy as np
 
 from semraft.data.objects.doubts import doubt
@@ -13,13 +14,15 @@ from semraft.sample import Mask
 from semraft.sample.instances import number_parts
 from semraft.system.notices import warn
 
-Meaning = Literal["unknown", "probabilities", "logits", "ids", "classes", "stated ids"]
+Meaning = Literal["unknown", "probabilities", "logits", "log-probabilities", "ids", "classes", "stated ids"]
 """What is known about the floats of a source. With "classes", the user has named classes or their table."""
 MIN_GRAY_PEAK = 64
 """Values that reach this level are the gray levels of an image, and not logits."""
 MAX_ROUNDING = 0.011
 """Probabilities are rounded to steps below this size."""
-_SCORES = "probabilities", "logits"
+MIN_HOOD_FRAC = 1 / 3
+"""A masked hood or sky takes this fraction of the frame's last or first row."""
+_SCORES = "probabilities", "logits", "log-probabilities"
 _LOG_HALF = np.log(0.5)
 
 
@@ -61,10 +64,7 @@ def interpret_floats(array: np.ndarray, known: Meaning) -> ScoreMap:
     if known == "logits" and not (scores.min() >= 0 and np.mean(scores > 0) > 0.5):
         return ScoreMap(scores > 0)
     if scores.max() <= 0:
-        # A zero is a masked logit, or the logarithm of a certain object.
-        is_near_0 = (scores > _LOG_HALF) & ((scores < 0) | (len(np.unique(scores)) == 2))
-        notice = "no score is positive, so as logits they hold no object: for log-probabilities, pass `exp`"
-        return ScoreMap(scores > 0, notice=notice if is_near_0.any() else "")
+        return _cut_negative_scores(scores, known)
 
     scaled = find_scaled_ids(scores)
     if scaled is not None and _are_ids(scaled, known):
@@ -146,3 +146,34 @@ def _loses_ids(mask: Mask, ids: np.ndarray) -> bool:
     areas = np.bincount(numbers.ravel())
     kept = np.bincount(numbers[mask], minlength=len(areas))
     return bool((2 * kept < areas)[1:].any() or number_parts(mask).max() < numbers.max())
+
+
+def _cut_negative_scores(scores: np.ndarray, known: Meaning) -> ScoreMap:
+    """Cut log-probabilities, or the logits of a frame without objects. A zero may be certain or masked."""
+    is_likely = (scores > _LOG_HALF) & ~_find_masked_border(scores)
+    if known == "log-probabilities" or not is_likely.any():
+        return ScoreMap(is_likely)
+    likely = scores[is_likely]
+    nothing = np.zeros_like(is_likely)
+    if not likely.any() and len(np.unique(scores)) > 2:
+        notice = "zeros among negative scores are taken for masked logits: for log-probabilities, pass `exp`"
+        return ScoreMap(nothing, notice=notice)
+    # Only log-probabilities crowd just below 0.
+    if np.mean(likely > np.log(0.9)) > 0.5:
+        return ScoreMap(is_likely, "log-probabilities")
+    notice = "no score is positive, so as logits they hold no object: for log-probabilities, pass `exp`"
+    return ScoreMap(nothing, notice=notice)
+
+
+def _find_masked_border(scores: np.ndarray) -> Mask:
+    """Return the regions of zeros that lie along the border of the frame, and begin without a slope."""
+    parts = number_parts(scores == 0)
+    masked = np.zeros(scores.shape, bool)
+    rows, columns = parts[[0, -1]], parts.T[[0, -1]]
+    for number in np.setdiff1d(np.append(rows, columns), 0):
+        is_band = (rows == number).mean(axis=1).max() > MIN_HOOD_FRAC or (columns == number).all(axis=1).any()
+        if is_band:
+            part = parts == number
+            around = cv2.dilate(part.view(np.uint8), np.ones((3, 3), np.uint8)) > part
+            masked |= part & (np.median(scores[around]) < _LOG_HALF)
+    return masked
