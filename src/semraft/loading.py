@@ -10,7 +10,7 @@ from semraft import runtime
 from semraft.config import CorrelationKind
 from semraft.config.architectures import ARCHITECTURES
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, as_network, unwrap_module
-from semraft.models.custom_weights import build_custom, names_plugin_network
+from semraft.models.custom_weights import build_custom, is_custom, names_plugin_network
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.plugin_facts import inspect_network
@@ -49,8 +49,8 @@ def load(
             RAFT or SEA-RAFT from their authors, torchvision or ptlflow), the contents of such a file, a run
             folder, a folder or name (`owner/repo`) of Hugging Face, or the name of a plugin's pretrained
             network. Default: the pretrained network of `plugins`, or else the included weights.
-        arch: The plugin's architecture that a plain state dict belongs to. Other weights state their
-            architecture, which this argument only checks.
+        arch: The architecture that a plain state dict belongs to: a plugin's, or `ptlflow:NAME`. Other
+            weights state their architecture, which this argument only checks.
         correlation: Whether RAFT stores the all-pairs volume, computes correlations on demand, or chooses
             the faster of the two. The flow is the same up to rounding.
         plugins: The plugin that defines the architecture, for a checkpoint of a custom network.
@@ -61,7 +61,7 @@ def load(
             upsampling. The result is an ordinary network with the flow of that code.
 
     Returns:
-        An `IterativeNetwork`, or a `CustomNetwork` whose attribute `module` is a plugin's module.
+        An `IterativeNetwork`, or a `CustomNetwork` whose attribute `module` is a plugin's or ptlflow's.
 
     Raises:
         ValueError: The weights do not exist, belong to an unknown network, do not match `arch`, or were
@@ -80,7 +80,7 @@ def load(
     with use_plugins(plugins), nullcontext() if where is None else cpu_by_default():
         if isinstance(source, str) and names_plugin_network(source):
             model = _load_pretrained(source)
-        elif source == "" and arch is not None and arch in CUSTOM_ARCHITECTURES:
+        elif source == "" and arch is not None and is_custom(arch):
             model = _load_pretrained(arch)
         else:
             # Only `plugins` change the default, because the code of an active plugin may call `load()` too.
@@ -138,7 +138,7 @@ def _default_network() -> FlowNetwork:
 def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:
     """Build a plugin's network with the weights that the plugin gives it."""
     if not inspect_network(arch).is_pretrained:
-        fault = f"the plugin's network {arch!r} has random weights"
+        fault = f"the network {arch!r} has random weights"
         if is_default:
             raise ValueError(
                 f"{fault}: name a file of its weights, or {shipped.DEFAULT} for the included ones"
@@ -147,7 +147,7 @@ def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:
     with torch.random.fork_rng(devices=[]):
         torch.default_generator.manual_seed(0)
         model = build_custom(arch)
-    source = f"from the plugin {model.plugin['name'] if model.plugin else arch}"
+    source = f"from the plugin {model.plugin['name']}" if model.plugin else "random weights"
     # A plugin may return one of semraft's networks, which has its own settings.
     if isinstance(model, CustomNetwork) and isinstance(unwrap_module(model.module), FlowNetwork):
         model = as_network(model.module)

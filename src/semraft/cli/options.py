@@ -52,7 +52,8 @@ Weights = Annotated[
 Arch = Annotated[
     str,
     arg(
-        help="The plugin's network to run, with its own weights or with a file of a plain state dict.",
+        help="The network that the file of weights belongs to: ptlflow:NAME, or a plugin's network, which "
+        "may also have its own weights.",
         metavar="NAME",
     ),
 ]
@@ -122,15 +123,15 @@ def run_config(
     default: RunConfig,
     options: Sequence[str],
     command: str,
-    fixed: Sequence[str] = (),
     is_stored: bool = False,
     began_at_random: bool = False,
 ) -> RunConfig:
-    """Parse command-line options and return `default` with their values applied.
+    """Return `default` with the command-line options and what follows from them. See `resolve_config`."""
+    return resolve_config(default, *apply_options(default, options, command), is_stored, began_at_random)
 
-    The fields in `fixed` keep their values even if the options select a network with other defaults.
-    `resolve_config` describes `is_stored` and `began_at_random`.
-    """
+
+def apply_options(default: RunConfig, options: Sequence[str], command: str) -> tuple[RunConfig, set[str]]:
+    """Return `default` with the values of the command-line options, and the dotted names of their fields."""
     options = _split_at_commas(options)
     named = ""
     for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
@@ -150,5 +151,4 @@ def run_config(
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     flags = {word.partition("=")[0] for word in options if word.startswith("--")}
-    stated_fields = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
-    return resolve_config(default, config, stated_fields, is_stored, began_at_random)
+    return config, {flag.removeprefix("--").replace("-", "_") for flag in flags}

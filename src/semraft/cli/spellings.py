@@ -17,8 +17,8 @@ SEVERAL = "further arguments"
 RUN_OPTIONS = {"--out": "--output", "--weights": "--model.weights"}
 """The common spellings, each with its name in a run's configuration."""
 _TARGETS = {
-    "train": RUN_OPTIONS,
-    "study run": {"--out": "--out", "--weights": "--model.weights"},
+    "train": RUN_OPTIONS | {"--arch": "--model.arch"},
+    "study run": {"--out": "--out", "--weights": "--model.weights", "--arch": "--model.arch"},
     "evaluate": {"--weights": SEVERAL},
     "convert": {"--weights": FIRST, "--out": LAST},
     "export": {"--weights": FIRST, "--out": LAST},
@@ -32,7 +32,7 @@ def spellings_of(command: str, function: Callable[..., object]) -> dict[str, str
     parameters = inspect.signature(function).parameters
     targets = {name: name for name in RUN_OPTIONS if name.removeprefix("--") in parameters}
     targets |= _TARGETS.get(command, {})
-    return targets | {RUN_OPTIONS[name]: target for name, target in targets.items()}
+    return targets | {RUN_OPTIONS[name]: target for name, target in targets.items() if name in RUN_OPTIONS}
 
 
 def translate_spellings(command: str, function: Callable[..., object], arguments: Sequence[str]) -> list[str]:

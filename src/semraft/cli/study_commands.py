@@ -12,16 +12,17 @@ import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.listings import All, Entry, print_groups
-from semraft.cli.options import Json, print_table, run_config
+from semraft.cli.options import Json, apply_options, print_table
 from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
 from semraft.runs.study_layout import START, STUDY
 from semraft.storage.output_tree import replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
-from semraft.studies.begun_variants import has_begun_at_random, with_begun_variants
+from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override
+from semraft.studies.variant_settings import configure_study
 from semraft.system.notices import inform, warn
 from semraft.system.quoting import shell_command, split_command
 
@@ -88,23 +89,14 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
 
     if options.study in STUDIES and started_variants(folder):
         definition = with_begun_variants(definition, folder, options.only)
-    compares_iterations = (
-        len({(c.num_updates, c.validation_updates) for c in definition.variants.values()}) > 1
-    )
-    fixed = ("num_updates", "validation_updates") if compares_iterations else ()
-    configure = partial(
-        run_config,
-        options=overrides,
-        command=f"study run {definition.name}",
-        fixed=fixed,
-        began_at_random=has_begun_at_random(folder),
-    )
-    with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
-        study = override(definition, configure)
-        if options.skip_loss_warmup:
-            study = override(study, without_loss_warmup)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
+    with_options = partial(apply_options, options=overrides, command=f"study run {definition.name}")
+    only = options.only.split(",") if options.only else ()
+    with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
+        study = configure_study(definition, folder, with_options, only, options.study in STUDIES)
+        if options.skip_loss_warmup:
+            study = override(study, without_loss_warmup)
     study = with_started_seeds(study, folder, options.seeds)
     failed = _run(resolve_plugins(study), folder, options, overrides)
     if study.next_command and not failed:

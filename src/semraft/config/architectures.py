@@ -13,6 +13,9 @@ from semraft.storage.pickles import accepts_old_pickles
 
 FlowLoss = Literal["l1", "laplace-mixture"]
 
+PTLFLOW = "ptlflow:"
+"""The prefix of the architectures that the library ptlflow defines."""
+
 
 @accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -7,12 +7,12 @@ import dataclasses
 import json
 import math
 import typing
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
-from semraft.config.architectures import FlowLoss
+from semraft.config.architectures import ARCHITECTURES, FlowLoss
 from semraft.config.data import DataConfig
 from semraft.config.migration import read_upgraded
 from semraft.config.ranges import require, require_range
@@ -64,9 +64,9 @@ class ModelConfig:
     """The network and its initial weights."""
 
     arch: str = "auto"
-    """The architecture: RAFT (large, small, or tiny for a CPU), SEA-RAFT (sea-raft-s, sea-raft-m), or a name
-    that a --plugin defines. With --model.weights it is read from the weights, and this option only checks
-    it. Without weights, `auto` is large."""
+    """The architecture: RAFT (large, small, or tiny for a CPU), SEA-RAFT (sea-raft-s, sea-raft-m),
+    ptlflow:NAME, or a name that a --plugin defines. With --model.weights it is read from the weights, unless
+    they are another library's. Without weights, `auto` is large."""
     weights: str = ""
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, a file of semraft,
     RAFT, SEA-RAFT or torchvision, or the name of a plugin's pretrained network. `random` trains from
@@ -274,9 +274,15 @@ class OptimConfig:
         return dataclasses.replace(self, steps=self.steps + steps, restarts=(*self.restarts, restart))
 
 
+class _WithOrigin:
+    """Holds the result of `origin_of`. It is not a field, so it is neither compared nor stored."""
+
+    __slots__ = ("_origin",)
+
+
 @accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RunConfig:
+class RunConfig(_WithOrigin):
     """The complete configuration of one training run."""
 
     recipe: str = "custom"
@@ -349,6 +355,9 @@ class RunConfig:
 def changed[Part](config: Part, **fields: Any) -> Part:
     """Return a copy of a configuration with some fields replaced. A dictionary updates a nested part.
 
+    As with the options of a command, other weights then determine the architecture, the iterations and the
+    weights of the recipe's terms, except for the fields that are given here.
+
     Examples:
         >>> changed(RunConfig(), seed=3, data={"crop": (64, 96), "world": {"seed": 7}}).data.world.seed
         7
@@ -358,7 +367,36 @@ def changed[Part](config: Part, **fields: Any) -> Part:
         for name, value in fields.items()
     }
     # mypy cannot bound a type variable to all dataclasses.
-    return dataclasses.replace(config, **values)  # type: ignore[type-var]
+    result = dataclasses.replace(config, **values)  # type: ignore[type-var]
+    return _with_origin(result, config, dotted_names(fields))
+
+
+def _with_origin[Part](result: Part, source: Part, written: set[str]) -> Part:
+    if isinstance(source, RunConfig):
+        object.__setattr__(result, "_origin", origin_of(source, written))
+    return result
+
+
+def origin_of(config: RunConfig, later: Collection[str] = ()) -> tuple[RunConfig, set[str]]:
+    """Return the configuration that `changed` and `with_terms` began with, and the fields that were set.
+
+    Args:
+        later: The fields that are set next. Later weights replace a built-in architecture with their own.
+    """
+    origin, written = getattr(config, "_origin", (config, set()))
+    if "model.weights" in later and config.model.arch in ARCHITECTURES:
+        written = written - {"model.arch"}
+    return origin, {*written, *later}
+
+
+def dotted_names(fields: Mapping[str, Any]) -> set[str]:
+    """Return the dotted names of the fields that keywords set. A whole `LossConfig` sets all of its own."""
+    parts = {
+        name: dataclasses.asdict(value)
+        for name, value in fields.items()
+        if dataclasses.is_dataclass(value) and not isinstance(value, type)
+    }
+    return set(flat({**fields, **parts}))
 
 
 def with_terms(config: RunConfig, *terms: str) -> RunConfig:
@@ -368,7 +406,10 @@ def with_terms(config: RunConfig, *terms: str) -> RunConfig:
         >>> [term.name for term in with_terms(RunConfig(), "census:0.5").loss.terms]
         ['census']
     """
-    return changed(config, loss={"terms": (*config.loss.terms, *map(parse_term, terms))})
+    loss = changed(config.loss, terms=(*config.loss.terms, *map(parse_term, terms)))
+    return _with_origin(
+        dataclasses.replace(config, loss=loss), config, set()
+    )  # The others stay the recipe's.
 
 
 def to_json(config: RunConfig) -> str:

@@ -231,7 +231,7 @@ def score(
             costs=costs,
             mask_factor=describe_factor(network, method, method in unscaled),
             precision=used.precision,
-            num_updates=used.num_updates,
+            num_updates=used.num_updates or None,
             start=str(used.start),
             fast=fast,
             max_side=used.max_side,
@@ -279,7 +279,7 @@ def unlike_validation(model: FlowNetwork, settings: Settings, compares_runs: boo
     start, finish = ("zero", "none") if compares_runs else (model.validation_start, model.validation_finish)
     choices = {"start": (settings.start, start), "finish": (settings.finish, finish)}
     differing = {name: values for name, values in choices.items() if values[0] != values[1]}
-    stored = model.validation_updates, model.validation_precision
+    stored = model.validation_updates if model.has_iterations else 0, model.validation_precision
     if not differing and (settings.num_updates, settings.precision) == stored:
         return ""
     used = "".join(f" and {option(name, value)}" for name, (value, _) in differing.items())

@@ -51,7 +51,8 @@ def network_predictor(
     start: Start = "zero",
 ) -> BatchPredictor:
     """Return the predictor of a validation, which follows RAFT's protocol whatever the weights store."""
-    return predictor_with(model, resolve_settings(model, num_updates, precision, start, "none"))
+    stated = num_updates if model.has_iterations else None
+    return predictor_with(model, resolve_settings(model, stated, precision, start, "none"))
 
 
 def predictor_with(model: FlowNetwork, settings: Settings, refine: Refine | None = None) -> BatchPredictor:

@@ -3,43 +3,74 @@
 import inspect
 import math
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import fields, replace
-from typing import Any, Literal, cast
+from itertools import accumulate
+from typing import Any, Literal, NamedTuple, cast
+from weakref import WeakKeyDictionary
 
 import torch
-from jaxtyping import Float, Int64
+from jaxtyping import Float, Int64, Real
 from torch import Tensor, nn
 from torch.nn import functional as F
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim.swa_utils import AveragedModel
 
+from semraft.config.architectures import Architecture
+from semraft.models.backbone import Backbone
+from semraft.models.class_outputs import stored_classes
 from semraft.models.correlation import in_full_precision
 from semraft.models.encoder import STRIDE
+from semraft.models.heads import HEAD_PREFIXES, backbone_of, heads_of, is_of_head
 from semraft.models.inputs import check_call, check_range, size_multiple_of
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, copy_network, reference_tensor
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.models.with_heads import NetworkWithHeads
+from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.mixture import expected_error
-from semraft.sample import Prediction, required
+from semraft.ops.user_arrays import resize_flow
+from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 from semraft.system.notices import option
 
 CUSTOM_ARCHITECTURES: dict[str, Callable[[], FlowNetwork]] = {}
 """The architectures of the active plugins (`semraft.plugins.use_plugins`), by name."""
-HEAD_PREFIX = "semraft_occlusion_head."
-"""The prefix of the added head in a state dict. The module may have an `occlusion_head` of its own."""
+HEAD_MARK = "semraft_"
+"""What precedes the names of the added heads in a state dict. The module may have a `decoder` of its own."""
+ADDED_PREFIXES = tuple(HEAD_MARK + prefix for prefix in HEAD_PREFIXES)
+TRIAL_SIZE_PX = 128
+
+
+class ModuleFacts(NamedTuple):
+    """What a module shows only when it runs."""
+
+    has_iterations: bool = True
+    feature_channels: int = 0
+    classes: ClassList = ()
+
+
+class _Unusable:
+    """An argument that makes a module fail if it counts, computes or compares with it."""
+
+    __bool__ = __eq__ = None  # type: ignore[assignment]
+
+
+_known_facts: WeakKeyDictionary[nn.Module, ModuleFacts] = WeakKeyDictionary()
+"""The results of the trials. As an attribute, a result would change the identity of its network."""
 
 
 class CustomNetwork(NetworkWithHeads):
     """Wraps a module whose `forward(image1, image2, num_updates)` returns a list of flows or a `Prediction`.
 
     The images are float tensors of shape (B, 3, H, W) with RGB values in 0..255. H and W are multiples of 8,
-    and of the module's attribute `size_multiple` if it has one. Each flow has shape (B, 2, H, W) and is in
-    pixels. The number of flows need not equal `num_updates`.
+    and of the module's attribute `size_multiple` if it has one. The last flow has shape (B, 2, H, W).
+    Earlier flows may be smaller, and each is in its own pixels. Their number need not equal `num_updates`.
+
+    An added decoder reads the features that the module returns, or else has an encoder of its own.
 
     The state dict has the keys of the module without wrappers such as torch.compile, so that the weights of
-    a checkpoint load into the module without semraft. Only the tensors of an added occlusion head, which
-    begin with `HEAD_PREFIX`, are not the module's.
+    a checkpoint load into the module without semraft. Only the tensors of the added heads, which begin with
+    `HEAD_MARK`, are not the module's.
 
     Args:
         module: The network. It is available as the attribute `module`.
@@ -75,6 +106,10 @@ class CustomNetwork(NetworkWithHeads):
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         keep: Literal["all", "last"] | int = "all",
+        *,
+        with_heads: bool = True,
+        with_decoder: bool = True,
+        with_flow: bool = True,
     ) -> Prediction:
         """Call the module and check its output. The arguments are as for `RAFT`, and labels are ignored.
 
@@ -83,12 +118,25 @@ class CustomNetwork(NetworkWithHeads):
                 initial flow is given.
             PluginError: The module raised an exception or returned something other than flows.
         """
+        if num_updates == 0 and not self.has_iterations:  # See `Settings.num_updates`.
+            num_updates = 1
         check_call(image1, image2, num_updates)
         check_range(self, image1=image1, image2=image2)
         if flow_init is not None:
             raise _no_initial_flow(self)
-        prediction = self._run_module(image1, image2, num_updates)
-        self._add_warp_occlusion(prediction, image1, image2)
+        if with_flow or not hasattr(self.decoder, "encoder"):
+            prediction = self._run_module(image1, image2, num_updates)
+        else:
+            prediction = Prediction(flows=[torch.zeros_like(image1[:, :2])])
+        if self.decoder is not None and with_heads and with_decoder:
+            logits = self._segment_frame(image1, prediction.features1)
+            prediction.segmentation1 = logits
+            prediction.segmentation2 = (
+                logits if image2 is image1 else self._segment_frame(image2, prediction.features2)
+            )
+            prediction.classes = self.class_list
+        if with_heads and with_flow:
+            self._add_warp_occlusion(prediction, image1, image2)
         if keep == "all":
             return prediction
 
@@ -99,7 +147,68 @@ class CustomNetwork(NetworkWithHeads):
         mixtures = prediction.mixtures and select(prediction.mixtures)
         return replace(prediction, flows=select(prediction.flows), mixtures=mixtures)
 
-    def _run_module(self, image1: Tensor, image2: Tensor, num_updates: int) -> Prediction:
+    def segment(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B K H W"]:
+        """Predict the class logits of RGB images in 0..255. The module gets each image as both frames."""
+        if not self.class_list:
+            raise ValueError("the network has no decoder: add one with `semraft train files-segmentation`")
+        prediction: Prediction = self(images, images, self.validation_updates, with_flow=False)
+        return required(prediction.segmentation1)
+
+    @property
+    def architecture(self) -> Architecture:
+        usual = super().architecture
+        return usual if self.has_iterations else replace(usual, num_updates=1, validation_updates=1)
+
+    @property
+    def class_list(self) -> ClassList:
+        if self.decoder is not None:
+            return super().class_list
+        return self._find_facts().classes
+
+    @property
+    def has_iterations(self) -> bool:
+        return self._find_facts().has_iterations
+
+    def _feature_channels(self) -> int:
+        return self._find_facts().feature_channels
+
+    def _find_facts(self) -> ModuleFacts:
+        inner = unwrap_module(self.module)
+        if inner not in _known_facts:
+            _known_facts[inner] = self._try_module(inner)
+        return _known_facts[inner]
+
+    @torch.no_grad()
+    def _try_module(self, inner: nn.Module) -> ModuleFacts:
+        """Run a copy of the module on a small pair, first with a number of iterations that it cannot use."""
+        image = reference_tensor(self).new_full((1, 3, TRIAL_SIZE_PX, TRIAL_SIZE_PX), 128)
+        for num_updates in (_Unusable(), 1):
+            # A real call reports a module that does not work.
+            with suppress(Exception), torch.random.fork_rng(devices=[]):
+                trial = CustomNetwork(copy_network(inner)).eval()._run_module(image, image, num_updates)
+                return ModuleFacts(
+                    isinstance(num_updates, int),
+                    0 if trial.features1 is None or trial.features2 is None else trial.features1.shape[1],
+                    () if trial.segmentation1 is None else trial.classes or COMMON_LIST,
+                )
+        return ModuleFacts()
+
+    def _segment_frame(self, image: Tensor, features: Tensor | None) -> Tensor:
+        """Run the added decoder on the module's features of any resolution, or on its own."""
+        height, width = image.shape[-2:]
+        padded = F.pad(image / 127.5 - 1, (0, -width % STRIDE, 0, -height % STRIDE), mode="replicate")
+        if encoder := getattr(self.decoder, "encoder", None):
+            features = encoder(padded)
+        elif features is None:
+            raise self._wrong_output("no features", "features1 and features2 in every call, for the decoder")
+        elif features.shape[-2:] != (cells := (padded.shape[-2] // STRIDE, padded.shape[-1] // STRIDE)):
+            features = F.interpolate(in_full_precision(features), cells, mode="bilinear", antialias=True)
+        return self._decode(in_full_precision(required(features)), padded)[..., :height, :width]
+
+    def _call_module(self, image1: Tensor, image2: Tensor, num_updates: Any) -> object:
+        return self.module(image1, image2, num_updates)
+
+    def _run_module(self, image1: Tensor, image2: Tensor, num_updates: object) -> Prediction:
         """Call the module with images of its `size_multiple`, and return its output at their own size."""
         # The module gets copies, because losses read the images after a module may have changed them.
         images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
@@ -109,7 +218,7 @@ class CustomNetwork(NetworkWithHeads):
         if is_padded:
             images = [F.pad(image, padding, mode="replicate") for image in images]
         with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
-            output = self.module(*images, num_updates)
+            output = self._call_module(images[0], images[1], num_updates)
         prediction = self._to_prediction(output, images[0])
         return _cropped(prediction, height, width) if is_padded else prediction
 
@@ -123,9 +232,16 @@ class CustomNetwork(NetworkWithHeads):
         if not isinstance(flows, list | tuple) or not flows:
             raise self._wrong_output(_describe(flows), f"a list of flows of shape {expected} or a Prediction")
         for flow in flows:
-            if not isinstance(flow, Tensor) or flow.shape != expected or not flow.is_floating_point():
+            is_flow = isinstance(flow, Tensor) and flow.is_floating_point() and flow.ndim == 4
+            if not is_flow or flow.shape[:2] != (batch, 2):
                 raise self._wrong_output(_describe(flow), f"float flows of shape (B, 2, H, W) = {expected}")
-        flows = [in_full_precision(flow) for flow in flows]
+        if flows[-1].shape != expected:
+            advice = "order the flows from coarse to fine, and enlarge the last with semraft.resize_flow"
+            raise self._wrong_output(_describe(flows[-1]), f"a last flow of shape {expected}: {advice}")
+        flows = [
+            in_full_precision(flow) if flow.shape == expected else resize_flow(flow, (height, width))
+            for flow in flows
+        ]
         mixtures = output.mixtures if isinstance(output, Prediction) and self.has_uncertainty else None
         of_mixture = (batch, 4, height, width)
         if self.has_uncertainty and [mixture.shape for mixture in mixtures or ()] != [of_mixture] * len(
@@ -151,21 +267,28 @@ class CustomNetwork(NetworkWithHeads):
 
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
         state = unwrap_module(self.module).state_dict(*arguments, **options)
-        if self.heads:
-            prefix = options.get("prefix", "") + HEAD_PREFIX
-            required(self.occlusion_head).state_dict(destination=state, prefix=prefix)
+        for name, part in self.named_children():
+            if is_of_head(f"{name}."):
+                part.state_dict(destination=state, prefix=f"{options.get('prefix', '')}{HEAD_MARK}{name}.")
         return state
 
     def load_state_dict(
         self, state_dict: Mapping[str, Any], strict: bool = True, assign: bool = False
     ) -> Any:
         """Load weights that were saved with any wrappers, or inside a checkpoint of other training code."""
-        of_head = {name: value for name, value in state_dict.items() if str(name).startswith(HEAD_PREFIX)}
-        if of_head or self.heads:
-            self.add_heads(["warp-occlusion"], seed=0)
-            renamed = {name.removeprefix(HEAD_PREFIX): value for name, value in of_head.items()}
-            required(self.occlusion_head).load_state_dict(renamed, strict, assign)
-            state_dict = {name: value for name, value in state_dict.items() if name not in of_head}
+        added = [name for name in state_dict if str(name).startswith(ADDED_PREFIXES)]
+        of_heads = {name.removeprefix(HEAD_MARK): state_dict[name] for name in added}
+        # The heads keep their order, because an optimizer stores its moments by position.
+        for part in dict.fromkeys(name.partition(".")[0] for name in of_heads):
+            description = backbone_of(of_heads) if part == "decoder" and self.decoder is None else ""
+            heads = heads_of(name for name in of_heads if name.startswith(part))
+            self.add_heads(heads, 0, Backbone(description) if description else None)
+        if self.decoder is not None:
+            self.decoder.set_classes(stored_classes(of_heads))
+        heads_by_name = {name: part for name, part in self.named_children() if is_of_head(f"{name}.")}
+        nn.ModuleDict(heads_by_name).load_state_dict(of_heads, strict, assign)
+        if added:
+            state_dict = {name: value for name, value in state_dict.items() if name not in added}
         module = unwrap_module(self.module)
         return module.load_state_dict(with_names_of(module, state_dict), strict, assign)
 
@@ -176,8 +299,8 @@ class CustomNetwork(NetworkWithHeads):
         names = [name for name in self.state_dict() if prefix + name in state_dict]
         saved = {name: state_dict.pop(prefix + name) for name in names}
         for name, value in saved.items():
-            owner = "occlusion_head" if name.startswith(HEAD_PREFIX) else path
-            state_dict[f"{prefix}{owner}.{name.removeprefix(HEAD_PREFIX)}"] = value
+            own_name = name.removeprefix(HEAD_MARK) if name.startswith(ADDED_PREFIXES) else f"{path}.{name}"
+            state_dict[prefix + own_name] = value
         super()._load_from_state_dict(state_dict, prefix, *arguments, **options)
 
 
@@ -199,11 +322,26 @@ def _cropped(prediction: Prediction, height: int, width: int) -> Prediction:
 
 
 def with_names_of(module: nn.Module, state_dict: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Find a module's weights in a checkpoint, and give them the module's own names."""
-    module_names = {plain_name(name): name for name in module.state_dict()}
-    if state_dict.keys() == set(module_names.values()):
+    """Find a module's weights in a checkpoint, and give them the module's own names.
+
+    The checkpoint may also belong to the part of a wrapper that holds all of its parameters.
+    """
+    present = module.state_dict()
+    module_names = {plain_name(name): name for name in present}
+    if state_dict.keys() == present.keys():
         return state_dict
     tensors = unwrap_state_dict(state_dict, [max(module_names, key=len)] if module_names else [])
+    parameters = [plain_name(name) for name, _ in module.named_parameters()]
+    if parameters and tensors.keys().isdisjoint(parameters):
+        prefixes = accumulate(f"{part}." for part in parameters[0].split(".")[:-1])
+        for prefix in (prefix for prefix in prefixes if all(name.startswith(prefix) for name in parameters)):
+            inner = {name.removeprefix(prefix) for name in module_names if name.startswith(prefix)}
+            anchor = max(inner, key=len)
+            with suppress(ValueError):  # A short name, such as `weight`, may fit several layers.
+                if anchor in (found := unwrap_state_dict(state_dict, [anchor])):
+                    outer = {n: present[own] for n, own in module_names.items() if not n.startswith(prefix)}
+                    tensors = outer | {prefix + name: value for name, value in found.items()}
+                    break
     return {module_names.get(name, name): value for name, value in tensors.items()}
 
 

@@ -1,17 +1,18 @@
-"""Construction of the networks that plugins define, and loading of their weights."""
+"""Construction of the networks that plugins and ptlflow define, and loading of their weights."""
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from pathlib import Path
 from typing import Any
 
 from torch import Tensor
 
 from semraft.config import ModelConfig
-from semraft.config.architectures import ARCHITECTURES
+from semraft.config.architectures import ARCHITECTURES, PTLFLOW
 from semraft.models.custom import CUSTOM_ARCHITECTURES, with_names_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import add_extras, extras_of
 from semraft.models.network import FlowNetwork
+from semraft.models.ptlflow_network import PtlflowNetwork, ptlflow_builder
 from semraft.runs.find import is_run
 from semraft.storage.identity import accepting_edits
 from semraft.storage.shipped import TORCHVISION, public
@@ -19,13 +20,23 @@ from semraft.storage.user_code import PluginError, PluginRecord, describe_missin
 from semraft.system.notices import option
 
 
-def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
-    """Build the network of an active plugin, or name the `recorded` one that is missing."""
-    if arch not in CUSTOM_ARCHITECTURES:
-        known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES]
+def is_custom(arch: str) -> bool:
+    """Return whether an architecture belongs to an active plugin or to ptlflow."""
+    return arch in CUSTOM_ARCHITECTURES or arch.startswith(PTLFLOW)
+
+
+def find_builder(arch: str, recorded: Sequence[PluginRecord] = ()) -> Callable[[], FlowNetwork]:
+    """Return the function that builds a custom architecture, or name its `recorded` plugin."""
+    if not is_custom(arch):
+        known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES, f"{PTLFLOW}NAME"]
         raise PluginError(describe_missing("architecture", arch, recorded, known))
+    return CUSTOM_ARCHITECTURES.get(arch) or ptlflow_builder(arch)
+
+
+def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
+    """Build the network of an active plugin or of ptlflow. See `find_builder`."""
     with accepting_edits():  # The plugin may load weights that a checkpoint or a training replaces.
-        return CUSTOM_ARCHITECTURES[arch]()
+        return find_builder(arch, recorded)()
 
 
 def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
@@ -35,6 +46,8 @@ def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRe
         PluginError: See `build_custom`; or the state dict does not fit the network or is not finite.
     """
     model = build_custom(arch, recorded)
+    if isinstance(model, PtlflowNetwork) and isinstance(settings := state.get("hyper_parameters"), Mapping):
+        model.apply_settings(settings)
     if isinstance(model, IterativeNetwork):
         state = with_names_of(model, state)
         add_extras(model, extras_of(state))
@@ -50,8 +63,8 @@ def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRe
 
 
 def names_plugin_network(name: str) -> bool:
-    """Check whether a name is a plugin's architecture, and not also the name of weights."""
-    if name not in CUSTOM_ARCHITECTURES:
+    """Check whether a name is a custom architecture, and not also the name of weights."""
+    if not is_custom(name):
         return False
     # Only torchvision's names are reserved, so that further names never hide a plugin's network.
     known = public.find_downloadable(name)
@@ -60,10 +73,9 @@ def names_plugin_network(name: str) -> bool:
 
 
 def reject_iterative_options(config: ModelConfig) -> None:
-    """Raise a ValueError if the configuration of a plain module needs the module's features or encoders."""
+    """Raise a ValueError if the configuration of a plain module needs the module's context or encoders."""
     # `correlation` and `recompute` change no result, and are ignored.
     unsupported: dict[str, Set[str]] = {
-        "heads": {*config.heads} - {"warp-occlusion"},
         "conditioning": {config.conditioning} - {"none"},
         "freeze": {*config.freeze} - {"flow"},
     }

@@ -81,6 +81,16 @@ class UNetDecoder(Decoder):
         return _resize_like(_resize_like(self.classify(x), detail) + correction, images)
 
 
+def image_encoder() -> nn.Sequential:
+    """Create the layers that give a decoder WIDTH features at 1/8 resolution, if its network returns none."""
+    return nn.Sequential(
+        _block(3, DETAIL_WIDTH, 5, stride=2),
+        _block(DETAIL_WIDTH, WIDTH, stride=2),
+        _block(WIDTH, WIDTH, stride=2),
+        _block(WIDTH, WIDTH),
+    )
+
+
 def _block(in_channels: int, out_channels: int, kernel: int = 3, stride: int = 1) -> nn.Sequential:
     return nn.Sequential(
         Convolution(in_channels, out_channels, kernel, stride),

@@ -16,7 +16,7 @@ from semraft.config import DECODERS, HEADS, Head
 from semraft.models import conditioning
 from semraft.models.backbone import Backbone
 from semraft.models.class_outputs import CLASS_DESCRIPTION, Decoder
-from semraft.models.decoder import UNetDecoder
+from semraft.models.decoder import WIDTH, UNetDecoder, image_encoder
 from semraft.models.encoder import STRIDE, ResidualBlock
 from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.ops.classes import CLASSES
@@ -90,7 +90,10 @@ class SegmentationDecoder(Decoder):
 def make_head(
     head: Head, hidden_channels: int, feature_channels: int, seed: int, backbone: Backbone | None = None
 ) -> nn.Module:
-    """Create a head whose initial weights depend only on its name and on `seed`."""
+    """Create a head whose initial weights depend only on its name and on `seed`.
+
+    Without `feature_channels`, a decoder gets the module `encoder`, which computes its features.
+    """
     head_seed = np.random.SeedSequence((seed, HEADS.index(head))).generate_state(1)
     with torch.random.fork_rng(devices=[]):
         torch.default_generator.manual_seed(int(head_seed[0]))  # torch.manual_seed would reset every GPU too.
@@ -98,9 +101,15 @@ def make_head(
             return OcclusionHead(hidden_channels)
         if head == "warp-occlusion":
             return WarpOcclusionHead()
-        if head == "segmentation":
-            return UNetDecoder(feature_channels, backbone)
-        return SegmentationDecoder(feature_channels, FURTHER_STAGES if head == "decoder-down" else 0)
+        channels = feature_channels or WIDTH
+        decoder = (
+            UNetDecoder(channels, backbone)
+            if head == "segmentation"
+            else SegmentationDecoder(channels, FURTHER_STAGES if head == "decoder-down" else 0)
+        )
+        if not feature_channels:
+            decoder.encoder = image_encoder()
+        return decoder
 
 
 def is_of_head(name: str) -> bool:

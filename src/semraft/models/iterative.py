@@ -10,13 +10,11 @@ from jaxtyping import Float, Int64, Real
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.config import Conditioning, CorrelationKind, Head, Recompute
+from semraft.config import Conditioning, CorrelationKind, Recompute
 from semraft.config.architectures import Architecture, architecture_of
 from semraft.config.run import Encoder
-from semraft.models.backbone import Backbone
 from semraft.models.conditioning import LabelConditioning, classes_of_labels, classes_of_logits
 from semraft.models.correlation import in_full_precision
-from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE
 from semraft.models.fast.encoder import ignores_batching, output_channels
 from semraft.models.fast.update import upsample_convex, with_prepared
@@ -38,13 +36,12 @@ from semraft.models.refinement import (
     with_padded_cells,
 )
 from semraft.models.with_heads import NetworkWithHeads
-from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.equations import is_built_in
 from semraft.ops.kernels.switch import is_tracing
 from semraft.ops.mixture import expected_error
-from semraft.sample import ClassList, Prediction, required
+from semraft.sample import Prediction, required
 from semraft.storage.user_code import locate, report_errors
 from semraft.system.notices import option
 
@@ -298,12 +295,6 @@ class IterativeNetwork(NetworkWithHeads):
             return nullcontext()
         return report_errors(locate(method), f"network {self.arch!r}", plugin_file=self.plugin["name"])
 
-    def _decode(self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 P Q"]) -> Tensor:
-        reads_images = self._find_head("segmentation", UNetDecoder) is not None
-        inputs = (features, images) if reads_images else (features,)
-        logits: Tensor = required(self.decoder)(*inputs)
-        return logits
-
     @property
     def architecture(self) -> Architecture:
         return architecture_of(self.own_arch or self.arch)
@@ -315,13 +306,6 @@ class IterativeNetwork(NetworkWithHeads):
             return channels
         with torch.no_grad(), evaluation_mode(self):
             return IterativeNetwork.encode(self, reference_tensor(self).new_zeros(1, 3, 128, 128)).shape[1]
-
-    def _state_channels(self) -> tuple[int, int] | None:
-        """Return the widths of the hidden state and of the context, in a family that lets others use them.
-
-        Its `refine` applies the head `occlusion` to the first, and adds `label_conditioning` to both.
-        """
-        return None
 
     def classes(
         self,
@@ -346,25 +330,6 @@ class IterativeNetwork(NetworkWithHeads):
                 f"labels, or train with {option('model.conditioning', 'decoder')}"
             )
         return [classes_of_labels(labels1), classes_of_labels(labels2)]
-
-    def _input_channels(self, head: Head) -> tuple[int, int]:
-        hidden_channels, _ = self._state_channels() or (0, 0)
-        if head == "occlusion" and not hidden_channels:
-            raise ValueError(
-                f"network {self.arch!r} has no hidden state for the head occlusion: use "
-                f"{option('model.heads', 'warp-occlusion')}"
-            )
-        return hidden_channels, self._feature_channels()
-
-    @property
-    def class_list(self) -> ClassList:
-        # A program may attach a decoder of its own class.
-        return () if self.decoder is None else getattr(self.decoder, "class_list", COMMON_LIST)
-
-    @property
-    def backbone(self) -> Backbone | None:
-        """The decoder's pretrained backbone, if it has one."""
-        return self.decoder.backbone if isinstance(self.decoder, UNetDecoder) else None
 
     @property
     def conditioning(self) -> Conditioning:

@@ -48,6 +48,7 @@ class FlowNetwork(nn.Module):
         plugin: The record of the plugin that defines the architecture, if one does.
         pads_evenly: Whether the weights expect half of the padding on each side of an image.
         size_multiple: The images are padded to multiples of this number, and of 8.
+        pads_itself: Whether a prediction passes the images without that padding.
         predicts_mixtures: Whether the architecture describes the error of its flow, as SEA-RAFT does.
         has_stale_mixtures: Whether its flow was last trained without them, so that they are not returned.
     """
@@ -58,6 +59,7 @@ class FlowNetwork(nn.Module):
     plugin: PluginRecord | None = None
     pads_evenly = False
     size_multiple = 8
+    pads_itself = False
     predicts_mixtures = False
     has_stale_mixtures = False
     _trained_with: Identity | None = None
@@ -114,6 +116,11 @@ class FlowNetwork(nn.Module):
     def architecture(self) -> Architecture:
         """The record of the network's architecture."""
         return Architecture(title=self.arch)
+
+    @property
+    def has_iterations(self) -> bool:
+        """Whether `num_updates` has an effect."""
+        return True
 
     @property
     def has_uncertainty(self) -> bool:

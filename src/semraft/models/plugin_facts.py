@@ -9,7 +9,8 @@ from torch import Tensor
 
 from semraft.config.architectures import Architecture
 from semraft.models.batch_norm import batch_norms, has_statistics
-from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
+from semraft.models.custom import CustomNetwork, unwrap_module
+from semraft.models.custom_weights import find_builder
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
 from semraft.system.notices import inform, warn
@@ -21,6 +22,7 @@ class NetworkFacts:
 
     architecture: Architecture
     is_iterative: bool
+    has_iterations: bool
     sizes: dict[str, int]
     """The number of values of each parameter."""
     random: frozenset[str]
@@ -42,8 +44,8 @@ class NetworkFacts:
 
 
 def inspect_network(arch: str) -> NetworkFacts:
-    """Describe the network of an active plugin. It is built with two seeds to find its random weights."""
-    return _inspect(CUSTOM_ARCHITECTURES[arch])
+    """Describe a custom network. A plugin's is built with two seeds to find its random weights."""
+    return _inspect(find_builder(arch))
 
 
 def starts_pretrained(arch: str) -> bool:
@@ -75,7 +77,7 @@ def _report_inference(arch: str, facts: NetworkFacts) -> None:
 @lru_cache(maxsize=8)
 def _inspect(build: Callable[[], FlowNetwork]) -> NetworkFacts:
     model, generator_state = _build_with_seed(build, 0)
-    other, other_state = _build_with_seed(build, 1)
+    other, other_state = _build_with_seed(build, 1) if model.plugin else (model, generator_state)
     parameters = dict(model.named_parameters())
     random = {name for name, value in other.named_parameters() if not torch.equal(value, parameters[name])}
     inner = unwrap_module(model.module) if isinstance(model, CustomNetwork) else model
@@ -93,6 +95,7 @@ def _inspect(build: Callable[[], FlowNetwork]) -> NetworkFacts:
     return NetworkFacts(
         architecture=replace(model.architecture, flow_loss=model.flow_loss),
         is_iterative=isinstance(inner, IterativeNetwork),
+        has_iterations=model.has_iterations,
         sizes={name: value.numel() for name, value in parameters.items()},
         random=frozenset(random),
         stated=stated,

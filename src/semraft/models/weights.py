@@ -15,11 +15,11 @@ import torch
 from torch import Tensor
 
 from semraft.config import Head, ModelConfig, Precision
-from semraft.config.architectures import ARCHITECTURES, FlowLoss
+from semraft.config.architectures import ARCHITECTURES, PTLFLOW, FlowLoss
 from semraft.config.run import PLUGIN_WEIGHTS
 from semraft.models.backbone import Backbone, load_backbone
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
-from semraft.models.custom_weights import build_custom, load_custom, reject_iterative_options
+from semraft.models.custom_weights import build_custom, is_custom, load_custom, reject_iterative_options
 from semraft.models.heads import given_by
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import (
@@ -31,8 +31,10 @@ from semraft.models.layouts import (
     restore_counters,
 )
 from semraft.models.network import FlowNetwork
+from semraft.models.ptlflow_network import PtlflowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.models.tensor_files import read_tensors
+from semraft.models.with_heads import NetworkWithHeads
 from semraft.runs.code import recorded_code
 from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.find import resolve_checkpoint, run_of
@@ -129,14 +131,16 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
                 model.freeze_encoder(part)
     elif isinstance(model, CustomNetwork):
         reject_iterative_options(config)
-        model.add_heads(config.heads, seed)
+        model.add_heads(config.heads, seed, _new_backbone(model, config))
+        if isinstance(model, PtlflowNetwork):  # A run's checkpoints do not store these settings.
+            model.apply_settings({})
     if config.has_frozen_flow:
         model.requires_grad_(False).train_heads(given_by(config.heads))
     model._keep_frozen_statistics()  # A plugin may have frozen a part too.
     return model.freeze_batch_norm() if settle_batch_norm(config).batch_norm == "freeze" else model
 
 
-def _new_backbone(model: IterativeNetwork, config: ModelConfig) -> Backbone | None:
+def _new_backbone(model: NetworkWithHeads, config: ModelConfig) -> Backbone | None:
     """Load the backbone for a new decoder. An existing decoder keeps the inputs that it was trained with."""
     if not config.backbone:
         return None
@@ -231,18 +235,17 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
     checkpoint = checked_checkpoint("the checkpoint", tensors, Checkpoint) if is_checkpoint else None
     if checkpoint is not None and _is_of_plugin(checkpoint):
         model = load_custom(checkpoint["arch"], checkpoint["model"], checkpoint.get("plugins", []))
-    elif checkpoint is None and arch and arch in CUSTOM_ARCHITECTURES and isinstance(tensors, Mapping):
+    elif checkpoint is None and arch and is_custom(arch) and isinstance(tensors, Mapping):
         model = load_custom(arch, tensors)
     else:
         try:
             file_arch, state = load_state(tensors)
         except ValueError as error:
-            if checkpoint is not None or not CUSTOM_ARCHITECTURES:
+            is_of_lightning = isinstance(tensors, Mapping) and "state_dict" in tensors
+            names = " or ".join([*CUSTOM_ARCHITECTURES, *[f"{PTLFLOW}NAME"] * is_of_lightning])
+            if checkpoint is not None or not names:
                 raise
-            names = " or ".join(CUSTOM_ARCHITECTURES)
-            raise ValueError(
-                f"{error}; for a plugin's network, also name the architecture ({names})"
-            ) from error
+            raise ValueError(f"{error}; for another network, also name the architecture ({names})") from error
         require_finite(state)
         model = build_empty_model(file_arch, extras_of(state)).float()  # The default type may be any other.
         model.load_state_dict(state)

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Sequence
 
+from jaxtyping import Float, Real
 from torch import Tensor, nn
 
 from semraft.config import DECODERS, HEADS, Head
@@ -10,7 +11,9 @@ from semraft.models.decoder import UNetDecoder
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, given_by, heads_of, make_head
 from semraft.models.network import FlowNetwork, move_to_network
 from semraft.models.occlusion_head import WarpOcclusionHead
-from semraft.sample import Prediction
+from semraft.ops.class_lists import COMMON_LIST
+from semraft.sample import ClassList, Prediction, required
+from semraft.system.notices import option
 
 _HEAD_CLASSES = (OcclusionHead, WarpOcclusionHead, SegmentationDecoder, UNetDecoder)
 
@@ -20,7 +23,7 @@ def _attribute_of(head: Head) -> str:
 
 
 class NetworkWithHeads(FlowNetwork):
-    """A flow network to which semraft can add heads. Every such network supports `warp-occlusion`."""
+    """A flow network to which semraft can add heads."""
 
     _added_heads: tuple[Head, ...] = ()
 
@@ -89,11 +92,46 @@ class NetworkWithHeads(FlowNetwork):
             if isinstance(part, UNetDecoder) and part.backbone is not None:
                 part.backbone.requires_grad_(False)
 
+    @property
+    def class_list(self) -> ClassList:
+        # A program may attach a decoder of its own class.
+        return () if self.decoder is None else getattr(self.decoder, "class_list", COMMON_LIST)
+
+    @property
+    def backbone(self) -> Backbone | None:
+        """The decoder's pretrained backbone, if it has one."""
+        return self.decoder.backbone if isinstance(self.decoder, UNetDecoder) else None
+
+    def segment(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B K H W"]:
+        """Predict the class logits of RGB images in 0..255."""
+        raise NotImplementedError
+
+    def _feature_channels(self) -> int:
+        """Return the number of channels of the features that a decoder reads, or 0 if there are none."""
+        return 0
+
+    def _state_channels(self) -> tuple[int, int] | None:
+        """Return the widths of the hidden state and of the context, in a family that lets others use them.
+
+        Its `refine` applies the head `occlusion` to the first, and adds `label_conditioning` to both.
+        """
+        return None
+
     def _input_channels(self, head: Head) -> tuple[int, int]:
         """Return the widths of the hidden state and of the features, for a head that reads one of them."""
-        raise ValueError(
-            f"the head {head} needs the inner parts of network {self.arch!r}: use warp-occlusion"
-        )
+        hidden_channels, _ = self._state_channels() or (0, 0)
+        if head == "occlusion" and not hidden_channels:
+            raise ValueError(
+                f"network {self.arch!r} has no hidden state for the head occlusion: use "
+                f"{option('model.heads', 'warp-occlusion')}"
+            )
+        return hidden_channels, self._feature_channels()
+
+    def _decode(self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 P Q"]) -> Tensor:
+        reads_images = self._find_head("segmentation", UNetDecoder) is not None
+        inputs = (features, images) if reads_images else (features,)
+        logits: Tensor = required(self.decoder)(*inputs)
+        return logits
 
     def _add_warp_occlusion(self, prediction: Prediction, image1: Tensor, image2: Tensor) -> None:
         """Fill in the occlusion of a prediction, if the network has the head `warp-occlusion`."""

@@ -66,7 +66,7 @@ def _with_named_network(model: ModelConfig) -> ModelConfig:
         )
     if not _is_pretrained(name):
         raise ValueError(
-            f"the plugin's network {name!r} has random weights: train it with {option('model.arch', name)} "
+            f"the network {name!r} has random weights: train it with {option('model.arch', name)} "
             f"instead of {option('model.weights', name)}"
         )
     return replace(model, arch=name, weights=PLUGIN_WEIGHTS + name)

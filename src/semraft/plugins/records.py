@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from semraft.config import RunConfig
+from semraft.config.architectures import PTLFLOW
 from semraft.config.per_dataset import parse_mixture
 from semraft.plugins.loading import registries
 from semraft.plugins.registry import active_plugins
@@ -21,11 +22,12 @@ from semraft.storage.user_code import KINDS, PluginRecord, describe_missing, plu
 def parts_of(config: RunConfig) -> list[tuple[str, str]]:
     """List the loss terms, datasets and architecture of a configuration as (kind, name)."""
     trained = [name for name, _ in parse_mixture(config.data.train)]
+    arch = config.model.arch
     datasets = dict.fromkeys([*trained, *config.data.validation])
     return [
         *(("TERMS", term.name) for term in config.loss.terms),
         *(("DATASETS", name) for name in datasets),
-        *([] if config.model.arch == "auto" else [("ARCHITECTURES", config.model.arch)]),
+        *([] if arch == "auto" or arch.startswith(PTLFLOW) else [("ARCHITECTURES", arch)]),
     ]
 
 

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from semraft.config.architectures import PTLFLOW
 from semraft.plugins.loading import REGISTRY_LOCK, Plugin, Plugins, as_sources, import_plugin, registries
 from semraft.storage.user_code import KINDS, PluginError, changed_files
 from semraft.system.notices import warn
@@ -33,8 +34,9 @@ def active_plugins() -> tuple[Plugin, ...]:
 
 
 def defines_network(name: str) -> bool:
-    """Return whether an active plugin defines an architecture of this name."""
-    return any(name in plugin.parts["ARCHITECTURES"] for plugin in active_plugins())
+    """Return whether ptlflow or an active plugin defines an architecture of this name."""
+    is_of_plugin = any(name in plugin.parts["ARCHITECTURES"] for plugin in active_plugins())
+    return is_of_plugin or name.startswith(PTLFLOW)
 
 
 def has_parts(plugin: Plugin) -> bool:

@@ -1,4 +1,4 @@
-"""The settings of a run that follow from the user's options, for the commands and for `semraft.train`."""
+"""The settings of a run that follow from the user's options, in a command, a program or a study's file."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -19,6 +19,7 @@ def resolve_config(
     stated_fields: Collection[str],
     is_stored: bool,
     began_at_random: bool = False,
+    begun: RunConfig | None = None,
 ) -> RunConfig:
     """Resolve the architecture, a plugin's or the recipe's weights, batch norm and the loss, in this order.
 
@@ -29,6 +30,7 @@ def resolve_config(
             the values of `base`.
         is_stored: Whether `base` was read from a file, such as the config.json of a run.
         began_at_random: Whether the request continues a run or a study that began from random weights.
+        begun: The configuration of a run that the request continues, or of one in its study.
     """
     base, config = map(_with_expanded_paths, (base, config))
     is_random = is_random_start(config)
@@ -53,7 +55,7 @@ def resolve_config(
         config = replace(config, model=resolve_arch(config.model))
     if is_stored:
         config = reset_batch_norm(base, config, stated_fields)
-    return fit_to_network(base, config, stated_fields)
+    return fit_to_network(base, config, stated_fields, begun)
 
 
 def _with_expanded_paths(config: RunConfig) -> RunConfig:

@@ -130,7 +130,7 @@ def gpu_index(device: str) -> int | None:
 
 def study_gpus(study: Study) -> list[str]:
     """Return the GPUs of this machine that a study's devices select, as values of CUDA_VISIBLE_DEVICES."""
-    devices = {config.device for config in study.variants.values()}
+    devices = {config.device for config in study.used_variants.values()}
     if not devices.isdisjoint(("auto", "cuda")):
         return visible_gpus()
     indices = set(map(gpu_index, devices)) - {None}

@@ -60,7 +60,7 @@ def resolve_plugins(study: Study) -> Study:
         ValueError: A plugin is broken, or a variant names a part that no plugin defines.
     """
     with use_plugins(study.plugins):
-        for variant, config in study.variants.items():
+        for variant, config in study.used_variants.items():
             try:
                 require_parts(config)
             except ValueError as error:

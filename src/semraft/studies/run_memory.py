@@ -33,7 +33,7 @@ VALIDATION_BYTES_PX = 600
 
 def estimate_run_bytes(study: Study) -> float:
     """Return the peak memory of a study's largest run in float32, without its loader workers."""
-    configs = study.variants.values()
+    configs = study.used_variants.values()
     with use_plugins(study.plugins):
         frame_pixels = {data: _validation_pixels(data) for data in {config.data for config in configs}}
     # The process keeps much of a step's memory during a validation, so the two add up.

@@ -3,7 +3,6 @@
 What remains to do is derived only from the run directories, so a study can be resumed after any interruption.
 """
 
-import fnmatch
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -34,7 +33,7 @@ from semraft.studies.outdated import holding, set_aside
 from semraft.studies.own_page import refresh_page
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
-from semraft.studies.study import Study, override
+from semraft.studies.study import Study, select_variants
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.system.engine.tasks import Engine
 from semraft.system.notices import collect_warnings, inform, join_some, option, warn
@@ -59,10 +58,10 @@ class Execution:
 
 def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
-    requested_study = override(study, _with_architecture)
+    requested_study = _with_architectures(study)
     study = _with_stored_spellings(requested_study, folder)
     copies = copied_weights(requested_study, study)
-    variants = _select_variants(study, execution.only)
+    variants = select_variants(study, execution.only)
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
     # The choice reads the data and may be announced, so it waits until a job needs it.
     choose_engine: Callable[[], Engine] = cache(
@@ -121,7 +120,7 @@ def _print_failures(failed: dict[str, str], folder: Path) -> None:
 
 
 def _all_variants(study: Study) -> list[RunConfig]:
-    return [*study.variants.values(), *(_all_variants(study.start) if study.start else [])]
+    return [*study.used_variants.values(), *(_all_variants(study.start) if study.start else [])]
 
 
 @contextmanager
@@ -213,6 +212,7 @@ def _check_request(
         check_data,  # It imports torch.
         require_roots,
     )
+    from semraft.studies.network_checks import check_networks
 
     if study.start:
         require_same_study(folder / START, study.start)
@@ -220,6 +220,8 @@ def _check_request(
         require_roots(job.variant, study.variants[job.variant].data)
     is_local = not (execution.launcher or execution.ray)
     inputs = check_data(study, folder, unfinished, is_local, is_start)
+    new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
+    check_networks(study, new, copies, is_local)
     _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
     inputs["plugins"] = _relative_files(study, folder)
@@ -237,25 +239,16 @@ def _with_stored_spellings(study: Study, folder: Path) -> Study:
     return replace(with_stored_spelling(study, _begun_jobs(study, folder)), start=start)
 
 
-def _select_variants(study: Study, patterns: Sequence[str]) -> set[str]:
-    """Return the variants that match a pattern, or without patterns all that are not optional."""
-    if not patterns:
-        return set(study.variants) - set(study.optional)
-    selected = set()
-    for pattern in patterns:
-        if not (matches := fnmatch.filter(study.variants, pattern)):
-            raise ValueError(f"{option('only', pattern)}: the variants are {', '.join(study.variants)}")
-        selected.update(matches)
-    return selected
+def _with_architectures(study: Study) -> Study:
+    """Resolve the architectures from the weights. This also downloads them once for all runs."""
+    used = {config.model.weights for config in study.used_variants.values()} - {START}
+    variants = dict(study.variants)
+    for name, config in variants.items():
+        if config.model.arch == "auto" and config.model.weights in used:
+            from semraft.models.weights import resolve_arch  # It imports torch.
 
-
-def _with_architecture(config: RunConfig) -> RunConfig:
-    """Resolve the architecture from the weights. This also downloads and validates them once for all runs."""
-    if config.model.arch != "auto" or config.model.weights == START:
-        return config
-    from semraft.models.weights import resolve_arch
-
-    return replace(config, model=resolve_arch(config.model))
+            variants[name] = replace(config, model=resolve_arch(config.model))
+    return replace(study, variants=variants, start=study.start and _with_architectures(study.start))
 
 
 def _store_starts(study: Study, folder: Path) -> None:

@@ -1,8 +1,9 @@
 """The definition of a study. `folder` stores it, and `runner` runs it."""
 
 import dataclasses
+import fnmatch
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations
 from pathlib import Path
@@ -18,6 +19,9 @@ from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system.notices import option
+
+_OF_NETWORK = ("num_updates.", "validation_updates.", "loss.flow.", "loss.gamma.", "loss.terms.")
+"""The fields that follow from the architecture, so that variants with different ones may differ in them."""
 
 
 class OptionalReferences(dict[str, str]):
@@ -73,6 +77,8 @@ class Study:
     """A remark that is shown below the answer, such as a limit of the study."""
     next_command: str = ""
     """A command that `semraft study run` suggests after the result."""
+    _ignored: tuple[str, ...] = ()
+    """The variants that a command neither selects nor continues. They are stored, but not checked."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
@@ -111,7 +117,7 @@ class Study:
             raise ValueError(f"study {self.name}: expected one or more distinct seeds, got {self.seeds}")
         if min(self.seeds) < 0:
             raise ValueError(f"study {self.name}: expected seeds of 0 or more, got {min(self.seeds)}")
-        tables = {variant: settings_of(config) for variant, config in self.variants.items()}
+        tables = {variant: settings_of(config) for variant, config in self.used_variants.items()}
         groups = tuple(f"{group}." for group in self.may_differ)
         if all(c.model.has_plugin_weights or not c.model.weights for c in self.variants.values()):
             groups += ("model.weights.",)  # They follow from the architecture.
@@ -119,11 +125,19 @@ class Study:
             fields = differing_fields(tables[first], tables[second])
             if not fields:
                 raise ValueError(f"study {self.name}: {first} and {second} are the same configuration")
-            if foreign := [field for field in fields if not f"{field}.".startswith(groups)]:
+            archs = {self.variants[name].model.arch for name in (first, second)}
+            has_other_network = len(archs) > 1 or (archs == {"auto"} and "model.weights" in fields)
+            allowed = groups + _OF_NETWORK * has_other_network
+            if foreign := [field for field in fields if not f"{field}.".startswith(allowed)]:
                 raise ValueError(
                     f"study {self.name}: {first} and {second} also differ in {', '.join(foreign)}: use the "
                     f"same value in both, or add the field to `may_differ`"
                 )
+
+    @property
+    def used_variants(self) -> dict[str, RunConfig]:
+        """The variants that a command selects or continues. By default these are all."""
+        return {name: config for name, config in self.variants.items() if name not in self._ignored}
 
     @property
     def continuing(self) -> list[str]:
@@ -166,13 +180,33 @@ class Study:
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     """Return a copy of a study with `change` applied to every variant, including the variant of its start."""
     variants = {variant: change(config) for variant, config in study.variants.items()}
+    return with_variants(study, variants, study.start and override(study.start, change), study._ignored)
+
+
+def with_variants(
+    study: Study, variants: Mapping[str, RunConfig], start: Study | None, ignored: Collection[str]
+) -> Study:
+    """Return a copy of a study with other settings of its variants."""
+    variants = dict(variants)
     for name in study.continuing:  # Other initial weights reach these variants through the start.
         variants[name] = changed(variants[name], model={"weights": START})
     for variant, config in study.variants.items():
         for field in NAMES:
             if getattr(config, field) != getattr(variants[variant], field):
                 raise ValueError(f"{option(field)} is set by the study for each run: remove the option")
-    return replace(study, variants=variants, start=study.start and override(study.start, change))
+    return replace(study, variants=variants, start=start, _ignored=tuple(sorted(ignored)))
+
+
+def select_variants(study: Study, patterns: Sequence[str]) -> set[str]:
+    """Return the variants that match a pattern, or without patterns all that are not optional."""
+    if not patterns:
+        return set(study.variants) - set(study.optional)
+    selected = set()
+    for pattern in patterns:
+        if not (matches := fnmatch.filter(study.variants, pattern)):
+            raise ValueError(f"{option('only', pattern)}: the variants are {', '.join(study.variants)}")
+        selected.update(matches)
+    return selected
 
 
 def with_seeds(study: Study, seeds: Sequence[int]) -> Study:

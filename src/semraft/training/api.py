@@ -12,12 +12,11 @@ from semraft.config import RunConfig, changed, load_config, parse_term
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.recipes import RECIPES
 from semraft.config.resumable import RESUMABLE_FIELDS, differing_fields, settings_of, with_settings
-from semraft.config.run import flat
+from semraft.config.run import dotted_names, origin_of
 from semraft.config.values import plain_value
 from semraft.models.weights import resolve_arch
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
-from semraft.plugins.own_weights import select_own_weights
 from semraft.plugins.records import plugin_options_of, recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.plugins.resolution import resolve_config
@@ -102,12 +101,12 @@ def train(
         )
         request = partial(request, extend=extend, peak=peak, accept_edits=accept_edits, **options)
         return replace_if_asked(request, run, RUN_ENTRIES, overwrite, [source or "", config.model.weights])
-    stated_fields = _given_fields(options)
+    stated_fields = dotted_names(options)
     with use_plugins(plugins), accepting_edits(accept_edits):
-        if isinstance(recipe_or_config, RunConfig) and "model" not in options:
-            base = config = select_own_weights(config, config)  # Its settings are meant for its network.
-        began_at_random = resume and (run / CONFIG).exists() and not load_config(run / CONFIG).model.weights
-        config = resolve_config(base, config, stated_fields, source is not None, began_at_random)
+        origin, written = origin_of(base, stated_fields)
+        begun = load_config(run / CONFIG) if resume and (run / CONFIG).exists() else None
+        began_at_random = begun is not None and not begun.model.weights
+        config = resolve_config(origin, config, written, source is not None, began_at_random, begun)
         resumption: Resumption = "restart"
         if resume and (run / CONFIG).exists():
             weights = config.model.weights
@@ -140,16 +139,6 @@ def _base_config(source: PathName | RunConfig) -> tuple[RunConfig, Path | None]:
             f"recipe_or_config: {os.fspath(source)!r} is neither a recipe (see `semraft recipes`) nor a run"
         )
     return read_base(user_path(source))
-
-
-def _given_fields(options: Mapping[str, Any]) -> set[str]:
-    """Return the dotted names of the fields that options set. A whole `LossConfig` sets all of its own."""
-    parts = {
-        name: dataclasses.asdict(value)
-        for name, value in options.items()
-        if dataclasses.is_dataclass(value) and not isinstance(value, type)
-    }
-    return set(flat({**options, **parts}))
 
 
 def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:

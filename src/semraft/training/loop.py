@@ -105,7 +105,7 @@ def train(
                     session.validate(keep_pairs=True)
                     return run
                 # A CUDA graph overwrites its outputs in the next step, while the statistics still read them.
-                needs_copies = has_own_loop or bool(session.state.plugins)
+                needs_copies = has_own_loop or session.state.has_other_code
                 session.monitor.copies_gradients = needs_copies
                 steps_left = None if stop_after is None else max(0, stop_after - session.state.step)
                 for batch in islice(session.batches(), steps_left):

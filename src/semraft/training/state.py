@@ -16,6 +16,7 @@ from semraft.distributed import process_count
 from semraft.evaluation.export.private_names import portable_plugin, portable_tensors
 from semraft.losses.schedules import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
+from semraft.models.custom import CustomNetwork
 from semraft.models.heads import is_of_head
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, copy_network
@@ -111,6 +112,11 @@ class TrainingState:
     def scored(self) -> FlowNetwork:
         """The network that is validated and saved: the moving average if there is one, else the model."""
         return self.average or self.model
+
+    @property
+    def has_other_code(self) -> bool:
+        """Whether a step may run the code of a plugin or of another library."""
+        return bool(self.plugins) or isinstance(self.model, CustomNetwork)
 
     def share(self, device: torch.device) -> None:
         """Wrap the model for distributed training. All processes start from the main process's weights."""

@@ -69,8 +69,8 @@ def training_step(
     compute_losses = loss_function or select_loss_function(config)
     micro_batches = split_batch(batch, config.optim)
     sums = GradientSums(state, config, term_weights, separate_terms and state.can_separate_terms)
-    # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
-    seeded_generators = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
+    # Only other code may draw from the global generators. Seeding them makes its dropout resume exactly.
+    generators = seeded_step(config.seed, state.step, device) if state.has_other_code else nullcontext()
 
     # This is a function, so that the graph of one micro-batch is freed before the next one is built.
     def forward_and_backward(
@@ -90,7 +90,7 @@ def training_step(
                 sums.backward(losses)
         return prediction.detached(), losses.detached()
 
-    with explain_out_of_memory(config, device), seeded_generators:
+    with explain_out_of_memory(config, device), generators:
         pixel_counts = (
             _count_batch_pixels(sums, micro_batches, compute_losses) if len(micro_batches) > 1 else None
         )

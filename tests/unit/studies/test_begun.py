@@ -29,6 +29,7 @@ def no_training(tmp_path, monkeypatch):
     monkeypatch.setattr(runner, "report", lambda *_: "")
     monkeypatch.setattr("semraft.studies.data_checks.check_data", lambda *_: {"changes": []})
     monkeypatch.setattr("semraft.studies.data_checks.require_roots", lambda *_: None)
+    monkeypatch.setattr("semraft.studies.network_checks.check_networks", lambda *_: None)
 
 
 def begin(study, has_checkpoint=True):

@@ -45,7 +45,7 @@ class JobResult(NamedTuple):
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
     """Name the post-processing and the other settings in one line."""
-    network = f"{settings.num_updates} iterations in {settings.precision}"
+    network = f"{settings.num_updates or 'its own'} iterations in {settings.precision}"
     if settings.fast or settings.short_pass:
         first = "DIS" if settings.fast else "a short pass of the network"
         flows = [f"initial flow: {first}", f"pairs that are not rigid: the network with {network}"]

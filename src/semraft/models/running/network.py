@@ -129,7 +129,8 @@ def run_batch(
     frames1, frames2, labels1, labels2 = zip(*pairs, strict=True)
     parameter = reference_tensor(model)
     height, width = frames1[0].shape[:2]
-    padding = padding_of(height, width, "half" if model.pads_evenly else top_padding, size_multiple_of(model))
+    multiple = 1 if model.pads_itself else size_multiple_of(model)
+    padding = padding_of(height, width, "half" if model.pads_evenly else top_padding, multiple)
     left, _, top, _ = padding
 
     def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:

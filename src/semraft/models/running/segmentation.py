@@ -9,10 +9,10 @@ from torch.nn import functional as F
 from semraft.models.custom import unwrap_module
 from semraft.models.heads import given_by
 from semraft.models.inputs import size_multiple_of
-from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.running.network import padding_of, predicting
 from semraft.models.running.settings import Settings
+from semraft.models.with_heads import NetworkWithHeads
 from semraft.sample import IGNORE_LABEL, Image, Labels
 from semraft.sample.geometry.bars import find_picture
 from semraft.sample.geometry.sizes import interpolate, limit_side, reduced_size, shrink
@@ -26,9 +26,9 @@ MAX_HEIGHT_RATIO = 1.25
 
 
 def has_decoder(network: FlowNetwork) -> bool:
-    """Return whether a network has a trained decoder, with which it can segment a single frame."""
+    """Return whether a network has a trained decoder, or a module that returns classes itself."""
     is_untrained = "segmentation1" in given_by(network.untrained_heads)
-    return getattr(network, "decoder", None) is not None and not is_untrained
+    return bool(network.class_list) and not is_untrained
 
 
 def has_occlusion_head(network: FlowNetwork) -> bool:
@@ -39,7 +39,7 @@ def has_occlusion_head(network: FlowNetwork) -> bool:
 
 def require_decoder(network: FlowNetwork, purpose: str) -> None:
     """Raise a ValueError that starts with `purpose` if a network has no trained decoder."""
-    if getattr(network, "decoder", None) is None:
+    if not network.class_list:
         source = f" ({network.source})" if network.source else ""
         raise ValueError(
             f"{purpose} needs a segmentation decoder, which the network{source} does not have: "
@@ -71,7 +71,7 @@ def is_segmented_unchanged(network: FlowNetwork, image: Image, settings: Setting
 def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) -> ClassScores:
     """Run the decoder on one frame. Black bars are cropped, because they would shift its normalization."""
     model = unwrap_module(network)
-    assert isinstance(model, IterativeNetwork)
+    assert isinstance(model, NetworkWithHeads)
     parameter = reference_tensor(model)
     small = shrink(image, decoder_size(model, image.shape, settings))
     rows, columns = find_picture(small, small)

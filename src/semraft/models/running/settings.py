@@ -12,7 +12,7 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.running.identity import has_included_weights
 from semraft.models.running.precision import choose_precision
 from semraft.models.weights import allows_short_pass
-from semraft.system.notices import option
+from semraft.system.notices import option, warn
 
 TopPadding = Literal["half", "none"]
 """How much of the vertical padding goes above the image: half (RAFT on Sintel) or none (on KITTI)."""
@@ -63,6 +63,7 @@ class Settings:
     """The options of a prediction, with every "as-validated" replaced by the stored value."""
 
     num_updates: int
+    """The number of iterations, or 0 if the network does not take one."""
     precision: Precision
     start: Start
     finish: Finish
@@ -111,6 +112,10 @@ def resolve_settings(
     has_default_start = isinstance(start, str) and start == "as-validated"
     is_default = num_updates is None and has_default_start
     may_be_short = is_reduced and is_default and not fast and allows_short_pass(model)
+    if not model.has_iterations:
+        if num_updates:
+            warn(f"{option('num_updates')} has no effect, because network {model.arch!r} ignores it")
+        num_updates = 0
     return Settings(
         num_updates=model.validation_updates if num_updates is None else num_updates,
         precision=precision_of(model, precision),

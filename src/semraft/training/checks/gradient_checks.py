@@ -107,7 +107,7 @@ def describe_failed_step(
     advice = f"the last checkpoint is intact; start a new run with a lower {rate}"
     if result.step == 1:
         advice = f"are still the initial ones; check them, the loss terms and {option('precision')}"
-    if state.plugins and (culprit := describe_singular_loss(state, batch, config)):
+    if state.has_other_code and (culprit := describe_singular_loss(state, batch, config)):
         quantity = f"gradient of {culprit}"
         advice = f"the last checkpoint is intact; {EPSILON_ADVICE}"
     if non_finite_losses:

@@ -8,6 +8,7 @@ import torch
 from semraft.config import RunConfig
 from semraft.distributed import largest_over_processes
 from semraft.evaluation.validate import Validation, network_predictor
+from semraft.losses.auxiliary_term import PASSES
 from semraft.losses.objective import objective
 from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
@@ -47,7 +48,8 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
         ValueError: A loss term needs an output that the network does not return.
     """
     model = state.model
-    if all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"]):
+    has_only_data = all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"])
+    if has_only_data and not isinstance(model, CustomNetwork):
         return _try_own_terms(state, batch, config)
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
     parts = split_batch(batch, config.optim)
@@ -81,7 +83,7 @@ def _try_backward(
     """Find out whether the terms can be separated, and return those without a gradient."""
     model = state.model
     prediction = predict(state, batch, config)
-    _require_outputs(prediction, model.arch, config)
+    require_outputs(prediction, model.arch, config)
     losses = select_loss_function(config)(prediction, batch, config.loss)
     total = losses.total
     is_custom = isinstance(model, CustomNetwork)
@@ -162,13 +164,17 @@ def _compare_micro_batches(state: TrainingState, batch: FlowBatch, config: RunCo
             )
 
 
-def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> None:
+def require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> None:
+    """Raise a ValueError if a network's prediction lacks an output that a loss term reads."""
     for chosen in config.loss.terms:
         term = TERMS[chosen.name]
         features = ("features1", "features2") if term.acts_on == "features" else ()
-        needed = (*term.needed_heads(chosen), *features)
+        needed = [name for name in (*term.needed_heads(chosen), *features) if name not in PASSES]
         if missing := [name for name in needed if getattr(prediction, name) is None]:
+            advice = f"set {option('loss.terms')} without it, or return a Prediction with these fields"
+            if not features:
+                advice = f"add the head with {option('model.heads')}, {advice}"
             raise ValueError(
                 f"loss term {chosen.name!r} needs {' and '.join(missing)}, which network {arch!r} does not "
-                f"return: set {option('loss.terms')} without it, or return a Prediction with these fields"
+                f"return: {advice}"
             )

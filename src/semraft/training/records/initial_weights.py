@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from semraft.config import load_config
-from semraft.models.custom import HEAD_PREFIX, CustomNetwork
+from semraft.models.custom import ADDED_PREFIXES, CustomNetwork
 from semraft.models.heads import is_of_head
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import MAX_DEPTH
@@ -47,7 +47,7 @@ def weights_without_heads(model: FlowNetwork) -> dict[str, Tensor]:
     """Return the weights that all variants of one seed share."""
     weights: dict[str, Tensor] = model.state_dict()
     if isinstance(model, CustomNetwork):
-        return {name: value for name, value in weights.items() if not name.startswith(HEAD_PREFIX)}
+        return {name: value for name, value in weights.items() if not name.startswith(ADDED_PREFIXES)}
     return {name: value for name, value in weights.items() if not is_of_head(name)}
 
 

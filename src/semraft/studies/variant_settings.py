@@ -1,0 +1,110 @@
+"""The settings of a study's variants, which follow from its file and the options as a single run's do."""
+
+import io
+import logging
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, redirect_stderr, suppress
+from pathlib import Path
+
+from semraft.config import RunConfig, changed, load_config
+from semraft.config.run import origin_of
+from semraft.plugins.other_networks import ITERATIONS, find_own_settings
+from semraft.plugins.resolution import resolve_config
+from semraft.runs.directory import CONFIG
+from semraft.runs.study_layout import RUNS, START
+from semraft.studies.begun_variants import has_begun_at_random
+from semraft.studies.folder import started_runs, started_variants
+from semraft.studies.study import Study, select_variants, with_variants
+from semraft.system.notices import logger
+
+type ApplyOptions = Callable[[RunConfig], tuple[RunConfig, set[str]]]
+"""Returns a configuration with the options of the command, and the dotted names of these options."""
+
+
+def configure_study(
+    study: Study, folder: Path, apply_options: ApplyOptions, only: Sequence[str], is_built_in: bool
+) -> Study:
+    """Apply the options to each variant, and derive the settings that the user has not written.
+
+    A variant that is neither selected nor started never raises an error.
+    """
+    began_at_random = has_begun_at_random(folder)
+
+    def configure(study: Study, folder: Path, used: Collection[str]) -> Study:
+        variants = dict(study.variants)
+        for name in sorted(variants, key=lambda name: name not in used):  # Some notices come only once.
+            with _reporting(name) if name in used else _ignoring():
+                variants[name], stated = apply_options(study.variants[name])
+                base, config, kept = _split_variant(study, name, variants[name], stated, is_built_in)
+                variants[name] = resolve_config(
+                    base, config, kept, False, began_at_random, _begun_config(folder, name)
+                )
+        start = study.start and configure(study.start, folder / START, study.start.variants)
+        return with_variants(study, variants, start, ignored=variants.keys() - used)
+
+    return configure(study, folder, select_variants(study, only) | started_variants(folder))
+
+
+def _split_variant(
+    study: Study, name: str, config: RunConfig, stated: set[str], is_built_in: bool
+) -> tuple[RunConfig, RunConfig, set[str]]:
+    """Return what a variant began as, what the user has made of it, and the fields that must be kept.
+
+    Args:
+        config: The variant with the options, whose fields are `stated`.
+    """
+    variant = study.variants[name]
+    siblings = [other for other in study.variants.values() if other.model == variant.model]
+    if len({(other.num_updates, other.validation_updates) for other in siblings}) > 1:
+        stated = {*stated, *ITERATIONS}  # The study compares them.
+    if is_built_in:
+        return variant, config, stated
+    if study.start and config.model.weights == START:
+        start = study.start.variants[study.start.base]
+        if "model.weights" in origin_of(start)[1] and start.model.weights not in ("", START):
+            config = changed(config, model={"weights": start.model.weights})  # They determine the network.
+    base, written = origin_of(variant, stated)
+    if config.model.weights == START:
+        base = changed(base, model={"weights": START})
+    return base, config, written | find_own_settings(base)
+
+
+def _begun_config(folder: Path, name: str) -> RunConfig | None:
+    """Return the configuration of one of a variant's runs, or else of any other run of the study."""
+    runs = sorted(started_runs(folder), key=lambda run: run[0] != name)
+    for variant, seed in runs:
+        with suppress(OSError, ValueError):  # The study reports a damaged run later.
+            return load_config(folder / RUNS / f"{variant}-seed{seed}" / CONFIG)
+    return None
+
+
+@contextmanager
+def _reporting(name: str) -> Iterator[None]:
+    """Let each notice begin with the name of a variant."""
+
+    def add_name(record: logging.LogRecord) -> bool:
+        record.msg = f"{name}: {record.msg}"
+        return True
+
+    with _filtering(add_name):
+        yield
+
+
+@contextmanager
+def _ignoring() -> Iterator[None]:
+    """Drop the notices and the errors of a variant. The parser of the options prints its own and exits."""
+    with (
+        _filtering(lambda _: False),
+        redirect_stderr(io.StringIO()),
+        suppress(ValueError, OSError, SystemExit),
+    ):
+        yield
+
+
+@contextmanager
+def _filtering(keeps: Callable[[logging.LogRecord], bool]) -> Iterator[None]:
+    logger.addFilter(keeps)
+    try:
+        yield
+    finally:
+        logger.removeFilter(keeps)
