@@ -58,7 +58,7 @@ from semraft.inference.estimator.scene.stages import (
 from semraft.inference.estimator.scene.traffic.stage import add_traffic
 from semraft.inference.estimator.state import Link, Memory, Observer, State, Traffic
 from semraft.inference.estimator.tracking.facts import Outlook
-from semraft.inference.estimator.tracking.marks import confirm_moving, mark_tracked, restore_outlines
+from semraft.inference.estimator.tracking.marks import confirm_moving, mark_tracked, outline_objects
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.estimator.views import Views, build_views
 from semraft.sample import Estimate, Flow
@@ -148,7 +148,6 @@ def carry(traffic: Traffic, memory: Memory, views: Views) -> tuple[Corrected, Tr
     scene = recall_confirmed(carried)
     traffic = carry_traffic(traffic, scene, views)
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
-    scene = restore_outlines(scene, seen.objects)
     sources = collect_depth_sources(views, resize_mask(fixed, scene.moving.shape))
     return Corrected(scene, scene.flow, sources), traffic, carried
 
@@ -213,8 +212,6 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
         scene = build_scene(draft, stays_reduced=True)
     # Whether a labeled object moves is decided by its track, which has seen more than one pair.
     scene = mark_tracked(scene, seen.objects, seen.readings, views.working.size, views.rectified.hints.fixed)
-    if draft.flow.shape[:2] != scene.moving.shape:
-        scene = restore_outlines(scene, seen.objects)
     if not seen.is_in_drive:
         return Corrected(scene, scene.flow), (memory if seen.motion.is_repeated else Memory())
     # A pixel that leaves the image or becomes hidden has no match, but it had one some frames before.
@@ -237,6 +234,9 @@ def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimat
         travel = views.seen.motion.travel.resized(views.rectified.size, scene.moving.shape)
         scene = adopt_travel(scene, travel, sources.fixed)
         scene = keep_measured_depth(scene, sources)
+        # A vehicle's shadow has its flow and no depth, but is no part of it.
+        outline_objects(scene.moving, sources.objects, sources.readings)
+        scene.moving[sources.fixed] = False
     backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None
     return views.restore(input_flow, scene, backward)
 

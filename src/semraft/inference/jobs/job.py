@@ -7,6 +7,8 @@ from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 
+import numpy as np
+
 from semraft.data.frames import FramePair
 from semraft.data.objects.files.file_source import FileSource
 from semraft.inference.estimator.description import find_moving_regions
@@ -44,7 +46,6 @@ from semraft.models.running.segmentation import has_decoder, has_occlusion_head
 from semraft.models.running.settings import Settings
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample.geometry.camera import Camera
-from semraft.sample.geometry.sizes import reduced_size
 from semraft.system.notices import inform, option
 
 
@@ -87,11 +88,6 @@ class Job:
             return JobResult(clip.name, clip.frame_pairs)
         watch = InputWatch(clip)
         self._size = first_pair.image1.shape[:2]
-        if options.objects and not (options.needs_large_flow or has_decoder(self.network)):
-            # Labels would otherwise be applied at the size of the frames.
-            side = max(reduced_size(self._size, options.max_matched_pixels))
-            if side < (self.settings.max_side or max(self._size)):
-                self.settings = replace(self.settings, max_side=side)
         self._pipeline = Pipeline(self.network, clip, options, self.settings, self._size)
         against_entries = None if self.against is None else self.against.entries
         key, self._description = describe_job(
@@ -250,10 +246,11 @@ class Job:
         options = self.options
         progress = publisher.progress
         starts_overlay = options.overlay is not None and progress.overlay is None
+        needs_scale = self._shares_scale or starts_overlay or "report" in options.formats
 
         observed = self._pipeline.observe(pairs, network_steps, self._report_camera, progress.sequence)
         with joining_side_tasks():
-            if (self._shares_scale or starts_overlay) and not options.overlay_scale:
+            if needs_scale and not options.overlay_scale:
                 SideTask(getattr, self.clip, "color_scale_px")
             first_pairs = list(islice(observed, 1))
         self._choose_color_scale()
@@ -295,7 +292,8 @@ class Job:
         is_drawn = options.overlay is not None or options.stored_flow is not None
         shows_objects = is_drawn or not {"objects", "report"}.isdisjoint(options.formats)
         regions = find_moving_regions(task.seen, estimate) if shows_objects else None
-        outlines = find_outlines(estimate.moving1 if is_drawn and not task.seen.motion.is_cut else None)
+        moving = estimate.moving1 if is_drawn and not task.seen.motion.is_cut else None
+        outlines = find_outlines(moving, task.zoom)
         files: dict[str, Path] = {}
         solved = Solved(task, estimate, files, outlines, None, regions)
 
@@ -319,6 +317,8 @@ class Job:
         if publisher.parts is None:
             return solved
         fastest_px = publisher.parts.overlay.fastest_px
+        if task.zoom != 1:
+            estimate = replace(estimate, flows=[estimate.flows[-1] * np.float32(task.zoom)])
         drawing = self._layout().draw(fastest_px, task.pair.image1, estimate, outlines, comparison)
         return solved._replace(picture=drawing)
 

@@ -22,6 +22,7 @@ from semraft.inference.lens.calibration.automatic import find_camera
 from semraft.inference.lens.calibration.footage import Footage
 from semraft.inference.network_objects import open_network_objects
 from semraft.inference.objects.sources import ModelSource, ObjectSource
+from semraft.inference.objects.traffic import MAX_INTERVAL_S
 from semraft.inference.stream.feed import Feed
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
@@ -30,6 +31,9 @@ from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import required
 from semraft.sample.geometry.camera import Camera
 from semraft.system.notices import inform
+
+MAX_WAITING_PIXELS = 72 * 1920 * 1080
+"""The detector looks ahead through at most so many pixels, because their frames stay in the memory."""
 
 
 class Pipeline:
@@ -131,12 +135,16 @@ class Pipeline:
         `solve` gets the number of a pair among the `observed` ones, and its task for each network.
         """
 
-        def track(pairs: list[Observed]) -> list[Task]:
-            return [steps.track(pair) for steps, pair in zip(network_steps, pairs, strict=True)]
+        def track(window: list[list[Observed]]) -> list[Task]:
+            return [
+                steps.track(first, later) for steps, first, *later in zip(network_steps, *window, strict=True)
+            ]
 
+        follows_traffic = isinstance(self.source, ModelSource) and self.source.follows_traffic
+        windows = _look_ahead(observed, MAX_INTERVAL_S if follows_traffic else 0)
         # The detector has its own thread, so that the other pairs move on while it sees a key frame.
         trackers = min(workers, 1) if isinstance(self.source, ModelSource) else 0
-        tasks = map_in_order(track, observed, trackers, self.network, WAITING_DETECTED_TASKS, torch_frac=0.5)
+        tasks = map_in_order(track, windows, trackers, self.network, WAITING_DETECTED_TASKS, torch_frac=0.5)
         waiting = WAITING_CARRIED_TASKS if self.settings.fast else WAITING_TASKS
         with closing(tasks):
             yield from map_in_order(solve, enumerate(tasks), workers, self.network, waiting)
@@ -159,6 +167,20 @@ class Pipeline:
         start = footage.chosen.start + self.clip.index_of(first_pair) - sequence.start
         later_pairs = () if self._is_single_pair(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
         steps.warm_up(later_pairs, () if is_new_scene else footage.read_earlier(start, ENOUGH_PAIRS))
+
+
+def _look_ahead(observed: Iterable[list[Observed]], span_s: float) -> Iterator[list[list[Observed]]]:
+    """Yield each pair together with those that follow it, up to the first that starts `span_s` later."""
+    window: list[list[Observed]] = []
+    starts_s = [0.0]
+    for pairs in observed:
+        window.append(pairs)
+        starts_s.append(starts_s[-1] + pairs[0].seen.outlook.duration_s)
+        max_pairs = MAX_WAITING_PIXELS / math.prod(pairs[0].frames.image1.shape[:2])
+        while window and (starts_s[-2] - starts_s[0] >= span_s or len(window) > max_pairs):
+            yield window.copy()
+            del window[0], starts_s[0]
+    yield from (window[at:] for at in range(len(window)))
 
 
 def _require_size(name: str, size: tuple[int, ...]) -> None:

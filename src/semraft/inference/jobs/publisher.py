@@ -136,7 +136,7 @@ class Publisher:
             if self._page is not None:
                 logbook = self._log(facts, task.seen.pinhole.camera, rows["report"])
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
-            captions = caption_pair(facts, self._is_drive)
+            captions = caption_pair(facts, self._is_drive, task.zoom)
             mean_speed = mean_speed.plus(facts)
         table_bytes = {} if self.folder is None else self._write(self.folder, task.pair, files, rows)
         if self.folder is not None:
@@ -261,7 +261,7 @@ class Publisher:
         _write_at(self.workspace.path / LOG, book.rows * ROW.itemsize, row)
         if not book.rows or self.clip.sequence_of(facts.pair).start != self.progress.sequence:
             book = log_camera(book, facts.pair.name, camera)
-        return log_pair(book, facts)
+        return log_pair(book, facts, self.options.overlay_scale or self.clip.color_scale_px)
 
     def _write(
         self, folder: JobFolder, pair: FramePair, files: dict[str, Path], rows: dict[str, bytes]

@@ -4,7 +4,7 @@
 and waits for the preceding pair only where a stage needs its part of the state.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -31,6 +31,8 @@ class StepsState:
 class Observed(NamedTuple):
     """A pair with its ego-motion, and the observer before and after it."""
 
+    frames: FramePair
+    """The frames at their own size, whereas `seen` may have reduced ones."""
     seen: Observation
     earlier: Observer
     observer: Observer
@@ -39,6 +41,7 @@ class Observed(NamedTuple):
 class Task(NamedTuple):
     """An observed pair, with the states that its observation has left."""
 
+    pair: FramePair
     fed: FedPair
     seen: Observation
     observer: Observer
@@ -48,9 +51,9 @@ class Task(NamedTuple):
     outgoing: Link
 
     @property
-    def pair(self) -> FramePair:
-        """The frames."""
-        return self.seen.pair.frames
+    def zoom(self) -> float:
+        """The width of the frames divided by the width of the results. See `Feed.reduce`."""
+        return float(self.pair.image1.shape[1] / self.seen.pair.frames.image1.shape[1])
 
     def release(self) -> None:
         """Let the next task continue, also if this task has failed. It would otherwise wait forever."""
@@ -80,9 +83,9 @@ class Steps:
 
     def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
         """Start a sequence of the feed's camera with a look at its first pairs, and at those before them."""
-        self._observer = warm_up(
-            self._observer, self.feed.pinhole, self.feed.settings.max_side, pairs, earlier
-        )
+        feed = self.feed
+        pairs, earlier = map(feed.reduce, pairs), map(feed.reduce, earlier)
+        self._observer = warm_up(self._observer, feed.pinhole, feed.settings.max_side, pairs, earlier)
 
     def observe(self, frames: FramePair, is_single_pair: bool = False) -> Observed:
         """Follow the camera through the next pair. A single pair has no other in its sequence."""
@@ -90,18 +93,18 @@ class Steps:
         pair = self.feed.to_drive_pair(frames, is_single_pair)._replace(is_pipelined=True)
         seen, self._observer = observe(earlier, pair)
         self.feed.note_observation(seen)
-        return Observed(seen, earlier, self._observer)
+        return Observed(frames, seen, earlier, self._observer)
 
-    def track(self, observed: Observed) -> Task:
-        """Follow the labeled objects through the next pair."""
-        seen, earlier, observer = observed
+    def track(self, observed: Observed, upcoming: Sequence[Observed] = ()) -> Task:
+        """Follow the labeled objects through the next pair. A detector may look at the `upcoming` pairs."""
+        frames, seen, earlier, observer = observed
         labels = self.feed.labels
-        fed = self.feed.open_pair(earlier, seen.pair)
+        fed = self.feed.open_pair(earlier, seen.pair, frames, [later.seen for later in upcoming])
         seen, self._tracks = follow_labels(self._tracks, seen, fed.find_labels(seen.outlook))
         labels.carry(seen)
         feed_state = FeedState(seen.pair.pinhole.camera, labels.tracker.state(), labels.key_frames)
         incoming, self._last_link = self._last_link, Link()
-        return Task(fed, seen, observer, self._tracks, feed_state, incoming, self._last_link)
+        return Task(frames, fed, seen, observer, self._tracks, feed_state, incoming, self._last_link)
 
     def solve(self, task: Task) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""

@@ -23,6 +23,7 @@ from semraft.inference.objects.pretrained.labeler import (
 )
 from semraft.models.running.precision import choose_precision
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
+from semraft.sample.geometry.derived import cache_of
 from semraft.sample.instances import Instances
 from semraft.storage.paths import user_path
 from semraft.system.engine.imports import fast_imports
@@ -123,6 +124,17 @@ class ModelSource:
         self, image: Image, focus: tuple[float, float] | None, fixed: Mask | None
     ) -> list[Detection]:
         """Return a detector's boxes. It looks closely around the point toward which the camera drives."""
+        # A job asks twice for each key frame, because it looks ahead.
+        known = cache_of(image)
+        if known is None:
+            return self._find_boxes(image, focus, fixed)
+        if (self, focus) not in known:
+            known[self, focus] = self._find_boxes(image, focus, fixed)
+        return list(known[self, focus])
+
+    def _find_boxes(
+        self, image: Image, focus: tuple[float, float] | None, fixed: Mask | None
+    ) -> list[Detection]:
         if focus is not None and self.labeler.takes_any_size:
             detections = self.labeler.detect_in_view(image, place_fovea(image.shape, focus), self.precision)
         else:

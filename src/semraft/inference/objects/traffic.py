@@ -1,9 +1,11 @@
 """The traffic of a drive, from a detector that runs as seldom and on as few pixels as the scene allows.
 
-A key frame is due after a time, or sooner if the carried objects are out of date. The detector sees it
-magnified around the horizon. The mask model sees only the large objects that have no good carried mask.
+The detector sees a key frame magnified around the horizon. The mask model sees only the large objects that
+have no good carried mask, and between the key frames the near vehicles that have changed. A job knows
+the next key frame, and carries the vehicles that arrive in it backward.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
@@ -14,21 +16,24 @@ from semraft.data.labels.synonyms import VEHICLES, common_class, is_car
 from semraft.data.objects.detections import Detection, mask_detection, paint
 from semraft.data.objects.files.matching import FrameKey
 from semraft.inference.estimator.tracking.facts import Outlook
-from semraft.inference.estimator.tracking.tracker import Tracker
+from semraft.inference.estimator.tracking.tracker import GOOD_OVERLAP, Tracker, find_cut_sides, touches_border
 from semraft.inference.objects.pretrained.box_masks import masks_in_tiles
-from semraft.inference.objects.pretrained.loading import Pretrained
 from semraft.inference.objects.sources import ModelSource, ObjectSource
-from semraft.sample import Image
-from semraft.sample.instances import Instances, box_overlaps, match_greedily
+from semraft.sample import Image, Mask
+from semraft.sample.instances import Instances, bound, box_overlaps, match_greedily, number_parts
 
 MAX_INTERVAL_S = 0.6
 """The time after which a key frame is due in any case."""
-MIN_INTERVAL_S = 0.2
-"""The least time between two key frames."""
 MAX_TURN_FRAC = 0.1
-"""A key frame is needed once a turn has brought this fraction of the width into view."""
+"""The key frames follow sooner after a turn has brought this fraction of the width into view."""
 MAX_GROWTH = 1.35
 """An outline is out of date once the side of its box has grown or shrunk by this factor."""
+MAX_NEAR_GROWTH = 1.15
+"""The same for a near vehicle, whose outline shows every error."""
+RENEWAL_S = 0.2
+"""The masks of the near vehicles are renewed at most this often."""
+MIN_NEAR_FRAC = 0.08
+"""A vehicle is near if its box has this fraction of the frame's width."""
 MIN_VISIBLE_PX = 5
 """An object of which a lower or narrower part is visible is left out."""
 MIN_MASKED_PX = 20
@@ -41,12 +46,12 @@ MIN_FILLED_FRAC = 0.4
 """A mask that fills less of a vehicle's box is dropped, and the vehicle fills the box."""
 MIN_SPANNED_FRAC = 0.7
 """The same holds for any mask that spans less of its box's height."""
+MIN_PART_FRAC = 0.1
+"""A part of a vehicle's mask with less of the largest part's area lies on something else."""
 MAX_VOTES = 3
 """The class of an object changes when other classes have outvoted it. Its lead is at most this."""
 MIN_OVERLAP = 0.3
 """The intersection over union from which a detection shows a carried object."""
-GOOD_OVERLAP = 0.6
-"""The intersection over union from which a detection confirms a carried mask."""
 TRUSTED_SIGHTINGS = 2
 """An object that was detected in this many key frames in a row is carried through one that misses it."""
 _ROUNDING_S = 1e-3
@@ -56,7 +61,7 @@ class Budget(NamedTuple):
     """What bounds the cost of the models in dense traffic."""
 
     interval_s: float
-    """The mean time between key frames stays above this."""
+    """The time between key frames while the view changes quickly."""
     masks: int
     """The number of masks that a key frame computes at most. The largest objects come first."""
 
@@ -84,8 +89,12 @@ class KeyFrames:
 
     since_s: float = MAX_INTERVAL_S
     """The time since the last key frame."""
-    saved_s: float = 2 * MAX_INTERVAL_S
-    """Time accrues here, up to two intervals of the budget, and each key frame spends one."""
+    interval_s: float = 0.0
+    """The time from the last key frame to the next."""
+    renewal_s: float = RENEWAL_S
+    """The value of `since_s` at which the masks of the near vehicles are checked next."""
+    parked: frozenset[int] = frozenset()
+    """The track ids of the stationary objects, whose outlines are not drawn."""
     turn_px: float = 0.0
     """The sum of the turns since the last key frame."""
     focus: tuple[float, float] | None = None
@@ -95,13 +104,17 @@ class KeyFrames:
     votes: dict[int, int] = field(default_factory=dict)
     """By how many key frames the class of each track id leads the other classes."""
 
+    @property
+    def is_due(self) -> bool:
+        """Whether the present frame is a key frame."""
+        return self.since_s > self.interval_s - _ROUNDING_S
+
     def advanced(self, outlook: Outlook) -> KeyFrames:
         """Return the state at the second frame of a pair."""
         step_s = float(outlook.duration_s)
         return replace(
             self,
             since_s=self.since_s + step_s,
-            saved_s=self.saved_s + step_s,
             turn_px=self.turn_px + outlook.turn_px,
             outlines={
                 key: outline._replace(age_s=outline.age_s + step_s) for key, outline in self.outlines.items()
@@ -109,11 +122,14 @@ class KeyFrames:
         )
 
 
-def follow_source(source: ObjectSource, tracker: Tracker, frame: FrameKey, image: Image) -> Instances:
-    """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
-    is_key = tracker.gray.shape != image.shape[:2] or tracker.carried + 1 >= source.every
+def follow_source(
+    source: ObjectSource, tracker: Tracker, frame: FrameKey, image: Image, reduced: Image | None = None
+) -> Instances:
+    """Return the objects of the next frame or of its `reduced` copy. Only a key frame asks the source."""
+    tracked = image if reduced is None else reduced
+    is_key = tracker.gray.shape != tracked.shape[:2] or tracker.carried + 1 >= source.every
     is_key &= frame not in source.skipped
-    return tracker.update(image, source.instances(frame, image) if is_key else None)
+    return tracker.update(tracked, source.instances(frame, image) if is_key else None)
 
 
 def follow_traffic(
@@ -123,37 +139,108 @@ def follow_traffic(
     image: Image,
     outlook: Outlook,
     budget: Budget = BUDGET,
+    later: Iterable[tuple[Image, Outlook]] = (),
 ) -> tuple[Instances, KeyFrames]:
-    """Return the objects of the next frame, and the next value of `keys`. This advances the tracker."""
+    """Return the objects of the next frame, and the next value of `keys`. This advances the tracker.
+
+    `later` are the frames that follow, as far as they are known.
+    """
     if tracker.gray.shape != image.shape[:2]:
         keys = KeyFrames()
-    keys = replace(keys, focus=outlook.focus or keys.focus, saved_s=min(keys.saved_s, 2 * budget.interval_s))
+    keys = replace(keys, focus=outlook.focus or keys.focus)
+    foreseen = {track.number for track in tracker.tracks if track.foreseen.size}
     carried = _without_slivers(tracker.update(image, None))
     # The caller of a stream may have given some objects.
     keys = replace(keys, outlines=_describe_outlines(carried, {}) | keys.outlines)
-    if not _is_due(keys, carried, budget):
+    if not keys.is_due:
+        if keys.since_s > keys.renewal_s - _ROUNDING_S:
+            carried, keys = _renew_masks(source, tracker, keys, image, carried, budget.masks // 2)
         return carried, keys.advanced(outlook)
     reused_outlines: dict[int, Outline] = {}
     votes: dict[int, int] = {}
     if source.labeler.is_detector:
         detections = source.find_boxes(image, keys.focus, outlook.fixed)
-        detections, reused_outlines = _keep_outlines(detections, carried, keys.outlines)
+        detections, reused_outlines = _keep_outlines(detections, carried, keys.outlines, foreseen)
         detections, votes = _vote_on_classes(detections, carried, keys.votes)
-        if source.labeler.sam is not None:
-            detections = _add_masks(detections, image, source.labeler.sam, source.precision, budget.masks)
-        instances = paint(detections, image.shape)
+        instances = paint(_add_masks(source, image, detections, budget.masks), image.shape)
         source.record(instances)
     else:
         instances = source.find_objects(image, outlook.fixed)
     instances = tracker.assign(_without_slivers(instances), carried=reused_outlines)
     keys = KeyFrames(
         since_s=0.0,
-        saved_s=max(keys.saved_s - budget.interval_s, 0.0),
+        interval_s=budget.interval_s if _changes_quickly(keys, carried) else MAX_INTERVAL_S,
         focus=keys.focus,
         outlines=_describe_outlines(instances, keys.outlines) | reused_outlines,
         votes=votes,
-    )
-    return instances, keys.advanced(outlook)
+    ).advanced(outlook)
+    if source.labeler.is_detector:
+        _foresee_arrivals(source, tracker, image, instances, keys, later)
+    return instances, keys
+
+
+def _foresee_arrivals(
+    source: ModelSource,
+    tracker: Tracker,
+    image: Image,
+    present: Instances,
+    keys: KeyFrames,
+    later: Iterable[tuple[Image, Outlook]],
+) -> None:
+    """Detect the next key frame, and let the tracker carry the near vehicles backward that come into view."""
+    images = [image]
+    for image, outlook in later:
+        images.append(image)
+        keys = replace(keys, focus=outlook.focus or keys.focus)
+        if keys.is_due:
+            break
+        keys = keys.advanced(outlook)
+    else:
+        return
+    width = image.shape[1]
+    arrivals = []
+    for detection in source.find_boxes(image, keys.focus, outlook.fixed):
+        box = np.array(detection.box)
+        partners = present.boxes[box_overlaps(box[None], present.boxes.astype(float))[0] > MIN_OVERLAP]
+        is_entering = (
+            touches_border(old, width)
+            and (box[2] - box[0] > old[2] - old[0] or not touches_border(box, width))
+            for old in partners
+        )
+        if _is_near(detection.name, box, width) and (not len(partners) or any(is_entering)):
+            arrivals.append(detection)
+    if arrivals:
+        tracker.foresee(images, paint(_add_masks(source, image, arrivals, len(arrivals)), image.shape))
+
+
+def _renew_masks(
+    source: ModelSource, tracker: Tracker, keys: KeyFrames, image: Image, carried: Instances, max_masks: int
+) -> tuple[Instances, KeyFrames]:
+    """Give new masks to the near vehicles that have changed, may show more of themselves, or have none."""
+    skipped = keys.parked | {track.number for track in tracker.tracks if track.foreseen.size}
+    width = image.shape[1]
+    stale = []
+    for box, name, number in zip(carried.boxes, carried.classes or (), carried.numbers, strict=False):
+        outline = keys.outlines[number]
+        is_stale = outline.is_cut or not outline.is_mask or _growth(outline, box) > MAX_NEAR_GROWTH
+        if is_stale and number not in skipped and _is_near(name, box, width):
+            left, top, right, bottom = box.tolist()
+            if outline.is_cut:
+                left, right = (0, right) if left + right < width else (left, width)
+            stale.append(Detection((left, top, right, bottom), name, track=number))
+    keys = replace(keys, renewal_s=keys.since_s + RENEWAL_S)
+    masked = _add_masks(source, image, stale, max_masks)
+    if not (masks := {one.track: one.outline() for one in masked if callable(one.outline)}):
+        return carried, keys
+    for number, mask in masks.items():  # The model may join a neighbor of the same color.
+        mask &= (carried.ids == 0) | (carried.ids == carried.numbers.index(number) + 1)
+    carried = _without_slivers(tracker.reshape(masks))
+    outlines = keys.outlines | {
+        number: outline._replace(sightings=keys.outlines[number].sightings)
+        for number, outline in _describe_outlines(carried, {}).items()
+        if number in masks
+    }
+    return carried, replace(keys, outlines=outlines)
 
 
 def _without_slivers(objects: Instances) -> Instances:
@@ -161,41 +248,42 @@ def _without_slivers(objects: Instances) -> Instances:
     return objects.select((objects.boxes[:, 2:] - objects.boxes[:, :2]).min(axis=1) >= MIN_VISIBLE_PX)
 
 
-def _is_due(keys: KeyFrames, carried: Instances, budget: Budget) -> bool:
-    """Return whether the time has come for a key frame, or one is needed and can be afforded."""
-    if keys.since_s > MAX_INTERVAL_S - _ROUNDING_S:
-        return True
-    if keys.since_s < MIN_INTERVAL_S - _ROUNDING_S or keys.saved_s < budget.interval_s - _ROUNDING_S:
-        return False
+def _changes_quickly(keys: KeyFrames, carried: Instances) -> bool:
+    """Return whether a drive begins, or the view has changed much since the last key frame."""
     width = carried.ids.shape[1]
-    if keys.turn_px > MAX_TURN_FRAC * width:
-        return True
     objects = zip(carried.boxes, carried.numbers, strict=True)
-    large = [(keys.outlines[key], box) for box, key in objects if _is_large(box, width)]
-    return any(_has_changed(outline, box, width) for outline, box in large)
+    has_changed = (
+        _has_changed(keys.outlines[key], box, width) for box, key in objects if _is_large(box, width)
+    )
+    return not keys.interval_s or keys.turn_px > MAX_TURN_FRAC * width or any(has_changed)
+
+
+def _is_near(name: str, box: np.ndarray, width: int) -> bool:
+    return common_class(name) in VEHICLES and bool(box[2] - box[0] >= MIN_NEAR_FRAC * width)
 
 
 def _is_large(box: np.ndarray, width: int) -> bool:
     return bool(box[3] - box[1] >= max(MIN_MASKED_PX, MIN_MASKED_FRAC * width))
 
 
-def _touches_border(box: np.ndarray, width: int) -> bool:
-    return bool(min(box[0], width - box[2]) < 0.01 * width)
-
-
 def _side_px(box: np.ndarray) -> float:
     return float(np.prod(box[2:] - box[:2]) ** 0.5)
 
 
+def _growth(outline: Outline, box: np.ndarray) -> float:
+    """Return the factor by which an object has grown or shrunk since its outline was made."""
+    return max(_side_px(box) / outline.side_px, outline.side_px / _side_px(box))
+
+
 def _has_changed(outline: Outline, box: np.ndarray, width: int) -> bool:
     """Return whether a carried object has entered the view or changed its size. One that leaves has not."""
-    if _touches_border(box, width):
+    if touches_border(box, width):
         return False
-    return outline.is_cut or bool(abs(np.log(_side_px(box) / outline.side_px)) > np.log(MAX_GROWTH))
+    return outline.is_cut or _growth(outline, box) > MAX_GROWTH
 
 
 def _keep_outlines(
-    detections: list[Detection], carried: Instances, outlines: dict[int, Outline]
+    detections: list[Detection], carried: Instances, outlines: dict[int, Outline], foreseen: set[int]
 ) -> tuple[list[Detection], dict[int, Outline]]:
     """Give the detections the ids of the carried objects, and those masks that are still good.
 
@@ -212,14 +300,20 @@ def _keep_outlines(
         shape = mask_detection(carried.ids == at + 1)._replace(track=number)
         if at not in partners:
             is_trusted = outline.sightings >= TRUSTED_SIGHTINGS and not _has_changed(outline, box, width)
-            is_gone = _touches_border(box, width) or overlaps[at].max(initial=0) > MIN_OVERLAP / 3
+            is_gone = touches_border(box, width) or overlaps[at].max(initial=0) > MIN_OVERLAP / 3
             if is_trusted and not is_gone:
                 detections.append(shape._replace(name=carried.classes[at] if carried.classes else ""))
                 kept[number] = outline._replace(sightings=0)
             continue
         detection = detections[partners[at]]._replace(track=number)
         is_recent = outline.is_mask and outline.age_s < MAX_MASK_AGE_S and not outline.is_cut
-        if is_recent and overlaps[at, partners[at]] > GOOD_OVERLAP and not _has_changed(outline, box, width):
+        if _is_near(detection.name, box, width):
+            is_recent &= _growth(outline, box) < MAX_NEAR_GROWTH
+        if number in foreseen:  # Its mask was made in this frame.
+            detection = detection._replace(outline=shape.outline)
+        elif (
+            is_recent and overlaps[at, partners[at]] > GOOD_OVERLAP and not _has_changed(outline, box, width)
+        ):
             detection = shape._replace(
                 name=detection.name, score=detection.score, may_be_car=detection.may_be_car
             )
@@ -249,21 +343,46 @@ def _vote_on_classes(
 
 
 def _add_masks(
-    detections: list[Detection], image: Image, sam: Pretrained, precision: str, max_masks: int
+    source: ModelSource, image: Image, detections: list[Detection], max_masks: int
 ) -> list[Detection]:
     """Give a mask to the largest detections that have none."""
+    if (sam := source.labeler.sam) is None:
+        return detections
     boxes = _boxes_of(detections)
     without_mask = [index for index, detection in enumerate(detections) if detection.outline is None]
     large = [index for index in without_mask if _is_large(boxes[index], image.shape[1])]
     chosen = sorted(large, key=lambda index: -_side_px(boxes[index]))[:max_masks]
     detections = list(detections)
-    for index, mask in zip(chosen, masks_in_tiles(sam, image, boxes[chosen], precision), strict=True):
+    for index, mask in zip(chosen, masks_in_tiles(sam, image, boxes[chosen], source.precision), strict=True):
+        is_vehicle = common_class(detections[index].name) in VEHICLES
+        if is_vehicle:
+            _fill_gaps(mask)
         # At dusk and behind rain, the model may outline only a lamp.
-        is_filled = mask.sum() > MIN_FILLED_FRAC * _side_px(boxes[index]) ** 2
-        is_spanned = mask.any(axis=1).sum() > MIN_SPANNED_FRAC * (boxes[index, 3] - boxes[index, 1])
-        if is_spanned and (is_filled or common_class(detections[index].name) not in VEHICLES):
+        # The box of a vehicle at the border is loose, and would cover much of the frame.
+        leniency = 2 if touches_border(boxes[index], image.shape[1]) else 1
+        is_filled = leniency * mask.sum() > MIN_FILLED_FRAC * _side_px(boxes[index]) ** 2
+        is_spanned = leniency * mask.any(axis=1).sum() > MIN_SPANNED_FRAC * (
+            boxes[index, 3] - boxes[index, 1]
+        )
+        if is_spanned and (is_filled or not is_vehicle):
             detections[index] = detections[index]._replace(outline=partial(np.asarray, mask))
     return detections
+
+
+def _fill_gaps(mask: Mask) -> None:
+    """Fill each column and row of a vehicle between its ends, in place. Dark paint and glass leave holes."""
+    rows, columns = bound(mask)
+    window = mask[rows, columns]
+    parts = number_parts(window)
+    areas = np.bincount(parts[window], minlength=1)
+    window &= (areas > MIN_PART_FRAC * areas.max())[parts]
+    # The side of a passing vehicle is highest where the border cuts it.
+    window[:, [0, -1]] |= window.any(axis=1, keepdims=True) & find_cut_sides(
+        window, columns.start, mask.shape[1]
+    )
+    for axis in (0, 1):
+        from_end = np.flip(np.logical_or.accumulate(np.flip(window, axis), axis), axis)
+        window[:] = np.logical_or.accumulate(window, axis) & from_end
 
 
 def _describe_outlines(instances: Instances, earlier: dict[int, Outline]) -> dict[int, Outline]:
@@ -274,7 +393,7 @@ def _describe_outlines(instances: Instances, earlier: dict[int, Outline]) -> dic
         outlines[number] = Outline(
             side_px=_side_px(box),
             is_mask=not instances.ids[top:bottom, left:right].all(),
-            is_cut=_touches_border(box, instances.ids.shape[1]),
+            is_cut=touches_border(box, instances.ids.shape[1]),
             sightings=earlier[number].sightings + 1 if number in earlier else 1,
         )
     return outlines

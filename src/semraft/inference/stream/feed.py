@@ -1,6 +1,6 @@
 """The inputs that each pair of a stream or of a job gives to the estimator."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
@@ -32,6 +32,8 @@ from semraft.models.running.segmentation import has_decoder, has_occlusion_head
 from semraft.models.running.settings import Settings
 from semraft.sample import Estimate, Image, required
 from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.derived import enable_cache
+from semraft.sample.geometry.sizes import reduced_size, scaling, shrink
 from semraft.sample.geometry.types import SceneOptions
 from semraft.sample.instances import Instances
 from semraft.system.notices import inform
@@ -101,6 +103,11 @@ class Feed:
             # The second network of a comparison gets the objects of the first one's decoder.
             gives_objects = isinstance(source, DecoderSource) and source.network is network
             self._classes = ClassFollower(network, settings, averages_classes, gives_objects, state.classes)
+        self._needs_large_flow = (
+            options.needs_large_flow or self._classes is not None or options.start == "previous"
+        )
+        is_reduced = source is not None and not (self._needs_large_flow or needs_network)
+        self._max_pixels = options.max_matched_pixels if is_reduced else np.inf
         if state.camera is not None:
             self.use_camera(state.camera)
 
@@ -112,11 +119,20 @@ class Feed:
     def use_camera(self, camera: Camera) -> None:
         """Take the following frames to come from this camera, which has their size."""
         assert camera.size is not None
-        self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
+        if (size := reduced_size(camera.size, self._max_pixels)) != camera.size:
+            camera = camera.warped(scaling(camera.size, size), size)
+        self._pinhole = Pinhole(camera, self.options.mask_for(size))
+
+    def reduce(self, frames: FramePair) -> FramePair:
+        """Reduce frames whose objects are only drawn to the size at which they are matched."""
+        if (size := reduced_size(frames.image1.shape, self._max_pixels)) == frames.image1.shape[:2]:
+            return frames
+        enable_cache(frames.image1, frames.image2)
+        return replace(frames, image1=shrink(frames.image1, size), image2=shrink(frames.image2, size))
 
     def pinhole_for(self, image: Image) -> Pinhole:
         """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
-        if self._pinhole is None or self._pinhole.camera.size != image.shape[:2]:
+        if self._pinhole is None or self._pinhole.camera.size != reduced_size(image.shape, self._max_pixels):
             shape = FrameShape.of(image)
             scaled_camera = None if self._pinhole is None else scale_camera(self._pinhole.camera, shape)
             self.use_camera(scaled_camera or state_camera(self.options, shape))
@@ -133,9 +149,8 @@ class Feed:
         pinhole = self.pinhole_for(frames.image1)
         is_alone = is_single_pair or not self.is_drive
         options = SceneOptions(car_shape=self.settings.car_shape)
-        is_warm = self.options.start == "previous"
         return DrivePair(
-            frames,
+            self.reduce(frames),
             pinhole,
             options if is_alone else replace(options, max_pixels=self.options.max_matched_pixels),
             self.settings.max_side,
@@ -143,12 +158,18 @@ class Feed:
             measures_lens=is_alone and self.may_measure_distortion,
             has_geometry=self.settings.finish == "rigid",
             may_be_carried=self._may_carry,
-            needs_large_flow=self.options.needs_large_flow or self._classes is not None or is_warm,
+            needs_large_flow=self._needs_large_flow,
         )
 
-    def open_pair(self, observer: Observer, pair: DrivePair, detections: Instances | None = None) -> FedPair:
+    def open_pair(
+        self,
+        observer: Observer,
+        pair: DrivePair,
+        frames: FramePair,
+        upcoming: Sequence[Observation] = (),
+        detections: Instances | None = None,
+    ) -> FedPair:
         """Begin the pair that follows a state. The caller's `detections` take the place of the source's."""
-        frames = pair.frames
         is_consecutive = frames.name == observer.next_name
         if not is_consecutive:
             self.labels.tracker.reset()
@@ -156,7 +177,8 @@ class Feed:
         settings = self.settings
         if self.start is not None and observer.leads_to(frames.name):
             settings = replace(settings, start=self.start)
-        return FedPair(pair, partial(self.labels.find, frames, detections, classes), settings, classes)
+        find_labels = partial(self.labels.find, frames, pair.frames.image1, detections, classes, upcoming)
+        return FedPair(pair, find_labels, settings, classes)
 
     def flow_source(self, fed: FedPair) -> FlowSource:
         """Return the source of a pair's input flows, which any thread may read."""

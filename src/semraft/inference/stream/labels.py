@@ -1,5 +1,9 @@
 """The labeled objects of each pair, which come from the caller, from files or from a model."""
 
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import takewhile
+
 import numpy as np
 
 from semraft.data.frames import FramePair
@@ -12,6 +16,7 @@ from semraft.inference.objects.decoder_objects import DecoderSource
 from semraft.inference.objects.sources import ModelSource, ObjectSource
 from semraft.inference.objects.traffic import BUDGET, FAST_BUDGET, KeyFrames, follow_source, follow_traffic
 from semraft.inference.stream.classes import ClassTask
+from semraft.sample import Image
 from semraft.sample.instances import Instances
 
 
@@ -44,11 +49,38 @@ class LabelFollower:
         self.budget = FAST_BUDGET if fast else BUDGET
 
     def find(
-        self, pair: FramePair, detections: Instances | None, classes: ClassTask | None, outlook: Outlook
+        self,
+        pair: FramePair,
+        image: Image,
+        detections: Instances | None,
+        classes: ClassTask | None,
+        upcoming: Sequence[Observation],
+        outlook: Outlook,
     ) -> FrameLabels:
-        """Return the labels of a pair. The caller's `detections` take precedence over the source's."""
-        if (objects := self._find_first(pair, detections, classes, outlook)) is None:
+        """Return the labels of a pair, in the pixels of `image`, which may be its reduced first frame.
+
+        The caller's `detections` take precedence over the source's.
+        """
+        source = self.source
+        tracker = self.tracker
+        if detections is not None or (source is None and tracker.tracks):
+            objects = tracker.update(image, detections)
+        elif source is None:
             return FrameLabels()
+        elif isinstance(source, DecoderSource):
+            # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
+            probabilities = None if classes is None else classes.probabilities1
+            objects = tracker.update(image, source.find_objects(image, outlook.fixed, probabilities))
+        elif self.independent:
+            objects = tracker.update(image, source.instances(pair.source, pair.image1))
+        elif isinstance(source, ModelSource) and source.follows_traffic:
+            following = takewhile(lambda seen: seen.follows, upcoming)
+            later = ((seen.pair.frames.image1, seen.outlook) for seen in following)
+            objects, self.key_frames = follow_traffic(
+                source, tracker, self.key_frames, image, outlook, self.budget, later
+            )
+        else:
+            objects = follow_source(source, tracker, pair.source, pair.image1, image)
         carried = frozenset(objects.numbers) - self.tracker.outlined
         # A user's mask is exact until it is carried.
         is_detected = isinstance(self.source, ModelSource | DecoderSource)
@@ -59,35 +91,17 @@ class LabelFollower:
             objects2 = self.source.read_second(pair.file2, pair.image2.shape)
         return FrameLabels(objects, carried, incomplete, objects2)
 
-    def _find_first(
-        self, pair: FramePair, detections: Instances | None, classes: ClassTask | None, outlook: Outlook
-    ) -> Instances | None:
-        if detections is not None or (self.source is None and self.tracker.tracks):
-            return self.tracker.update(pair.image1, detections)
-        if self.source is None:
-            return None
-        if isinstance(self.source, DecoderSource):
-            # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
-            probabilities = None if classes is None else classes.probabilities1
-            instances = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
-            return self.tracker.update(pair.image1, instances)
-        if self.independent:
-            return self.tracker.update(pair.image1, self.source.instances(pair.source, pair.image1))
-        if isinstance(self.source, ModelSource) and self.source.follows_traffic:
-            objects, self.key_frames = follow_traffic(
-                self.source, self.tracker, self.key_frames, pair.image1, outlook, self.budget
-            )
-            return objects
-        return follow_source(self.source, self.tracker, pair.source, pair.image1)
-
     def carry(self, seen: Observation) -> None:
         """Let the motions of the tracks carry the labels to the next frame, unless a cut ends them."""
         if seen.motion.is_cut:
             self.tracker.reset()
         elif seen.objects is not None and seen.is_in_drive:
+            readings = dict(zip(seen.objects.numbers, seen.readings, strict=True))
+            parked = frozenset(number for number, reading in readings.items() if reading.moves is False)
+            self.key_frames = replace(self.key_frames, parked=parked)
             bodies = {
                 number: reading.matched or reading.expected_body
-                for number, reading in zip(seen.objects.numbers, seen.readings, strict=True)
+                for number, reading in readings.items()
                 if reading.expected_body is not None
             }
             self.tracker.expect(bodies, seen.pinhole.camera)

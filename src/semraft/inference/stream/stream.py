@@ -186,7 +186,7 @@ class Stream:
         feed = self._feed
         self._update_lens(feed.to_drive_pair(frames))
         pair = feed.to_drive_pair(frames)._replace(is_stamped=is_stamped)
-        fed = feed.open_pair(self._state.observer, pair, first.objects)
+        fed = feed.open_pair(self._state.observer, pair, frames, (), first.objects)
         # A pair that fails leaves the state as it was, so the next pair follows a gap.
         (seen, estimate, motions), state = step(self._state, pair, feed.flow_source(fed), fed.find_labels)
         estimate = feed.add_classes(fed, seen, estimate)

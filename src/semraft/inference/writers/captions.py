@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 import cv2
@@ -38,11 +39,13 @@ class Caption(NamedTuple):
 type Captions = tuple[Caption, ...]
 
 
-def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
-    """Return the captions of a pair in the overlay of a job."""
+def caption_pair(facts: PairFacts, is_drive: bool, zoom: float = 1.0) -> Captions:
+    """Return the captions of a pair in the overlay of a job, which is `zoom` times as wide as its scene."""
     shows_speed = is_drive and facts.has_scale and facts.pair.duration_s
     speed = [caption_speed(facts.travel.speed_m_s)] if shows_speed else []
-    return *speed, *caption_objects(facts.objects)
+    boxes = (np.rint(np.multiply(motion.box, zoom)).astype(int).tolist() for motion in facts.objects)
+    objects = [replace(motion, box=tuple(box)) for motion, box in zip(facts.objects, boxes, strict=True)]
+    return *speed, *caption_objects(objects)
 
 
 def caption_speed(speed_m_s: float | None) -> Caption:

@@ -1,6 +1,5 @@
 """What a job records for the page of a drive: one row for each pair, and the closest encounters."""
 
-import math
 from dataclasses import dataclass
 
 import numpy as np
@@ -55,11 +54,18 @@ class Encounter:
     time_to_collision_s: float | None
     is_on_collision_course: bool
     is_moving: bool | None
-    height_px: int
+    apparent_m: float
+    """The distance at which a car or a person would look as large."""
     picture: bytes
-    """A small JPEG file of the frame with the object's box."""
+    """A JPEG file of the frame with the object's box."""
 
     @property
-    def farness(self) -> tuple[float, float, int]:
-        """The key that sorts the closest first: by the distance, or else the time, or else the size."""
-        return self.distance_m or math.inf, self.time_to_collision_s or math.inf, -self.height_px
+    def farness(self) -> float:
+        """The key that sorts the closest first: the distance, or else the apparent size."""
+        return self.distance_m or self.apparent_m
+
+    def is_closer_than(self, other: Encounter) -> bool:
+        """Compare two encounters. An object's own sizes tell which of its moments is the closer one."""
+        if self.object_id == other.object_id and None in (self.distance_m, other.distance_m):
+            return self.apparent_m < other.apparent_m
+        return self.farness < other.farness

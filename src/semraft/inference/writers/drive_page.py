@@ -212,23 +212,22 @@ def _summarize(
     has_distance = has_speed | ((rows["cause"] == _CAUSE["untimed"]) & ~rows["is_bridged"])
     lengths_m = np.hypot(rows["right_m"], rows["ahead_m"])
     steps_m = np.where(has_speed, rows["speed_m_s"] * rows["duration"], lengths_m)[has_distance]
-    closest_m = encounters[0].distance_m if encounters else None
     mean_km_h = None
     top_km_h = None
     if has_speed.any():
         mean_m_s = np.average(rows["speed_m_s"][has_speed], weights=rows["duration"][has_speed])
-        mean_km_h = round(KM_H_PER_M_S * float(mean_m_s), 1)
-        top_km_h = round(KM_H_PER_M_S * _top_speed_m_s(rows), 1)
+        mean_km_h = KM_H_PER_M_S * float(mean_m_s)
+        top_km_h = KM_H_PER_M_S * _top_speed_m_s(rows)
     return DriveSummary(
         name=printable(name),
         pairs=len(rows),
         duration_s=round(duration, 2) if rows["is_timed"].all() else None,
-        distance_m=round(float(steps_m.sum(dtype=np.float64)), 1) if steps_m.size else None,
+        distance_m=float(steps_m.sum(dtype=np.float64)) if steps_m.size else None,
         mean_km_h=mean_km_h,
         top_km_h=top_km_h,
         no_speed_frac=round(
             min(sum(stretch.stop - stretch.start for stretch in stretches) / duration, 1.0), 4
         ),
-        closest_m=None if closest_m is None else round(closest_m, 1),
+        closest_m=encounters[0].distance_m if encounters else None,
         speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
     )

@@ -62,10 +62,12 @@ def draw_planes(frame: Image, flow: Flow, fastest_px: float, outlines: Outlines 
     return planes
 
 
-def find_outlines(moving: Mask | None) -> Outlines:
-    """Return the outlines of the moving regions that are large enough for an object."""
+def find_outlines(moving: Mask | None, zoom: float = 1.0) -> Outlines:
+    """Return the outlines of the moving regions that are large enough for an object, enlarged by `zoom`."""
     if moving is None:
         return ()
+    if zoom != 1:  # Enlarged corners would show the steps of the pixels.
+        moving = cv2.resize(moving * np.uint8(255), None, fx=zoom, fy=zoom) > 127
     contours, _ = cv2.findContours(moving.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
     # A contour runs through the centers of its pixels, so it encloses only half of them.
     return tuple(

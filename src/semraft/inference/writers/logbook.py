@@ -10,15 +10,17 @@ import numpy as np
 
 from semraft.data.frames import FramePairs
 from semraft.inference.estimator.camera.mounting import REMEDIES, Fault
+from semraft.inference.estimator.tracking.kinds import kind_of
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.lens.calibration.stated import describe_missing_distances, describe_unknown_scale
 from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter
 from semraft.inference.writers.drive_page import PageFacts, write_drive_page
-from semraft.inference.writers.flow_picture import choose_scale, draw_flow
+from semraft.inference.writers.flow_picture import draw_flow
 from semraft.inference.writers.tables import PairFacts
 from semraft.inference.writers.trajectory import Waypoint
 from semraft.sample import Image
 from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.lens import centered_intrinsics
 from semraft.sample.geometry.sizes import interpolate, limit_side, resize, resize_mask
 from semraft.storage.pages.page import printable
 
@@ -32,8 +34,11 @@ SAME_ENCOUNTER_S = 2.0
 """Of the objects within this time, only the nearest is kept, because a track may change its id."""
 UNTIMED_PAIR_S = 0.1
 """The duration that this rule assumes for a pair without times."""
-PICTURE_SIDE_PX = 400
-OVERLAY_SIDE_PX = 720
+USUAL_SIZE_M = 1.6
+"""The height of a person, and the side of the square that has the area of a car's outline."""
+PICTURE_SIDE_PX = 720
+MIN_BRIGHTNESS = 0.35
+"""A darker picture of an encounter is brightened to this mean."""
 PICTURE_QUALITY = 75
 _by_farness = attrgetter("farness")
 
@@ -121,8 +126,8 @@ def write_page(
     write_drive_page(path, name, rows, book.encounters, facts)
 
 
-def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
-    """Return the logbook after a pair."""
+def log_pair(book: Logbook, facts: PairFacts, fastest_px: float) -> Logbook:
+    """Return the logbook after a pair. `fastest_px` is the flow that has the full color in the overlay."""
     if facts.step.fault is not None and facts.step.fault not in book.faults:
         book = replace(book, faults=(*book.faults, facts.step.fault))
     if facts.step.is_repeated:
@@ -130,7 +135,7 @@ def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
     # Drawing again whenever the drive has doubled costs little, and ends with a pair of its second half.
     has_scene = facts.status in MOTIONS
     if has_scene and (book.overlay is None or book.rows > 2 * book.overlay[0]):
-        book = replace(book, overlay=(book.rows, _draw_overlay(facts)))
+        book = replace(book, overlay=(book.rows, _draw_overlay(facts, fastest_px)))
     sightings = {int(motion.id): book.sightings.get(motion.id, 0) + 1 for motion in facts.objects}
     lasting = [motion for motion in facts.objects if sightings[motion.id] >= MIN_SIGHTINGS]
     met = [motion for motion in lasting if _is_met(motion, facts)]
@@ -181,47 +186,54 @@ def _is_met(motion: ObjectMotion, facts: PairFacts) -> bool:
 
 def _add_encounter(book: Logbook, motions: list[ObjectMotion], facts: PairFacts) -> tuple[Encounter, ...]:
     """Return the closest encounters, with the closest of these objects if it is among them."""
-    boxes = {_describe(motion, book.rows, facts.pair.name): motion.box for motion in motions}
+    boxes = {_describe(motion, book.rows, facts): motion.box for motion in motions}
     new = min(boxes, key=_by_farness)
     near_rows = SAME_ENCOUNTER_S / (facts.pair.duration_s or UNTIMED_PAIR_S)
     same = [old for old in book.encounters if old.object_id == new.object_id or new.row - old.row < near_rows]
     others = [old for old in book.encounters if old not in same]
     to_beat = [*same, *others[MAX_ENCOUNTERS - 1 :]]
-    if any(old.farness <= new.farness for old in to_beat):
+    if not all(new.is_closer_than(old) for old in to_beat):
         return book.encounters
     new = replace(new, picture=_draw_box(facts.pair.image1, boxes[new]))
     return tuple(sorted([*others, new], key=_by_farness)[:MAX_ENCOUNTERS])
 
 
-def _describe(motion: ObjectMotion, row: int, name: str) -> Encounter:
+def _describe(motion: ObjectMotion, row: int, facts: PairFacts) -> Encounter:
+    # The box of a vehicle says little if it is mostly hidden.
+    is_vehicle = kind_of(motion.class_name, is_slender=False).is_vehicle
+    size_px = np.count_nonzero(motion.mask) ** 0.5 if is_vehicle else len(motion.mask)
+    intrinsics = centered_intrinsics(facts.pair.image1.shape) if facts.lens is None else facts.lens.intrinsics
     time_s = motion.time_to_collision_s
     return Encounter(
         row=row,
-        name=printable(name),
+        name=printable(facts.pair.name),
         object_id=int(motion.id),
         class_name=printable(motion.class_name),
         distance_m=None if motion.distance_m is None else float(motion.distance_m),
         time_to_collision_s=None if time_s is None else float(time_s),
         is_on_collision_course=bool(motion.is_on_collision_course),
         is_moving=motion.is_moving,
-        height_px=int(motion.box[3] - motion.box[1]),
+        apparent_m=float(intrinsics[1, 1] * USUAL_SIZE_M / size_px),
         picture=b"",
     )
 
 
 def _draw_box(frame: Image, box: tuple[int, int, int, int]) -> bytes:
-    picture = resize(frame, limit_side(frame.shape, PICTURE_SIDE_PX)).copy()
+    picture = resize(frame, limit_side(frame.shape, PICTURE_SIDE_PX))
+    brightness = np.clip(picture[::4, ::4].mean() / 255, MIN_BRIGHTNESS**2, MIN_BRIGHTNESS)
+    levels = 255 * np.linspace(0, 1, 256) ** (np.log(MIN_BRIGHTNESS) / np.log(brightness))
+    picture = cv2.LUT(picture, levels.round().astype(np.uint8))
     left, top, right, bottom = (round(edge * len(picture) / len(frame)) for edge in box)
     for color, width_px in (((0, 0, 0), 4), ((255, 215, 0), 2)):
         cv2.rectangle(picture, (left, top), (right, bottom), color, width_px)
     return _to_jpeg(picture)
 
 
-def _draw_overlay(facts: PairFacts) -> bytes:
-    size = limit_side(facts.pair.image1.shape, OVERLAY_SIDE_PX)
+def _draw_overlay(facts: PairFacts, fastest_px: float) -> bytes:
+    size = limit_side(facts.pair.image1.shape, PICTURE_SIDE_PX)
     flow = interpolate(facts.scene.flow, size)  # The legend states the pixels of the full frame.
     moving = resize_mask(facts.scene.moving, size)
-    return _to_jpeg(draw_flow(resize(facts.pair.image1, size), flow, choose_scale([flow]), moving))
+    return _to_jpeg(draw_flow(resize(facts.pair.image1, size), flow, fastest_px, moving))
 
 
 def _to_jpeg(picture: Image) -> bytes:

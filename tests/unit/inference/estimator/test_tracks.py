@@ -12,10 +12,10 @@ from semraft.inference.estimator.camera.travel import Travel
 from semraft.inference.estimator.tracking import shift
 from semraft.inference.estimator.tracking.facts import CameraFacts
 from semraft.inference.estimator.tracking.kinds import KINDS
-from semraft.inference.estimator.tracking.marks import mark_tracked, restore_outlines, useful_labels
+from semraft.inference.estimator.tracking.marks import mark_tracked, outline_objects, useful_labels
 from semraft.inference.estimator.tracking.motion_verdict import decide_motion
 from semraft.inference.estimator.tracking.motions import describe_objects
-from semraft.inference.estimator.tracking.reading import estimate_from_track
+from semraft.inference.estimator.tracking.reading import Reading, estimate_from_track
 from semraft.inference.estimator.tracking.track_filter import Lane, Measurement, State, Track
 from semraft.inference.estimator.tracking.tracks import LOST_S, follow_objects
 from semraft.sample.geometry.types import CameraMotion, Scene
@@ -315,16 +315,15 @@ def test_a_fast_crossing_car_is_matched_in_its_first_pair():
     assert reading.matched.shift[0] == pytest.approx(1.5 / 10, rel=0.05)
 
 
-@pytest.mark.parametrize("name", ["person", "car"])
-def test_the_smeared_marks_of_a_person_get_the_shape_of_its_label(name):
+@pytest.mark.parametrize(("name", "bottom"), [("person", 75), ("car", 115)])
+def test_the_marks_of_an_object_get_the_shape_of_its_mask_and_another_region_stays(name, bottom):
     ids = cv2.ellipse(np.zeros((HEIGHT, WIDTH), np.int32), (60, 60), (8, 30), 0, 0, 360, 1, -1)
-    objects = Instances(ids, (name,))
-    scene = scene_of(objects)
-    scene.moving[25:75, 48:76] = scene.moving[:10, -10:] = True
-    expected = scene.moving.copy()
-    if name == "person":
-        expected[:, :100] = ids[:, :100] > 0
-    np.testing.assert_array_equal(restore_outlines(scene, objects).moving, expected)
+    moving = np.zeros(ids.shape, bool)
+    moving[25:bottom, 48:76] = moving[40:80, 80:] = True
+    expected = moving.copy()
+    expected[:, :80] = ids[:, :80] > 0
+    outline_objects(moving, Instances(ids, (name,)), [Reading(None, None, None, None, None)])
+    np.testing.assert_array_equal(moving, expected)
 
 
 def test_a_shift_is_fitted_to_the_majority_of_the_matches():

@@ -35,7 +35,7 @@ SMALL = Detection((100.0, 30.0, 112.0, 40.0), "car", 0.9)
 def follow(monkeypatch):
     """Follow still frames, whose key frames show the given detections in turn, and then the last again."""
 
-    def run(shown, frames, duration_s=0.1, turn_px=0.0, growth=1.0, budget=traffic.BUDGET):
+    def run(shown, frames, duration_s=0.1, turn_px=0.0, growth=1.0, budget=traffic.FAST_BUDGET):
         outlook = Outlook(duration_s, turn_px=turn_px)
         log = SimpleNamespace(keys=[], masked=[], found=[])
 
@@ -74,15 +74,61 @@ def test_key_frames_follow_the_time_and_not_the_count(frames_per_s, keys, follow
 
 
 def test_a_turn_brings_key_frames_forward_within_the_budget(follow):
-    assert follow([[]], 20, turn_px=50.0).keys == [0, 2, 4, 8, 12, 16]
-    assert follow([[]], 20, turn_px=50.0, budget=traffic.FAST_BUDGET).keys == [0, 2, 6, 12, 18]
+    assert follow([[]], 20, turn_px=50.0, budget=traffic.BUDGET).keys == [0, 4, 8, 12, 16]
+    assert follow([[]], 20, turn_px=50.0).keys == [0, 6, 12, 18]
 
 
-@pytest.mark.parametrize(
-    ("shown", "growth", "second_key"), [(CAR, 1.13, 3), (CAR, 1.02, 6), (SMALL, 1.13, 6)]
-)
-def test_a_large_object_that_grows_brings_a_key_frame_forward(shown, growth, second_key, follow):
-    assert follow([[shown]], 7, growth=growth).keys[1] == second_key
+@pytest.mark.parametrize(("growth", "third_key"), [(1.1, 8), (1.02, 10)])
+def test_a_large_object_that_grows_brings_a_key_frame_forward(growth, third_key, follow):
+    log = follow([[CAR._replace(name="person")]], 11, growth=growth, budget=traffic.BUDGET)
+    assert log.keys[2] == third_key
+
+
+@pytest.mark.parametrize(("growth", "frames"), [(1.05, [0, 4]), (1.01, [0])])
+def test_a_near_vehicle_that_grows_gets_a_new_mask_between_two_key_frames(growth, frames, follow):
+    assert [frame for frame, _ in follow([[CAR]], 6, growth=growth).masked] == frames
+
+
+def drive_past(monkeypatch, fronts, looks_ahead, length=150):
+    """Yield the objects of each frame, in which a textured car has its front in one of these columns."""
+    texture = cv2.resize(np.random.default_rng(0).integers(60, 255, (10, 40, 3), np.uint8), (length, 50))
+    images = np.zeros((len(fronts), 180, 320 + length, 3), np.uint8)
+    for image, front in zip(images, fronts, strict=True):
+        image[80:130, max(front, 0) : max(front, 0) + length] = texture
+    images = list(np.ascontiguousarray(images[:, :, length:]))
+
+    def find_boxes(image, *_):
+        left, top, width, height = cv2.boundingRect(image[..., 0].copy())
+        return [Detection((left, top, left + width, top + height), "car", 0.9)] if width else []
+
+    monkeypatch.setattr(sources, "shared_labeler", lambda *_: SimpleNamespace(is_detector=True, sam=None))
+    source = open_objects("detect", None, in_drive=True)
+    source.find_boxes = find_boxes
+    tracker, keys, outlook = Tracker(), KeyFrames(), Outlook(0.05)
+    for at, image in enumerate(images, 1):
+        later = [(one, outlook) for one in images[at:] if looks_ahead]
+        found, keys = follow_traffic(source, tracker, keys, image, outlook, traffic.FAST_BUDGET, later)
+        tracker = Tracker.from_state(tracker.state())
+        yield found
+
+
+def test_a_vehicle_that_enters_is_carried_backward_to_its_first_frames(monkeypatch):
+    fronts = range(-12, 72, 6)
+    found = list(drive_past(monkeypatch, fronts, looks_ahead=True))
+    assert [one.numbers for one in found] == 4 * [[]] + 10 * [[1]]
+    np.testing.assert_allclose(
+        [one.boxes[0] for one in found[4:]], [(0, 80, front, 130) for front in fronts[4:]], atol=3
+    )
+
+
+def test_the_mask_of_an_entering_vehicle_reaches_the_border_without_a_look_ahead(monkeypatch):
+    *_, found = drive_past(monkeypatch, range(40, 100, 6), looks_ahead=False)
+    np.testing.assert_allclose(found.boxes, [(0, 80, 94, 130)], atol=3)
+
+
+def test_the_rest_of_an_object_that_leaves_is_gone(monkeypatch):
+    found = drive_past(monkeypatch, [30, 24, 18, 12, 6], looks_ahead=False)
+    assert [one.count for one in found] == [1, 1, 1, 1, 0]
 
 
 def test_only_a_large_object_without_a_recent_mask_gets_one(follow):

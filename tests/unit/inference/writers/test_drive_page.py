@@ -75,7 +75,7 @@ def test_the_top_speed_is_the_highest_mean_of_any_second(tmp_path, fast, top_km_
     rows = make_rows(41)
     rows["speed_m_s"][fast] = 20
     page = write(tmp_path / "a_report.html", rows)
-    assert read_summary(tmp_path / "a_report.html").top_km_h == top_km_h
+    assert read_summary(tmp_path / "a_report.html").top_km_h == pytest.approx(top_km_h)
     assert "top speed (1 s mean)" in page.text
 
 
@@ -98,7 +98,11 @@ def test_a_page_without_a_scale_shows_what_needs_no_meters(tmp_path):
     for text in ("standing from 0:01.0 to 0:02.0", "driving: 65 %", "unknown: 10 %", "overlay at 0:03.0"):
         assert text in page.text
     assert "distance unknown, time to collision 1.5" in page.text
-    assert "closest encounterunknown" in page.text
+    assert "closest encounterat 0:00.5" in page.text
+
+
+def test_the_mean_speed_is_rounded_once(tmp_path):
+    assert "mean speed97 km/h" in write(tmp_path / "a_report.html", make_rows(9, speed_m_s=97.47 / 3.6)).text
 
 
 @pytest.mark.parametrize(("repeats", "no_speed_frac"), [(slice(1, None, 2), 0), (slice(40, 100), 0.5)])

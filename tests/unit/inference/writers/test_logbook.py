@@ -3,6 +3,7 @@
 from dataclasses import replace
 from unittest.mock import Mock
 
+import cv2
 import numpy as np
 import pytest
 
@@ -25,13 +26,13 @@ from tests.unit.inference.jobs.pair_facts import facts_of
 from tests.unit.results.analysis.page import Page
 
 
-def car(number, distance_m, is_moving=True, left=40):
+def car(number, distance_m, is_moving=True, left=40, side=10):
     return ObjectMotion(
         id=number,
         is_labeled=True,
         class_name="car",
-        box=(left, 10, left + 10, 20),
-        mask=np.ones((10, 10), bool),
+        box=(left, 10, left + side, 10 + side),
+        mask=np.ones((side, side), bool),
         flow=(0.0, 0.0),
         relative_flow=None,
         is_moving=is_moving,
@@ -41,11 +42,15 @@ def car(number, distance_m, is_moving=True, left=40):
     )
 
 
-def encounters_of(objects_by_pair):
+def log(objects_by_pair):
     book = logbook.Logbook()
     for number, objects in enumerate(objects_by_pair):
-        book = logbook.log_pair(book, facts_of(number, objects=objects))
-    return [(one.object_id, one.row, one.distance_m) for one in book.encounters]
+        book = logbook.log_pair(book, facts_of(number, objects=objects), 10.0)
+    return book
+
+
+def encounters_of(objects_by_pair):
+    return [(one.object_id, one.row, one.distance_m) for one in log(objects_by_pair).encounters]
 
 
 def test_an_encounter_is_a_lasting_object_at_its_least_distance():
@@ -87,14 +92,29 @@ def test_a_sideways_step_is_positive_to_the_right():
     assert (row["right_m"], row["ahead_m"]) == pytest.approx((0.5, 2))
 
 
-def test_without_distances_the_shortest_time_to_collision_is_the_closest():
-    times_s = (3.0, 2.5, 2.0, 1.5, 1.0, None, 1.2)
-    book = logbook.Logbook()
-    for number, time_s in enumerate(times_s):
-        objects = [car(1, None), replace(car(2, None), time_to_collision_s=time_s)]
-        book = logbook.log_pair(book, facts_of(number, objects=objects))
-    assert [(one.object_id, one.time_to_collision_s) for one in book.encounters] == [(2, 1.0)]
-    assert book.overlay[0] == 3
+@pytest.mark.parametrize("distance_m", [None, 7.0])
+def test_a_large_vehicle_without_a_distance_is_closer_than_a_small_one_that_approaches(distance_m):
+    approaching = replace(car(2, distance_m, side=6), time_to_collision_s=0.9)
+    pairs = [[car(1, None, left=30, side=side), approaching] for side in (20, 22, 24, 26, 30, 28)]
+    assert encounters_of([*pairs, [car(1, distance_m, side=12)]]) == [(1, 4, None)]
+
+
+def test_a_truck_keeps_the_distance_of_its_largest_view():
+    pairs = 4 * [[car(1, None, left=30, side=20)]] + [[car(1, 9.0, left=30, side=22)]]
+    assert encounters_of(pairs) == [(1, 4, 9.0)]
+
+
+def test_the_picture_of_a_dark_encounter_is_brightened():
+    facts = facts_of(objects=[car(1, 5.0)])
+    facts.pair.image1[:] = 35
+    (encounter,) = logbook.log_pair(logbook.Logbook(sightings={1: 9}), facts, 10.0).encounters
+    assert np.median(cv2.imdecode(np.frombuffer(encounter.picture, np.uint8), cv2.IMREAD_COLOR)) > 80
+
+
+def test_the_picture_of_the_flow_has_the_colors_of_the_overlay(monkeypatch):
+    monkeypatch.setattr(logbook, "draw_flow", draw := Mock(wraps=logbook.draw_flow))
+    assert log(7 * [[]]).overlay[0] == 3
+    assert {call.args[2] for call in draw.call_args_list} == {10.0}
 
 
 @pytest.mark.parametrize(
@@ -111,7 +131,7 @@ def test_without_distances_the_shortest_time_to_collision_is_the_closest():
 def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, height, scale_std, named):
     camera = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
     camera = replace(camera, focal_certainty=lens, height_certainty=height, measured_scale_std=scale_std)
-    book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of())
+    book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of(), 10.0)
     (tmp_path / "log").write_bytes(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(), []))
     logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
     header, _, body = (tmp_path / "page.html").read_text("utf-8").partition("</header>")

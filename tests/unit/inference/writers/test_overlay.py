@@ -18,10 +18,12 @@ from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.masks import read_mask
 from semraft.data.frames import Cut, frame_pairs, single_frames
+from semraft.data.objects.detections import Detection
 from semraft.inference.jobs.publisher import Publisher
+from semraft.inference.objects import sources
 from semraft.inference.writers import overlay_layout
 from semraft.inference.writers.flow_picture import draw_flow
-from semraft.inference.writers.overlay import Overlay, stamp_frames
+from semraft.inference.writers.overlay import Overlay, OverlayParts, stamp_frames
 from semraft.models.weights import build_model
 from tests.unit.data.frames import clips
 from tests.unit.inference.jobs.drives import drive_frames
@@ -239,6 +241,38 @@ def test_an_overlay_alone_needs_no_large_flow_and_resumes_to_the_same_bytes(tmp_
     pictures = [single_frames([tmp_path / name]).frames for name in ("whole.mp4", "large.mp4")]
     for small, large in zip(*pictures, strict=True):
         assert cv2.absdiff(small.image, large.image).mean() < 2
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_an_overlay_alone_detects_in_reduced_frames_ahead_and_resumes_to_the_same_bytes(
+    tmp_path, monkeypatch
+):
+    def find_boxes(source, image, *_):
+        widths.append(image.shape[1])
+        return [Detection(tuple(np.array([0.6, 0.5, 0.8, 0.7]) * (image.shape[1::-1] * 2)), "car", 0.9)]
+
+    widths = []
+    monkeypatch.setattr("semraft.inference.stream.options.COLOR_PIXELS", 96 * 160)
+    monkeypatch.setattr(sources, "shared_labeler", lambda *_: mock.Mock(sam=None, description=""))
+    monkeypatch.setattr(sources.ModelSource, "_find_boxes", find_boxes)
+    frames = [cv2.resize(image, None, fx=2, fy=2) for image in drive_frames(frames=9)]
+    video = clips.write_clip(tmp_path / "in.mp4", frames, options={"crf": "0"}, rate=10)
+    predict = partial(semraft.predict_files, semraft.load(), video, fast=True, objects="detect")
+    with mock.patch.object(OverlayParts, "append", autospec=True, side_effect=OverlayParts.append) as append:
+        predict(overlay=tmp_path / "whole.mp4")
+    assert widths == [160, 160]
+    assert append.call_args_list[0].args[2].captions[0].box == pytest.approx((192, 96, 256, 134), abs=2)
+    with stopped_after(3), pytest.raises(KeyboardInterrupt):
+        predict(overlay=tmp_path / "resumed.mp4")
+    predict(overlay=tmp_path / "resumed.mp4")
+    assert (tmp_path / "resumed.mp4").read_bytes() == (tmp_path / "whole.mp4").read_bytes()
+    lengths_px = []
+    for out in (None, tmp_path / "out"):
+        with mock.patch.object(overlay_layout, "draw_planes", wraps=overlay_layout.draw_planes) as draw:
+            predict(out, overlay=tmp_path / f"{len(lengths_px)}.mp4", cut=Cut(0, 3))
+        lengths_px.append(np.median([np.abs(call.args[1]).mean() for call in draw.call_args_list]))
+    assert lengths_px[0] == pytest.approx(lengths_px[1], rel=0.25)
 
 
 def test_other_sequences_and_frames_without_times_follow_at_the_usual_rate():

@@ -27,9 +27,11 @@ from semraft.sample.instances import Instances, Size, number_parts
 MIN_CONFIRMED_FRAC = 0.1
 """The fraction of a moving region that must have moved in the preceding pair."""
 SMEAR_FRAC = 0.2
-"""The coarse marks within this fraction of a person's height around its box belong to that person."""
+"""The marks within this fraction of a person's height around its box belong to that person."""
+SPILL_FRAC = 0.5
+"""The same for a vehicle's longer side. Its shadow moves with it, and the blank road matches any motion."""
 MIN_MARKED_FRAC = 0.3
-"""A person is marked as a whole if the coarse marks cover this fraction of it."""
+"""An object is marked as a whole if the marks cover this fraction of it."""
 MIN_SHAPED_FRAC = 0.005
 """A stationary object that covers this fraction of the frame gets a smooth shape."""
 
@@ -42,11 +44,15 @@ def useful_labels(objects: Instances | None, readings: Sequence[Reading]) -> Obj
         return objects.ids
     areas = np.prod(objects.boxes[:, 2:] - objects.boxes[:, :2], axis=1)
     is_small = areas < MIN_SHAPED_FRAC * objects.ids.size
-    is_kept = np.r_[False, ~(is_small & [reading.is_stationary for reading in readings])]
-    if not is_kept.any():
+    is_dropped = is_small & [reading.is_stationary for reading in readings]
+    if is_dropped.all():
         return None
-    numbers = np.where(is_kept, np.arange(len(is_kept)), 0).astype(np.int32)
-    return np.asarray(numbers.take(objects.ids))
+    ids = objects.ids.copy()
+    for at in np.flatnonzero(is_dropped):
+        left, top, right, bottom = objects.boxes[at]
+        window = ids[top:bottom, left:right]
+        window[window == at + 1] = 0
+    return ids
 
 
 def mark_tracked(
@@ -71,28 +77,28 @@ def mark_tracked(
     return replace(scene, moving=moving)
 
 
-def restore_outlines(scene: Scene, objects: Instances | None) -> Scene:
-    """Give the marked people of a coarse scene the shapes of their labels, after `mark_tracked`.
-
-    On a coarse grid, the marks smear into the street beside a slender object.
-    """
-    if objects is None or not objects.classes or not scene.moving.any():
-        return scene
-    reduced = _reduce(objects, scene.moving.shape)
-    moving = scene.moving.copy()
-    for number, (box, name) in enumerate(zip(reduced.boxes.tolist(), objects.classes, strict=False), 1):
+def outline_objects(moving: Region, objects: Instances | None, readings: Sequence[Reading]) -> None:
+    """Give the marked objects the shapes of their masks, and unmark what has spilled around, in place."""
+    if objects is None or not objects.classes or not moving.any():
+        return
+    reduced = _reduce(objects, moving.shape)
+    is_around = np.zeros_like(moving)
+    for number, (box, name, reading) in enumerate(
+        zip(reduced.boxes.tolist(), objects.classes, readings, strict=False), 1
+    ):
         left, top, right, bottom = box
-        if top == bottom or kind_of(name, is_slender=False).is_vehicle:
+        mask = reduced.ids[top:bottom, left:right] == number
+        marks = moving[top:bottom, left:right]
+        if mask.all() or not marks[mask].any():  # The corners of a box show the background.
             continue
-        reach = round(SMEAR_FRAC * (bottom - top))
-        window = np.s_[max(top - reach, 0) : bottom + reach, max(left - reach, 0) : right + reach]
-        mask = reduced.ids[window] == number
-        # The corners of a box show the background, and a few marks may have spilled from a neighbor.
-        is_box = mask.sum() == (right - left) * (bottom - top)
-        if (marked_frac := scene.moving[window][mask].mean()) and not is_box:
-            moving[window][reduced.ids[window] == 0] = False
-            moving[window][mask] = marked_frac > MIN_MARKED_FRAC
-    return replace(scene, moving=moving)
+        marks[mask] = reading.moves or marks[mask].mean() > MIN_MARKED_FRAC
+        is_vehicle = kind_of(name, is_slender=False).is_vehicle
+        reach = round((SPILL_FRAC if is_vehicle else SMEAR_FRAC) * max(mask.shape))
+        is_around[max(top - reach, 0) : bottom + reach, max(left - reach, 0) : right + reach] = True
+    # A region that lies mostly elsewhere is an object without a label.
+    unlabeled = moving & (reduced.ids == 0)
+    parts = number_parts(unlabeled)[unlabeled]
+    moving[unlabeled] = (2 * np.bincount(parts, is_around[unlabeled]) < np.bincount(parts))[parts]
 
 
 def _reduce(objects: Instances, size: Size) -> Instances:

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import Any, NamedTuple
 
 import cv2
@@ -14,7 +15,7 @@ from semraft.inference.estimator.tracking.kinds import kind_of
 from semraft.sample import Flow, Image, Mask
 from semraft.sample.geometry.camera import Camera, to_homogeneous
 from semraft.sample.geometry.derived import to_gray
-from semraft.sample.geometry.sizes import read_at, reduced_size, scale_vectors, shrink
+from semraft.sample.geometry.sizes import read_at, reduced_size, resize_mask, scale_vectors, shrink
 from semraft.sample.instances import (
     Instances,
     bound,
@@ -34,12 +35,19 @@ MIN_REGION_FRAC = 0.0005
 """Minimum size of a discovered object, as a fraction of the frame."""
 MIN_OVERLAP = 0.2
 """Minimum intersection over union of the boxes of a detection and of the track that it continues."""
+GOOD_OVERLAP = 0.6
+"""The intersection over union from which a detection confirms a carried mask."""
 MAX_MISSES = 3
 """A track ends when it is missing from more than this many detected frames in a row."""
 FLOW_PIXELS = 240 * 135
 """The tracker's own flow is computed at about this many pixels."""
 MAX_SMALL_FRAC = 0.06
 """An object up to this fraction of the frame's width needs no dense flow, because it moves little."""
+BORDER_FRAC = 0.01
+"""A label within this fraction of the width from the image's border may be cut by that border."""
+MIN_LEAVING_FRAC = 0.03
+"""A carried object that leaves at the side ends at this fraction of the width, because its rest is hard to
+follow, and would stay behind on a wall."""
 _NO_POINTS = np.zeros((0, 2))
 _GRID = 12
 _MIN_POINTS = 6
@@ -55,17 +63,41 @@ class _Track(NamedTuple):
     name: str
     score: float
     misses: int
-    mask: np.ndarray
+    mask: np.ndarray = np.zeros((0, 0), bool)
     """The mask within its box, as it was last detected. It is never resampled twice, so it does not erode."""
-    points: np.ndarray
+    points: np.ndarray = np.zeros((0, 3))
     """The x, y and 1 of a grid of points (N, 3) on `mask`."""
-    motion: np.ndarray
+    motion: np.ndarray = np.eye(2, 3)
     """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
     step: np.ndarray = np.zeros((0, 3))
     """The affine map from the latest frame to the next. It is empty unless `Tracker.expect` has set it."""
     is_region: bool = False
     may_be_car: bool = False
     """Whether the object has been called a car in any frame."""
+    foreseen: np.ndarray = np.zeros((0, 2, 3))
+    """The values of `motion` in the next frames, if `Tracker.foresee` has found them."""
+
+
+def find_cut_sides(window: Mask, left: int, frame_width: int) -> np.ndarray:
+    """Return whether the roof of a vehicle reaches the left and the right side, and so continues there."""
+    rim = round(BORDER_FRAC * frame_width) + 1
+    roof = left + np.flatnonzero(window[: 1 + len(window) // 8].any(axis=0))
+    return np.array([(roof < rim).any(), (roof >= frame_width - rim).any()])
+
+
+def _with_mask(track: _Track, window: Mask, corner: np.ndarray, frame_width: int) -> _Track:
+    """Give a track the mask within a box. A cut vehicle is extended, to cover what comes into view."""
+    height, width = window.shape
+    is_vehicle = kind_of(track.name, 2 * width < height).is_vehicle
+    before, after = 2 * height * is_vehicle * find_cut_sides(window, corner[0], frame_width)
+    mask = np.pad(window, ((0, 0), (before, after)), "edge")
+    motion = np.array([[1.0, 0, corner[0] - before], [0, 1, corner[1]]])
+    return track._replace(mask=mask, points=_choose_points(window) + np.array([before, 0, 0]), motion=motion)
+
+
+def touches_border(box: np.ndarray, width: int) -> bool:
+    """Return whether the left or right side of a frame may cut a box."""
+    return bool(min(box[0], width - box[2]) < BORDER_FRAC * width)
 
 
 def _boxes_of(tracks: Sequence[_Track]) -> np.ndarray:
@@ -104,14 +136,16 @@ class Tracker:
 
         Args:
             image: The frame.
-            detections: Its objects, whose own track ids are kept. With None, the objects of the preceding
-                frame are carried along the flow.
+            detections: Its objects at any size, whose own track ids are kept. With None, the objects of the
+                preceding frame are carried along the flow.
             flow: The flow from the preceding frame to this one, in its pixels, on a grid of any size. Without
                 it, the tracker computes its own.
         """
         gray = to_gray(image)
         if gray.shape != self.gray.shape:
             self.reset()
+        if detections is not None and detections.ids.shape != gray.shape:
+            detections = replace(detections, ids=resize_mask(detections.ids, gray.shape))
         track_ids = None if detections is None else detections.track_ids
         if track_ids is not None and len(track_ids):
             self._reserve_given_ids()
@@ -123,7 +157,17 @@ class Tracker:
         self.gray = gray
         self.carried += 1
         self.outlined = set()
-        return self._paint() if detections is None else self._assign(detections.select(), (), cars)
+        if detections is not None:
+            return self._assign(detections.select(), (), cars)
+        sides = _boxes_of(self.tracks)[:, ::2]
+        widths, visible = np.diff([sides, sides.clip(0, gray.shape[1])])[..., 0]
+        has_left = visible < np.minimum(MIN_LEAVING_FRAC * gray.shape[1], 0.75 * widths)
+        self.tracks = [
+            track
+            for track, left in zip(self.tracks, has_left, strict=True)
+            if track.foreseen.size or not left
+        ]
+        return self._paint()
 
     def _list_cars(self) -> list[int]:
         """Return the ids of the tracks that have been called a car."""
@@ -145,9 +189,57 @@ class Tracker:
                 ends = _move_points(starts, bodies[track.number], camera)
                 self.tracks[at] = track._replace(step=_fit_step(track, starts, ends, self.gray.shape))
 
+    def reshape(self, masks: Mapping[int, Mask]) -> Instances:
+        """Give the objects of these ids new masks of the latest frame, and return all objects."""
+        for at, track in enumerate(self.tracks):
+            if track.number in masks:
+                rows, columns = bound(masks[track.number])
+                corner = np.array([columns.start, rows.start])
+                window = masks[track.number][rows, columns]
+                self.tracks[at] = _with_mask(track, window, corner, self.gray.shape[1])
+        self.outlined = set(masks)
+        return self._paint()
+
+    def foresee(self, images: Sequence[Image], detections: Instances) -> None:
+        """Carry objects backward from the last of some frames, which begin with the latest frame.
+
+        An object that arrives at a track gives it its mask, unless it has left the view in part since then.
+        One that meets no track is new.
+        """
+        backward = Tracker(self.next_id)
+        rows = {number: at for at, number in enumerate(backward.update(images[-1], detections).numbers)}
+        tracks = backward.tracks
+        # An object is far outside the frames that precede its arrival.
+        motions = np.tile(np.eye(2, 3) - [0, 0, 1e5], (len(tracks), len(images), 1, 1))
+        for frame in reversed(range(len(images))):
+            for track in backward.tracks:
+                motions[rows[track.number], frame] = track.motion
+            if frame and backward.tracks:
+                backward.update(images[frame - 1], None)
+        tracks = [
+            track._replace(motion=path[0], foreseen=path[1:])
+            for track, path in zip(tracks, motions, strict=True)
+        ]
+        width = self.gray.shape[1]
+        boxes, present = (
+            _boxes_of(some).clip(0, self.gray.shape[::-1] * 2) for some in (tracks, self.tracks)
+        )
+        overlaps = box_overlaps(boxes, present) * [not track.misses for track in self.tracks]
+        was_cut, is_cut = (
+            [touches_border(box, width) for box in some] for some in (present, detections.boxes)
+        )
+        is_better = np.array(is_cut)[:, None] <= was_cut
+        for later, at in match_greedily(overlaps * is_better, GOOD_OVERLAP):
+            self.tracks[at] = tracks[later]._replace(number=self.tracks[at].number, name=self.tracks[at].name)
+        self.tracks += compress(tracks, overlaps.max(axis=1, initial=0) < MIN_OVERLAP)
+        self.next_id = backward.next_id
+
     def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
         """Move the tracks to the next frame, and end those that have left it."""
-        points = [_NO_POINTS if track.step.size else _sample(track, gray.shape) for track in self.tracks]
+        points = [
+            _NO_POINTS if track.step.size or track.foreseen.size else _sample(track, gray.shape)
+            for track in self.tracks
+        ]
         # A missing object is not drawn, so only its rough place matters.
         drawn = [starts for track, starts in zip(self.tracks, points, strict=True) if not track.misses]
         sides = [np.ptp(starts, axis=0).max() for starts in drawn if len(starts)]
@@ -162,12 +254,17 @@ class Tracker:
         tracks = self.tracks
         self.tracks = []
         for track, (starts, ends) in zip(tracks, matches, strict=True):
-            if not (track.step.size or len(starts)):
+            if track.foreseen.size:
+                motion = track.foreseen[0]
+            elif track.step.size or len(starts):
+                step = track.step if track.step.size else _fit_step(track, starts, ends, gray.shape)
+                motion = step[:, :2] @ track.motion
+                motion[:, 2] += step[:, 2]
+            else:
                 continue
-            step = track.step if track.step.size else _fit_step(track, starts, ends, gray.shape)
-            motion = step[:, :2] @ track.motion
-            motion[:, 2] += step[:, 2]
-            self.tracks.append(track._replace(motion=motion, step=np.zeros((0, 3))))
+            self.tracks.append(
+                track._replace(motion=motion, step=np.zeros((0, 3)), foreseen=track.foreseen[1:])
+            )
 
     def state(self) -> dict[str, np.ndarray]:
         """Return all that the tracker knows, as arrays that `numpy.savez` stores without pickling."""
@@ -221,10 +318,11 @@ class Tracker:
             name = detections.classes[index] if detections.classes else ""
             score = np.nan if detections.scores is None else float(detections.scores[index])
             mask = detections.ids[top:bottom, left:right] == index + 1
-            motion = np.array([[1.0, 0, left], [0, 1, top]])
             is_region = detections.is_region is not None and bool(detections.is_region[index])
-            track = _Track(int(numbers[index]), name, score, 0, mask, _choose_points(mask), motion)
-            self.tracks.append(track._replace(is_region=is_region, may_be_car=bool(may_be_car[index])))
+            track = _Track(
+                int(numbers[index]), name, score, 0, is_region=is_region, may_be_car=bool(may_be_car[index])
+            )
+            self.tracks.append(_with_mask(track, mask, np.array([left, top]), self.gray.shape[1]))
         self.carried = 0
         self.outlined = set(numbers.tolist()) - set(carried)
         return with_boxes(replace(detections, track_ids=numbers, may_be_car=may_be_car), detections.boxes)

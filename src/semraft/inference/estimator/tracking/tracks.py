@@ -20,6 +20,7 @@ from semraft.inference.estimator.tracking.track_filter import (
     continue_track,
     vote_on_kind,
 )
+from semraft.inference.estimator.tracking.tracker import BORDER_FRAC
 from semraft.sample import Flow, Image, Mask
 from semraft.sample.geometry.derived import once_per_frame, to_gray
 from semraft.sample.instances import Instances
@@ -32,8 +33,6 @@ MIN_HEIGHT_PX = 12
 """A smaller object has too little texture to be matched."""
 SETTLED_PAIRS = 6
 """After so many matches in a row, a fast video measures a moving object in every second carried pair."""
-BORDER_FRAC = 0.01
-"""A label within this fraction of the width from the image's border may be cut by that border."""
 MAX_HIDDEN_FRAC = 0.9
 """An object's foot is hidden if this fraction of its lowest row touches another object or the hood."""
 

@@ -117,7 +117,7 @@ def masks_in_tiles(
     masks = []
     for tile, part, mosaic_mask in zip(tiles, parts, mosaic_masks, strict=True):
         # The coarse logits round off the roof and the wheels, whose distance is the object's height.
-        grown = cv2.dilate(mosaic_mask[tile] * np.uint8(255), np.ones((4, 3), np.uint8), anchor=(1, 2))
+        grown = cv2.dilate(mosaic_mask[tile] * np.uint8(255), np.ones((4, 1), np.uint8))
         mask = np.zeros(image.shape[:2], bool)
         mask[part] = cv2.resize(grown, mask[part].shape[::-1]) > 127
         masks.append(mask)
