@@ -21,6 +21,8 @@ MIN_SUPPORT = 6.0
 """A camera has shown a drive if the percentages beyond chance sum to this value, which takes two pairs."""
 LOWEST_SUPPORT = -12.0
 """The sum falls no lower, so that a drive after a long wait is soon recognized."""
+AMPLE_TRACKS = 3 * MIN_TRACKS
+"""With so many tracks by day, a pair without odometry counts against a drive."""
 NIGHT_LEVEL = 50
 """A frame with a lower mean gray level shows too few corners for their lack to count against a drive."""
 PATCH = np.mgrid[-4:5, -4:5].reshape(2, 1, -1).astype(np.float32)
@@ -67,7 +69,8 @@ class Credibility:
         """Add the corners of a pair, until the camera has shown a drive."""
         if self.has_support or measured.road is None:
             return self
-        if measured.odometry is None and could_show_support(pair):  # Most of the image shows no drive.
+        expects_odometry = len(pair.tracks.starts) >= AMPLE_TRACKS and could_show_support(pair)
+        if expects_odometry and measured.odometry is None:
             change = -FULL_PCT
         else:
             change = min(_measure_support(pair, measured.camera), FULL_PCT) - CHANCE_PCT
