@@ -2,7 +2,7 @@
 
 python -m benchmarks.tools.ptlflow_networks [NAME ...]
 
-By default it tries all networks that ptlflow can train, which takes about 20 minutes on one core.
+By default it tries all networks that ptlflow can train, which takes about half an hour on one core.
 """
 
 import contextlib

@@ -89,14 +89,17 @@ class PtlflowNetwork(CustomNetwork):
         height, width = images.shape[-2:]
         sides = [side for side in SMALL_SIDES_PX if side > min(height, width)]
         if sides and (self.arch, height, width) not in _min_sides:
-            working = (side for side in (0, *sides) if self._accepts(images, side))
+            # A level of one cell gives NaN, on which a deformable convolution crashes the process.
+            stride: Any = self.module.output_stride or STRIDE
+            candidates = [0, *sides] if min(height, width) > stride else sides
+            working = (side for side in candidates if self._accepts(images, side))
             if (side := next(working, None)) is not None:
                 _min_sides[self.arch, height, width] = side
         return _min_sides.get((self.arch, height, width), 0)
 
     @torch.no_grad()
     def _accepts(self, images: Tensor, min_side: int) -> bool:
-        """Return whether noise in the shape of a pair gets a finite flow. A level of one cell gives NaN."""
+        """Return whether noise in the shape of a pair gets a finite flow."""
         noise = torch.rand(images[:1].shape, generator=torch.Generator().manual_seed(0)).to(images)
         # Each network fails in its own way.
         with suppress(Exception), evaluation_mode(self), torch.random.fork_rng(devices=[]):

@@ -82,11 +82,12 @@ def test_a_checkpoint_of_ptlflow_gives_the_flow_of_its_own_call(name, tmp_path):
 
 
 @needs_ptlflow
-def test_frames_that_are_too_small_for_a_network_are_padded():
-    """At 64 px, the coarsest level of ptlflow's RAFT has one row, and its lookup divides by zero."""
+@pytest.mark.parametrize(("name", "count"), [("raft_small", 2), ("maskflownet_s", 1)])
+def test_frames_that_are_too_small_for_a_network_are_padded(name, count):
+    """At 64 px, the coarsest level has one row, and a lookup divides by zero."""
     images = 255 * torch.rand(2, 2, 3, 64, 96, generator=torch.Generator().manual_seed(0))
-    flows = torch.stack(build("raft_small")(*images, 2).flows)
-    assert flows.shape == (2, 2, 2, 64, 96)
+    flows = torch.stack(build(name)(*images, 2).flows)
+    assert flows.shape == (count, 2, 2, 64, 96)
     assert flows.isfinite().all()
 
 
