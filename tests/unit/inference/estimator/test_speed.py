@@ -1,6 +1,7 @@
 """Tests of the camera's speed and path, on synthetic drives with exact ground truth and on real clips."""
 
 import io
+from dataclasses import replace
 from itertools import islice, pairwise
 from types import SimpleNamespace
 
@@ -108,6 +109,12 @@ def test_the_slower_side_of_an_impossible_jump_has_no_speed(speed_m_s, unknown_s
     before = Credibility(MIN_SUPPORT, speed_m_s=25).without_speed(unknown_s)
     after = before.with_speed(SimpleNamespace(evidence=np.zeros(len(LEVELS))), speed_m_s, 0.5, 1 / 30)
     assert after.allows_speed == is_credible
+
+
+def test_a_speed_without_support_contradicts_no_later_one():
+    measured = SimpleNamespace(evidence=np.zeros(len(LEVELS)))
+    before = replace(Credibility().with_speed(measured, 30, 1.5, 0.1), support=MIN_SUPPORT)
+    assert before.with_speed(measured, 16, 0.8, 0.1).allows_speed
 
 
 @pytest.mark.extended

@@ -53,7 +53,7 @@ class Credibility:
     speed_m_s: float | None = None
     """The last speed that the filter has known."""
     unknown_s: float = 0.0
-    """The time since then."""
+    """The time since then. It is infinite if that speed had no support, so that it contradicts no other."""
 
     @property
     def has_support(self) -> bool:
@@ -90,7 +90,7 @@ class Credibility:
         reach_m_s = JUMP_M_S + MAX_ACCELERATION * self.unknown_s
         if faster > max(slower + reach_m_s, JUMP_RATIO * slower):  # The slower side was not measured.
             rival = 0.0 if speed_m_s == faster else JUMP_RIVAL
-        return Credibility(self.support, float(rival), speed_m_s)
+        return Credibility(self.support, float(rival), speed_m_s, 0.0 if self.has_support else np.inf)
 
     def without_speed(self, step_s: float) -> Credibility:
         """Add a pair whose speed the filter does not know."""
