@@ -89,14 +89,14 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
 
     if options.study in STUDIES and started_variants(folder):
         definition = with_begun_variants(definition, folder, options.only)
-    if any(word.partition("=")[0] == "--seed" for word in overrides):
-        warn("--seed has no effect on a study: choose its seeds with --seeds")
     with_options = partial(apply_options, options=overrides, command=f"study run {definition.name}")
     only = options.only.split(",") if options.only else ()
     with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
         study = configure_study(definition, folder, with_options, only, options.study in STUDIES)
         if options.skip_loss_warmup:
             study = override(study, without_loss_warmup)
+    if any(word.partition("=")[0] == "--seed" for word in overrides):
+        warn("--seed has no effect on a study: choose its seeds with --seeds")
     study = with_started_seeds(study, folder, options.seeds)
     failed = _run(resolve_plugins(study), folder, options, overrides)
     if study.next_command and not failed:

@@ -77,7 +77,7 @@ class Study:
     """A remark that is shown below the answer, such as a limit of the study."""
     next_command: str = ""
     """A command that `semraft study run` suggests after the result."""
-    _ignored: tuple[str, ...] = ()
+    _ignored: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
     """The variants that a command neither selects nor continues. They are stored, but not checked."""
 
     def __post_init__(self) -> None:
