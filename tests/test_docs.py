@@ -51,6 +51,9 @@ STANDS_FOR = {
     "NAME": "viper",
     "RECIPE": "world-base",
     "STUDY": "smoke",
+    # ptlflow may be missing, and tests/unit/models/test_ptlflow_network.py runs its networks.
+    "ptlflow:rapidflow": "small",
+    "rapidflow-things-0377c8fa.ckpt": "small",
     # The reader writes these files, and other tests run them.
     "FILE": "smoke",
     "mine.py": "smoke",

@@ -29,7 +29,7 @@ class Difference(torch.nn.Module):
         self.scale = torch.nn.Parameter(torch.ones(1))
 
     def forward(self, image1, image2, num_updates):
-        return [self.scale * (image2 - image1)[:, :2] / 64]
+        return num_updates * [self.scale * (image2 - image1)[:, :2] / 64]
 
 class Exportable(semraft.IterativeNetwork):
     is_pretrained = True

@@ -231,14 +231,14 @@ def test_a_reduced_image_gets_the_shape_at_its_full_size():
 def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
     frames = [render_car(number, -2.8, 7.6, np.pi, 0.3) for number in range(7)]
 
-    def score_last_pair():
+    def score_last_pairs():
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
         results = [stream.push(frame.image, frame.objects()) for frame in frames]
-        return outliers(results[-1].flow, frames[-2])
+        return outliers(results[-2].flow, frames[-3]) + outliers(results[-1].flow, frames[-2])
 
-    with_track = score_last_pair()
+    with_track = score_last_pairs()
     monkeypatch.setattr("semraft.inference.estimator.step.recall_cars", lambda *_: {})
-    assert with_track < 0.85 * score_last_pair()
+    assert with_track < 0.85 * score_last_pairs()
 
 
 def test_a_sample_names_the_classes_of_its_objects():

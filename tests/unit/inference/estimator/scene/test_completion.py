@@ -46,7 +46,9 @@ def test_only_a_carried_mask_counts_as_incomplete():
     scene = street(car_m=CROSSING)
     labels = semraft.Stream(semraft.load(), fast=True)._feed.labels
     objects = semraft.Instances(scene.objects)
-    given = labels.find(FramePair("0", scene.image1, scene.image2, "1"), objects, None, Outlook(0.1))
-    carried = labels.find(FramePair("1", scene.image2, scene.image1, "2"), None, None, Outlook(0.1))
+    first = FramePair("0", scene.image1, scene.image2, "1")
+    second = FramePair("1", scene.image2, scene.image1, "2")
+    given = labels.find(first, first.image1, objects, None, (), Outlook(0.1))
+    carried = labels.find(second, second.image1, None, None, (), Outlook(0.1))
     assert given.incomplete == set()
     assert carried.incomplete == {1, 2}

@@ -99,8 +99,14 @@ def test_a_crowd_on_a_faint_floor_does_not_move_the_camera():
 def test_a_walking_pace_is_not_reported_while_the_floor_rests(monkeypatch):
     walking = np.exp(-(((speed.SPEEDS - 1) / 0.1) ** 2))
     monkeypatch.setattr(speed, "update", lambda *_: speed.Belief(walking[None] / walking.sum()))
-    assert CameraFollower().observe(film_crowd(0), film_crowd(1)).travel.distance_m is None
-    assert CameraFollower().observe(*street()[:2]).travel.distance_m > 0
+
+    def find_distance_m(image1, image2):
+        follower = CameraFollower()
+        follower.observe(image1, image2)  # The support of a drive takes two pairs.
+        return follower.observe(image1, image2).travel.distance_m
+
+    assert find_distance_m(film_crowd(0), film_crowd(1)) is None
+    assert find_distance_m(*street()[:2]) > 0
 
 
 def test_distant_hills_above_a_flowing_road_do_not_stop_the_camera():
