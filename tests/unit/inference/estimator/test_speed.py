@@ -103,7 +103,8 @@ def test_a_few_misread_pairs_do_not_move_the_speed_but_lasting_evidence_does():
 
 
 @pytest.mark.parametrize(
-    ("speed_m_s", "unknown_s", "is_credible"), [(6, 0.1, False), (6, 3, True), (24, 0, True), (50, 0, True)]
+    ("speed_m_s", "unknown_s", "is_credible"),
+    [(6, 0.1, False), (6, 3, True), (12, 0, True), (24, 0, True), (50, 0, True)],
 )
 def test_the_slower_side_of_an_impossible_jump_has_no_speed(speed_m_s, unknown_s, is_credible):
     before = Credibility(MIN_SUPPORT, speed_m_s=25).without_speed(unknown_s)

@@ -28,15 +28,15 @@ NIGHT_LEVEL = 50
 PATCH = np.mgrid[-4:5, -4:5].reshape(2, 1, -1).astype(np.float32)
 WARP_RATIO = 2.0
 """A warp explains a corner unless its squared error is this multiple of the track's error and the noise."""
-RIVAL_RATIO = 2.3
-"""A rival is a road that is this much faster than the filter's. A dropped frame only doubles the distance."""
+RIVAL_RATIO = 3.0
+"""A rival is this much faster than the filter's road. Oncoming traffic and dropped frames are slower."""
 RIVAL_CHANCE = 1.0
 """The evidence that a rival reaches by chance, in nats per pair."""
 RIVAL_MEMORY_S = 2.0
 MAX_RIVAL = 0.1
 """The largest mean evidence beyond chance that leaves a speed credible, in nats per pair."""
-JUMP_M_S, JUMP_RATIO = 3.0, 1.5
-"""No vehicle changes its speed by both of these before the filter has followed it."""
+JUMP_M_S = 3.0
+"""No vehicle changes its speed by this and by `RIVAL_RATIO` before the filter has followed it."""
 MAX_ACCELERATION = 10.0
 """While the speed is unknown, it may change by this much more in each second, in m/s."""
 JUMP_RIVAL = 0.5
@@ -88,7 +88,7 @@ class Credibility:
         rival = keep * self.rival + (1 - keep) * (peaks.max(initial=RIVAL_CHANCE) - RIVAL_CHANCE)
         slower, faster = sorted((speed_m_s, self.speed_m_s or speed_m_s))
         reach_m_s = JUMP_M_S + MAX_ACCELERATION * self.unknown_s
-        if faster > max(slower + reach_m_s, JUMP_RATIO * slower):  # The slower side was not measured.
+        if faster > max(slower + reach_m_s, RIVAL_RATIO * slower):  # The slower side was not measured.
             rival = 0.0 if speed_m_s == faster else JUMP_RIVAL
         return Credibility(self.support, float(rival), speed_m_s, 0.0 if self.has_support else np.inf)
 
