@@ -12,7 +12,7 @@ BOTH = [("base", 0), ("base", 42), ("v1", 0), ("v1", 42)]
 TIME = "Apr14_10-22-33"
 
 
-def name(paths, root="/work/seed7-study"):
+def name(paths, root="/data/seed7-study"):
     return [(run.variant, run.seed) for run in name_runs({Path(root, path): [99] for path in paths})]
 
 
@@ -53,7 +53,7 @@ def test_a_layout_gives_the_variants_and_their_seeds(pattern):
     ],
 )
 def test_only_a_seed_is_taken_for_one(paths, expected):
-    assert name(paths.split(), "/work/old") == expected
+    assert name(paths.split(), "/data/old") == expected
 
 
 def test_a_folder_that_begins_later_continues_its_run():
