@@ -61,6 +61,11 @@ def test_a_folder_that_begins_later_continues_its_run():
     assert [place.name for place in run.places] == ["v1-seed0", "v1-seed0-resumed"]
 
 
+def test_two_equally_long_starts_of_one_seed_are_refused():
+    with pytest.raises(ValueError, match=r"version_0 and .*version_1"):
+        name_runs({Path("v1-seed0/version_0"): [100, 900], Path("v1-seed0/version_1"): [100, 900]})
+
+
 def test_the_longer_of_two_starts_of_one_seed_counts():
     with pytest.warns(SemraftWarning, match="version_1 is left out"):
         (run,) = name_runs({Path("v1-seed0/version_0"): [100, 900], Path("v1-seed0/version_1"): [100]})

@@ -57,6 +57,10 @@ def name_runs(steps: Mapping[Path, Collection[int]]) -> list[NamedRun]:
         *others, longest = sorted(chains, key=lambda chain: max(steps[chain[-1]]))
         runs.append(NamedRun(f"{variant}-seed{seed}", variant, seed, longest))
         for chain in others:
+            if max(steps[chain[-1]]) == max(steps[longest[-1]]):
+                raise ValueError(
+                    f"{chain[0]} and {longest[0]} have the same name, seed and length: rename one of them"
+                )
             warn(
                 f"{chain[0]} is left out, because {longest[0]} has the same name and seed: rename one of them"
             )
