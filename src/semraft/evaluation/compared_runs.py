@@ -187,11 +187,16 @@ def expand_folders(methods: Mapping[str, Any], arch: str = "") -> tuple[dict[str
     """
     folders = {name: Path(method) for name, method in methods.items() if _is_folder_of_weights(method)}
     others = {name: method for name, method in methods.items() if name not in folders}
-    own = [folder for folder in folders.values() if (folder / STUDY).is_file() or find_own_runs(folder)]
-    foreign = [
-        file for folder in folders.values() if folder not in own for file in find_foreign_weights(folder)
+    semraft_folders = [
+        folder for folder in folders.values() if (folder / STUDY).is_file() or find_own_runs(folder)
     ]
-    chosen = choose_runs(own) if own else None
+    foreign = [
+        file
+        for folder in folders.values()
+        if folder not in semraft_folders
+        for file in find_foreign_weights(folder)
+    ]
+    chosen = choose_runs(semraft_folders) if semraft_folders else None
     files = {str(run): str(file) for run, file in chosen.checkpoints.items()} if chosen else {}
     series: list[Series] = []
     if foreign:
@@ -200,7 +205,7 @@ def expand_folders(methods: Mapping[str, Any], arch: str = "") -> tuple[dict[str
         files |= {file: file for _, by_step in series for file in by_step.values()}
         files |= {checkpoint.name: checkpoint.name for checkpoint in checkpoints}
     return files | {name: others[name] for name in others if name not in files}, Folders(
-        chosen, [] if own else series
+        chosen, [] if semraft_folders else series
     )
 
 

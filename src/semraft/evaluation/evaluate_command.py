@@ -216,7 +216,8 @@ def score(
             predict = baseline(str(method), dataset, indices, damaged)
             evaluations[name] = score_other_method(scored, predict, finish, source, car_shape)
             continue
-        network, used = networks.pop(name), settings[name]  # A folder may hold a hundred networks.
+        network = networks.pop(name)  # A folder may hold a hundred networks.
+        used = settings[name]
         network_objects = decoders.get(name, source)
         predict = predictor_with(network, used, partial(predict_processed, network, used, network_objects))
         evaluation = score_with_finish(scored, predict, used.finish, network_objects, car_shape)

@@ -148,7 +148,8 @@ def ptlflow_builder(arch: str) -> Callable[[], PtlflowNetwork]:
         PluginError: ptlflow is missing or too old, or has no such network.
     """
     ptlflow = _import_ptlflow()
-    name, names = arch.removeprefix(PTLFLOW), ptlflow.get_model_names()
+    name = arch.removeprefix(PTLFLOW)
+    names = ptlflow.get_model_names()
     if name not in names:
         similar = difflib.get_close_matches(name.lower().replace("-", "_"), names)
         raise PluginError(f"ptlflow has no network {name!r}: choose from {', '.join(similar or names)}")

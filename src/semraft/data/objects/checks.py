@@ -47,11 +47,11 @@ def check_edges(image: np.ndarray) -> None:
     has_regions = (levels[1:] == levels[:-1]).any()
     signs = is_interpolated, has_blended_corners, _has_fringe, _has_rings
     if has_regions and any(has_sign(levels) for has_sign in signs):
-        doubt_blended()
+        report_blended_labels()
 
 
-def doubt_blended() -> None:
-    """Raise the doubt that labels were interpolated."""
+def report_blended_labels() -> None:
+    """Report that labels seem to have been interpolated."""
     doubt(
         "the labels are blended along their edges, so objects may be lost, merged or added",
         "resize them with nearest-neighbor interpolation. If the values are exact, pass "

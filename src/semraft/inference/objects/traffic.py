@@ -230,7 +230,8 @@ def _renew_masks(
             stale.append(Detection((left, top, right, bottom), name, track=number))
     keys = replace(keys, renewal_s=keys.since_s + RENEWAL_S)
     masked = _add_masks(source, image, stale, max_masks)
-    if not (masks := {one.track: one.outline() for one in masked if callable(one.outline)}):
+    masks = {vehicle.track: vehicle.outline() for vehicle in masked if callable(vehicle.outline)}
+    if not masks:
         return carried, keys
     for number, mask in masks.items():  # The model may join a neighbor of the same color.
         mask &= (carried.ids == 0) | (carried.ids == carried.numbers.index(number) + 1)

@@ -57,12 +57,12 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
             Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
         ]
     all_caveats += [Caveat("warning", text) for text in describe_foreign(runs)]
-    own = [run for run in runs if not run.is_foreign]
+    semraft_runs = [run for run in runs if not run.is_foreign]
     for field in ("semraft", "commit", "torch", "device"):
-        versions = list(dict.fromkeys(str(run.environment.get(field)) for run in own))
+        versions = list(dict.fromkeys(str(run.environment.get(field)) for run in semraft_runs))
         if len(versions) > 1:
             all_caveats.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
-    updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in own))
+    updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in semraft_runs))
     if len(updates) > 1:
         text = f"The runs were validated with {' and '.join(updates)} iterations"
         all_caveats.append(Caveat("warning", f"{text}, which may explain differences."))

@@ -11,7 +11,7 @@ import numpy as np
 from semraft.data.files import png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import JPEG_SIGNATURE, holds_ids, read_full_depth, read_ids
-from semraft.data.objects.checks import check_edges, doubt_blended
+from semraft.data.objects.checks import check_edges, report_blended_labels
 from semraft.data.objects.ids import number_values, split_into_parts
 from semraft.data.objects.masks.class_scores import as_stack, without_batch_axes
 from semraft.data.objects.masks.nesting import fills_box, has_void, holds_8_bit_scores
@@ -125,7 +125,7 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
         levels = pixels if pixels.ndim == 3 else coarse
         return _sharpen(np.atleast_3d(levels).clip(0).astype(np.uint8)), True
     if blending == "any" and has_8_bits and 1 < top < 64 and values.min() == 0 and _has_ramps(values):
-        doubt_blended()
+        report_blended_labels()
     check_edges(pixels)
     return values, False
 

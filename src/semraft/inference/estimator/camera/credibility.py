@@ -15,8 +15,10 @@ from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_mode
 from semraft.inference.estimator.scene.ego_motion.support import count_support
 from semraft.sample.geometry.types import CameraMotion
 
-CHANCE_PCT, FULL_PCT = 1.0, 6.0
-"""The percentages of a pair's tracks that support a drive by chance, and beyond which more do not count."""
+CHANCE_PCT = 1.0
+"""The percentage of a pair's tracks that support a drive by chance."""
+FULL_PCT = 6.0
+"""The percentage beyond which more tracks do not count, so that one pair does not decide."""
 MIN_SUPPORT = 6.0
 """A camera has shown a drive if the percentages beyond chance sum to this value, which takes two pairs."""
 LOWEST_SUPPORT = -12.0
