@@ -19,12 +19,13 @@ PREDICT = "predict frames --out out"
 
 @pytest.fixture(autouse=True)
 def frames(tmp_path, monkeypatch):
-    """Write five frames, and boxes for every second one. Jobs stop before their first pair."""
+    """Write five frames, and boxes for every second one. Jobs and studies stop before their work."""
 
-    def stop(job, done):
+    def stop(*arguments):
         raise ValueError("stopped")
 
     monkeypatch.setattr(Job, "_check", stop)
+    monkeypatch.setattr("semraft.cli.study_commands._run", stop)
     monkeypatch.chdir(tmp_path)
     Path("frames").mkdir()
     for number in range(5):
@@ -42,7 +43,7 @@ def frames(tmp_path, monkeypatch):
         ("calibrate frames --field-of-view 80", "--label-table train-ids"),
         ("adapt frames --out out --objects detect", "--objects-start 1"),
         ("submit sintel frames --out out --objects detect", "--detect-every 2"),
-        ("study run smoke --only absent", "--seed 0"),
+        ("study run smoke", "--seed 0"),
         ("convert small out.txt", "--mix-frac 0.5"),
         ("data synthesize frames --layout kitti", "--frames 3"),
         ("data synthesize out.txt --layout video", "--train 3 --val 3"),
