@@ -7,19 +7,17 @@ from typing import Annotated
 from tyro.conf import Positional, arg
 
 from semraft.cli import fast_imports
-from semraft.cli.camera_options import (
-    CameraFile,
-    CameraHeight,
-    FieldOfView,
-    Fisheye,
-    FixedMask,
-    FramesPerS,
-    Intrinsics,
-    Track,
+from semraft.cli.camera_options import CameraFlags, CameraOptions, Track
+from semraft.cli.frame_options import (
+    CarShape,
+    Every,
+    FrameRange,
+    ObjectFlags,
+    check_object_options,
+    video_cut,
 )
-from semraft.cli.frame_options import CarShape, Every, FrameRange, ObjectFlags, object_options, video_cut
-from semraft.cli.options import Device, LabelTable, StartAgain
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.cli.options import Device, StartAgain
+from semraft.config.label_models import ObjectOptions
 from semraft.system.quoting import shell_command
 
 
@@ -37,17 +35,8 @@ def adapt(
     device: Device = "auto",
     max_minutes: float = math.inf,
     objects: Annotated[tuple[str, ...], arg(metavar="PATH|detect ...")] = (),
-    reading: ObjectFlags = ObjectReading(),
-    label_table: LabelTable = None,
-    model: LabelModel = DETECTOR,
-    mask_model: MaskModel = MASK_MODEL,
-    mask: FixedMask = None,
-    camera: CameraFile = None,
-    intrinsics: Intrinsics = None,
-    field_of_view: FieldOfView = None,
-    fisheye: Fisheye = False,
-    camera_height: CameraHeight = None,
-    frames_per_s: FramesPerS = None,
+    object_options: ObjectFlags = ObjectOptions(),
+    camera: CameraFlags = CameraOptions(),
     track: Track = None,
     car_shape: CarShape = True,
     overwrite: StartAgain = False,
@@ -75,30 +64,23 @@ def adapt(
         from semraft.inference.drive_targets import TARGETS
         from semraft.training.adaptation import adapt as adapt_network
 
-    source = "detect" if "detect" in objects else max(objects, default="")
-    options = object_options(source, reading, label_table, model, mask_model)
+    check_object_options("detect" if "detect" in objects else max(objects, default=""), object_options)
     result = adapt_network(
         drives,
         out,
         weights,
         objects=objects,
-        object_options=options,
+        object_options=object_options,
         steps=steps,
         pairs=pairs,
         cut=video_cut(frames, every),
         seed=seed,
         device=device,
         max_minutes=max_minutes,
-        mask=mask,
-        camera=camera,
-        intrinsics=intrinsics,
-        field_of_view=field_of_view,
-        fisheye=fisheye,
-        camera_height=camera_height,
-        frames_per_s=frames_per_s,
         track=track,
         car_shape=car_shape,
         overwrite=overwrite,
+        **vars(camera),
     )
     if result.held_out_fl is None or result.synthetic_fl is None:
         print(f"targets: {out / TARGETS}")

@@ -6,20 +6,10 @@ from typing import Annotated
 from tyro.conf import Positional, arg
 
 from semraft.cli import fast_imports
-from semraft.cli.camera_options import (
-    CameraFile,
-    CameraHeight,
-    FieldOfView,
-    Fisheye,
-    FixedMask,
-    FramesPerS,
-    Intrinsics,
-    KnownSpeed,
-    Track,
-)
-from semraft.cli.frame_options import FrameRange, ObjectFlags, object_options, video_cut
-from semraft.cli.options import Device, LabelTable, Overwrite
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.cli.camera_options import CameraFlags, CameraOptions, KnownSpeed, Track
+from semraft.cli.frame_options import FrameRange, ObjectFlags, check_object_options, video_cut
+from semraft.cli.options import Device, Overwrite
+from semraft.config.label_models import ObjectOptions
 
 
 def calibrate(
@@ -28,19 +18,10 @@ def calibrate(
     out: Annotated[Path, arg(metavar="FILE.yaml")] = Path("camera.yaml"),
     objects: Annotated[str, arg(metavar="PATH|detect")] = "",
     known_speed: KnownSpeed = None,
-    camera: CameraFile = None,
-    intrinsics: Intrinsics = None,
-    field_of_view: FieldOfView = None,
-    fisheye: Fisheye = False,
-    camera_height: CameraHeight = None,
-    mask: FixedMask = None,
+    camera: CameraFlags = CameraOptions(),
     frames: FrameRange = None,
-    frames_per_s: FramesPerS = None,
     track: Track = None,
-    reading: ObjectFlags = ObjectReading(),
-    label_table: LabelTable = None,
-    model: LabelModel = DETECTOR,
-    mask_model: MaskModel = MASK_MODEL,
+    object_options: ObjectFlags = ObjectOptions(),
     device: Device = "auto",
     overwrite: Overwrite = False,
 ) -> None:
@@ -58,22 +39,17 @@ def calibrate(
     with fast_imports():
         from semraft.inference.calibrate import calibrate as measure
 
+    check_object_options(objects, object_options)
     calibrated_camera = measure(
         inputs,
         out,
         objects=objects,
         known_speed=known_speed,
-        camera=camera,
-        intrinsics=intrinsics,
-        field_of_view=field_of_view,
-        fisheye=fisheye,
-        camera_height=camera_height,
-        mask=mask,
         cut=video_cut(frames, 1),
-        frames_per_s=frames_per_s,
         track=track,
-        object_options=object_options(objects, reading, label_table, model, mask_model),
+        object_options=object_options,
         device=device,
         overwrite=overwrite,
+        **vars(camera),
     )
     print(*calibrated_camera.describe(), f"camera: {out}", sep="\n")

@@ -10,9 +10,10 @@ from typing import Annotated, Literal
 import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
-from semraft.cli.options import DatasetName, Json, LabelTable, Overwrite, StartAgain
+from semraft.cli.options import DatasetName, Json, Overwrite, StartAgain
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split
+from semraft.config.label_models import LabelTable
 from semraft.config.ranges import require
 from semraft.storage.atomic import trial_folder, write_text
 from semraft.storage.identity import Identity, identify_inputs, state_request

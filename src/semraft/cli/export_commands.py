@@ -6,19 +6,9 @@ from typing import Annotated, Literal
 
 from tyro.conf import FlagCreatePairsOff, Positional, arg
 
-from semraft.cli.frame_options import CarShape, ObjectFlags, Objects, object_options
-from semraft.cli.options import (
-    Arch,
-    Device,
-    Finish,
-    Kernels,
-    LabelTable,
-    MaxSide,
-    NumUpdates,
-    Overwrite,
-    Weights,
-)
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.cli.frame_options import CarShape, ObjectFlags, Objects, check_object_options
+from semraft.cli.options import Arch, Device, Finish, Kernels, MaxSide, NumUpdates, Overwrite, Weights
+from semraft.config.label_models import ObjectOptions
 from semraft.config.ranges import require
 from semraft.storage.output_file import OutputFile, open_output
 from semraft.storage.output_tree import VISIBLE, replace_if_asked
@@ -153,10 +143,7 @@ def submit(
     finish: Finish = "as-validated",
     max_side: MaxSide = None,
     objects: Objects = "",
-    label_table: LabelTable = None,
-    model: LabelModel = DETECTOR,
-    mask_model: MaskModel = MASK_MODEL,
-    reading: ObjectFlags = ObjectReading(),
+    object_options: ObjectFlags = ObjectOptions(),
     kernels: Kernels = "auto",
     car_shape: CarShape = True,
     overwrite: Overwrite = False,
@@ -180,7 +167,7 @@ def submit(
     from semraft.loading import choose_network, describe_network
     from semraft.models.kernel_choice import use_kernels
 
-    options = object_options(objects, reading, label_table, model, mask_model)
+    check_object_options(objects, object_options)
     if out.suffix == ".zip":
         OutputFile(out, "submission", overwrite).check()
     network = choose_network(weights, arch, device)
@@ -190,7 +177,7 @@ def submit(
         *(benchmark, network, root, out, num_updates, start, partial),
         finish=finish,
         objects=objects,
-        object_options=options,
+        object_options=object_options,
         max_side=max_side,
         car_shape=car_shape,
         overwrite=overwrite,

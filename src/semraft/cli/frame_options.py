@@ -2,13 +2,14 @@
 
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from tyro.conf import arg
 
-from semraft.config.data import IdTable
-from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, ObjectReading, stated_reading
-from semraft.system.notices import limit_lines
+from semraft.cli.options import Device, Finish, MaxSide, NumUpdates
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, stated_fields
+from semraft.system.notices import flag_of, limit_lines
 
 if TYPE_CHECKING:
     from semraft.data.frames import Cut
@@ -30,14 +31,6 @@ Objects = Annotated[
         metavar="PATH|detect|decoder",
     ),
 ]
-Fast = Annotated[
-    bool,
-    arg(
-        help="Refine OpenCV's DIS flow with the scene's geometry, and run the network only for scenes that "
-        "are not rigid. In a video, solve about six pairs per second, and carry their scene to the others. "
-        "On driving scenes this is nearly as accurate."
-    ),
-]
 CarShape = Annotated[
     bool,
     arg(
@@ -45,21 +38,40 @@ CarShape = Annotated[
         "objects' outlines."
     ),
 ]
-ObjectFlags = Annotated[ObjectReading, arg(name="")]
+ObjectFlags = Annotated[ObjectOptions, arg(name="")]
 
 
-def object_options(
-    objects: str, reading: ObjectReading, label_table: IdTable | None, model: str, mask_model: str | None
-) -> ObjectOptions:
-    """Combine the options that belong to `--objects`, and raise a ValueError if one would not be used."""
-    if objects != "detect" and (model, mask_model) != (DETECTOR, MASK_MODEL):
+@dataclass(frozen=True)
+class FlowOptions:
+    """The options with which `predict` and `evaluate` compute a flow."""
+
+    num_updates: NumUpdates = None
+    finish: Finish = "as-validated"
+    device: Device = "auto"
+    precision: Literal["as-validated", "auto", "float32", "bfloat16", "float16"] = "as-validated"
+    """The precision of the network. Default: the value stored with the weights if this device supports it,
+    otherwise float32."""
+    fast: bool = False
+    """Refine OpenCV's DIS flow with the scene's geometry, and run the network only for scenes that are not
+    rigid. In a video, solve about six pairs per second, and carry their scene to the others. On driving
+    scenes this is nearly as accurate."""
+    max_side: MaxSide = None
+    car_shape: CarShape = True
+
+
+FlowFlags = Annotated[FlowOptions, arg(name="")]
+
+
+def check_object_options(objects: str, options: ObjectOptions) -> None:
+    """Raise a ValueError if an option that belongs to `--objects` would not be used."""
+    if objects != "detect" and (options.model, options.mask_model) != (DETECTOR, MASK_MODEL):
         raise ValueError(
             "--model and --mask-model name the models of --objects detect, not the weights of the flow "
             "network: add --objects detect, or omit them"
         )
-    if not objects and (stated := stated_reading(reading)):
-        raise ValueError(f"--{stated[0].replace('_', '-')} has no effect without --objects")
-    return ObjectOptions(**vars(reading), label_table=label_table, model=model, mask_model=mask_model)
+    stated = [name for name in stated_fields(options) if name != "label_table"]  # A dataset reads that too.
+    if stated and not objects:
+        raise ValueError(f"{flag_of(stated[0])} has no effect without --objects")
 
 
 def video_cut(frames: tuple[int, int] | None, every: int) -> Cut:

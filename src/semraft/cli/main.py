@@ -27,7 +27,7 @@ from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
 from semraft.cli.options import Json, Overwrite, print_table
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
-from semraft.cli.plugin_option import command_edits, command_plugins, split_plugins
+from semraft.cli.plugin_option import applying_code_options
 from semraft.cli.predict_command import predict
 from semraft.cli.predict_help import predict_help
 from semraft.cli.spellings import translate_spellings
@@ -212,12 +212,7 @@ def run(arguments: Sequence[str]) -> int:
         print(f"semraft: unknown command {command!r}\n\n{format_overview(COMMANDS, group)}", file=sys.stderr)
         return 2
     try:
-        plugins, options = split_plugins(arguments[words:])
-        with (
-            command_messages(arguments),
-            command_edits(command, options) as options,
-            command_plugins(command, plugins, options),
-        ):
+        with command_messages(arguments), applying_code_options(command, arguments[words:]) as options:
             function = COMMANDS[command]
             options = translate_spellings(command, function, options)
             if HELP_FLAGS & set(options) and command != "train":  # Its help depends on the recipe.
@@ -257,7 +252,3 @@ def _format_help(command: str, options: Sequence[str]) -> str:
     if command == "study run":
         return command_help(command, study_commands.RunOptions)
     return command_help(command, COMMANDS[command])
-
-
-if __name__ == "__main__":
-    main()

@@ -8,24 +8,10 @@ import tyro
 from tyro.conf import Positional, UseAppendAction
 
 from semraft.cli import fast_imports
-from semraft.cli.frame_options import CarShape, Fast, ObjectFlags, object_options
-from semraft.cli.options import (
-    Arch,
-    DatasetName,
-    Device,
-    Finish,
-    Json,
-    Kernels,
-    LabelTable,
-    MaxSide,
-    NumUpdates,
-    Overwrite,
-    PrecisionName,
-    UnscaledMask,
-    print_table,
-)
+from semraft.cli.frame_options import FlowFlags, FlowOptions, ObjectFlags, check_object_options
+from semraft.cli.options import Arch, DatasetName, Json, Kernels, Overwrite, UnscaledMask, print_table
 from semraft.config.data import ScoredClasses, Split
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.config.label_models import ObjectOptions
 from semraft.runs.find import spell_weights
 from semraft.storage.paths import STANDARD_OUTPUT
 
@@ -37,17 +23,13 @@ def evaluate(
     root: str = "",
     split: Split = "val",
     pairs: int | None = None,
-    num_updates: NumUpdates = None,
+    prediction: FlowFlags = FlowOptions(),
     start: Literal["as-validated", "zero", "coarse"] = "as-validated",
-    finish: Finish = "as-validated",
-    device: Device = "auto",
-    precision: PrecisionName = "as-validated",
     json: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
     per_sample: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
     damaged: Literal["refuse", "skip"] = "refuse",
     missing: Literal["skip", "refuse"] = "skip",
     held_out: Annotated[str, tyro.conf.arg(metavar="SPLIT")] = "",
-    label_table: LabelTable = None,
     size: Annotated[tuple[int, int] | None, tyro.conf.arg(metavar="HEIGHT WIDTH")] = None,
     photographs: bool = False,
     flow: Annotated[UseAppendAction[tuple[Path, ...]], tyro.conf.arg(metavar="DIR")] = (),
@@ -55,15 +37,10 @@ def evaluate(
     out: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
     ids: Annotated[tuple[str, ...], tyro.conf.arg(metavar="ID ...")] = (),
     objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect|decoder")] = "",
-    fast: Fast = False,
     arch: Arch = "",
-    max_side: MaxSide = None,
-    model: LabelModel = DETECTOR,
-    mask_model: MaskModel = MASK_MODEL,
-    reading: ObjectFlags = ObjectReading(),
+    object_options: ObjectFlags = ObjectOptions(),
     kernels: Kernels = "auto",
     classes: ScoredClasses = "auto",
-    car_shape: CarShape = True,
     overwrite: Overwrite = False,
     unscaled_mask: UnscaledMask = None,
 ) -> None:
@@ -117,7 +94,7 @@ def evaluate(
 
     if not checkpoints and not flow:
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
-    options = object_options(objects, reading, label_table, model, mask_model)
+    check_object_options(objects, object_options)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     names = order_by_step([spell_weights(name, BASELINES) for name in checkpoints])
     files = ScoreFiles(
@@ -132,29 +109,23 @@ def evaluate(
             root=Path(root) if root else None,
             split=split,
             pairs=pairs,
-            num_updates=num_updates,
-            device=device,
-            precision=precision,
             damaged=damaged,
             missing=missing,
             held_out=held_out,
-            label_table=label_table,
+            label_table=object_options.label_table,
             flow=flow,
             ids=ids,
             start=start,
-            finish=finish,
             world=world,
             shapes=shapes,
             objects=objects,
-            fast=fast,
-            object_options=options,
+            object_options=object_options,
             arch=arch,
-            max_side=max_side,
             classes=classes,
             files=files,
-            car_shape=car_shape,
             compares_runs=runs.has_runs,
             unscaled_mask=unscaled_mask,
+            **vars(prediction),
         )
     compared = compare_evaluations(runs, evaluations) if runs.has_runs else None
     table = compared.table() if compared else score_table.table(evaluations)

@@ -7,8 +7,8 @@ from typing import Annotated, Any, Literal
 import tyro
 from tyro.conf import FlagCreatePairsOff, arg
 
+from semraft.cli.spellings import with_flags
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
-from semraft.config.data import IdTable
 from semraft.plugins.resolution import resolve_config
 
 NAME_LISTS = (
@@ -38,9 +38,6 @@ StartAgain = Annotated[
     arg(help="Replace an earlier output that is in the way. It is moved to the subfolder .semraft-earlier."),
 ]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.", metavar="NAME")]
-LabelTable = Annotated[
-    IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")
-]
 Weights = Annotated[
     str,
     arg(
@@ -83,13 +80,6 @@ Kernels = Annotated[
     KernelChoice,
     arg(help="auto: semraft's kernels for the device, if they work. plain: only PyTorch operations."),
 ]
-PrecisionName = Annotated[
-    Literal["as-validated", "auto", "float32", "bfloat16", "float16"],
-    arg(
-        help="The precision of the network. Default: the value stored with the weights if this device "
-        "supports it, otherwise float32."
-    ),
-]
 
 
 def print_table(rows: dict[str, Any], as_json: bool) -> None:
@@ -105,11 +95,7 @@ def print_table(rows: dict[str, Any], as_json: bool) -> None:
 def _split_at_commas(options: Sequence[str]) -> list[str]:
     """Let the options in NAME_LISTS take `a,b` like `a b`, because --data.train separates names by commas."""
     words: list[str] = []
-    flag = ""
-    for word in options:
-        value = word
-        if word.startswith("--"):
-            flag, _, value = word.partition("=")
+    for word, flag, value in with_flags(options):
         if flag.replace("_", "-") not in NAME_LISTS or "," not in value:
             words.append(word)
             continue
@@ -133,12 +119,9 @@ def run_config(
 def apply_options(default: RunConfig, options: Sequence[str], command: str) -> tuple[RunConfig, set[str]]:
     """Return `default` with the values of the command-line options, and the dotted names of their fields."""
     options = _split_at_commas(options)
-    named = ""
-    for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
-        value = word
-        if word.startswith("--"):
-            named, _, value = word.partition("=")
-        if named == "--loss.terms" and word != named:
+    # Parse the terms first, because tyro would hide the reason for an invalid one.
+    for word, flag, value in with_flags(options):
+        if flag == "--loss.terms" and word != flag:
             parse_term(value)
     term = tyro.constructors.PrimitiveConstructorSpec(
         nargs=1,

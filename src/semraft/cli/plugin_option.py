@@ -33,21 +33,29 @@ ACCEPTING_COMMANDS = (
 
 
 @contextmanager
-def command_edits(command: str, options: Sequence[str]) -> Iterator[list[str]]:
-    """Apply `--accept-edits` to a command, and yield its other options."""
+def applying_code_options(command: str, arguments: Sequence[str]) -> Iterator[list[str]]:
+    """Apply both options to a command, and yield its other options. Their help follows the command's."""
+    plugins, options = _split_plugins(arguments)
     spellings = (ACCEPT, "--accept_edits") if command in ACCEPTING_COMMANDS else ()
     others = [word for word in options if word not in spellings]
     with ExitStack() as stack:
-        if spellings and HELP_FLAGS & set(options):
-            stack.callback(print, f"\n{ACCEPT_HELP}")
         if len(others) < len(options):
             from semraft.storage.identity import accepting_edits
 
             stack.enter_context(accepting_edits())
+        if HELP_FLAGS & set(options):
+            for commands, text in ((ACCEPTING_COMMANDS, ACCEPT_HELP), (PLUGIN_COMMANDS, PLUGIN_HELP)):
+                if command in commands:
+                    stack.callback(print, f"\n{text}")
+        elif plugins:
+            if DEVICE_LOG in os.environ and os.getcwd() not in sys.path:
+                sys.path.append(os.getcwd())  # A study's job may have started without it, with `python -P`.
+            with fast_imports():
+                stack.enter_context(use_plugins(plugins))
         yield others
 
 
-def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
+def _split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
     """Split a command line into the values of `--plugin` and all other words."""
     plugins, others, words = [], [], iter(arguments)
     for word in words:
@@ -60,22 +68,3 @@ def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
             raise ValueError("--plugin needs a Python file or the name of a module")
         plugins.append(value)
     return plugins, others
-
-
-@contextmanager
-def command_plugins(command: str, plugins: Sequence[str], options: Sequence[str]) -> Iterator[None]:
-    """Activate the plugins of a command. If the command prints its help, describe `--plugin` after it."""
-    if HELP_FLAGS & set(options):
-        try:
-            yield
-        finally:
-            if command in PLUGIN_COMMANDS:
-                print(f"\n{PLUGIN_HELP}")
-        return
-    with ExitStack() as stack:
-        if plugins:
-            if DEVICE_LOG in os.environ and os.getcwd() not in sys.path:
-                sys.path.append(os.getcwd())  # A study's job may have started without it, with `python -P`.
-            with fast_imports():
-                stack.enter_context(use_plugins(plugins))
-        yield

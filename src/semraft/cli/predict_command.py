@@ -11,43 +11,22 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli import fast_imports
-from semraft.cli.camera_options import (
-    CameraFile,
-    CameraHeight,
-    FieldOfView,
-    Fisheye,
-    FixedMask,
-    FramesPerS,
-    Intrinsics,
-    KnownSpeed,
-    Track,
-)
+from semraft.cli.camera_options import CameraFlags, CameraOptions, KnownSpeed, Track
 from semraft.cli.frame_options import (
     MAX_LINES,
-    CarShape,
     Every,
-    Fast,
+    FlowFlags,
+    FlowOptions,
     FrameRange,
     ObjectFlags,
     Objects,
-    object_options,
+    check_object_options,
     print_left_out,
     video_cut,
 )
-from semraft.cli.options import (
-    Arch,
-    Device,
-    Finish,
-    Kernels,
-    LabelTable,
-    MaxSide,
-    NumUpdates,
-    Overwrite,
-    PrecisionName,
-    Weights,
-)
+from semraft.cli.options import Arch, Kernels, Overwrite, Weights
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.config.label_models import ObjectOptions
 from semraft.runs.find import is_run, spell_weights
 from semraft.runs.request import WEIGHTS_SUFFIXES
 from semraft.system.engine.worker import start_early
@@ -80,44 +59,29 @@ def predict(
     /,
     out: Annotated[Path | None, arg(metavar="DIR")] = None,
     weights: Weights = "",
-    num_updates: NumUpdates = None,
+    flow: FlowFlags = FlowOptions(),
     formats: Formats = None,
     overlay: Annotated[Path | None, arg(metavar="FILE.mp4")] = None,
     frames: FrameRange = None,
     every: Every = 1,
     start: Literal["as-validated", "zero", "coarse", "previous"] = "as-validated",
-    finish: Finish = "as-validated",
-    device: Device = "auto",
-    precision: PrecisionName = "as-validated",
     *,
     arch: Arch = "",
-    fast: Fast = False,
-    max_side: MaxSide = None,
     independent: FlagCreatePairsOff[bool] = False,
-    mask: FixedMask = None,
-    camera: CameraFile = None,
-    intrinsics: Intrinsics = None,
-    field_of_view: FieldOfView = None,
-    fisheye: Fisheye = False,
-    camera_height: CameraHeight = None,
+    camera: CameraFlags = CameraOptions(),
     overlay_scale: Annotated[float | None, arg(metavar="PX")] = None,
-    frames_per_s: FramesPerS = None,
     track: Track = None,
     chapters: FlagCreatePairsOff[bool] = False,
     workers: Annotated[int | None, arg(metavar="N")] = None,
     restart: FlagCreatePairsOff[bool] = False,
     overwrite: Overwrite = False,
     objects: Objects = "",
-    reading: ObjectFlags = ObjectReading(),
-    label_table: LabelTable = None,
-    model: LabelModel = DETECTOR,
-    mask_model: MaskModel = MASK_MODEL,
+    object_options: ObjectFlags = ObjectOptions(),
     kernels: Kernels = "auto",
     jobs: Annotated[int | None, arg(metavar="N")] = None,
     ray: Annotated[str, arg(metavar="ADDRESS")] = "",
     against: Annotated[str, arg(metavar="WEIGHTS")] = "",
     average_classes: bool = True,
-    car_shape: CarShape = True,
     known_speed: KnownSpeed = None,
 ) -> int:
     """Predict the flow of two images, a folder of frames, or videos.
@@ -168,21 +132,14 @@ def predict(
             if weights:
                 raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
             weights, inputs = spell_weights(inputs[0]), inputs[1:]
+        check_object_options(objects, object_options)
         options = JobOptions(
-            num_updates=num_updates,
-            precision=precision,
             start=start,
-            finish=finish,
-            fast=fast,
-            max_side=max_side,
             independent=independent,
             average_classes=average_classes,
-            car_shape=car_shape,
-            **read_arguments({"mask": mask, "intrinsics": intrinsics, "camera": camera, "fisheye": fisheye}),
-            field_of_view=field_of_view,
-            camera_height=camera_height,
-            frames_per_s=frames_per_s,
-            object_options=object_options(objects, reading, label_table, model, mask_model),
+            **vars(flow),
+            **read_arguments(vars(camera)),
+            object_options=object_options,
             objects=objects,
             out=out,
             formats=formats or (),
@@ -196,16 +153,15 @@ def predict(
             overwrite=overwrite,
             jobs="auto" if jobs is None and not ray else jobs,
             ray=ray,
-            device=device,
             compares=bool(against),
-            read_files=tuple(filter(None, (mask, camera))),
+            read_files=tuple(filter(None, (camera.mask, camera.camera))),
             known_speed=known_speed,
         )
-        network = choose_network(weights, arch, device)
+        network = choose_network(weights, arch, flow.device)
         inform(f"network: {describe_network(network)}")
         other = None
         if against:
-            other = choose_network(against, arch if Path(against).is_file() else "", device)
+            other = choose_network(against, arch if Path(against).is_file() else "", flow.device)
             inform(f"against: {describe_network(other)}")
         with use_kernels(kernels), closing(run_jobs(network, inputs, options, other)) as results:
             return _report_all(results, out)

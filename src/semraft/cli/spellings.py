@@ -6,7 +6,7 @@ module translates each spelling into the one that the command's parser has.
 """
 
 import inspect
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import takewhile
 
 from semraft.storage.paths import expand_home
@@ -75,18 +75,23 @@ def separate_values(arguments: Sequence[str], flags: Collection[str]) -> list[st
     return words
 
 
-def _expand_home_folder(arguments: Sequence[str]) -> list[str]:
-    """Expand a leading `~`, which a shell leaves in quotes, after an equal sign, and on Windows."""
-    words = []
+def with_flags(arguments: Sequence[str]) -> Iterator[tuple[str, str, str]]:
+    """Yield each word with the option that it belongs to, and with the value that it holds."""
     flag = ""
     for word in arguments:
         value = word
         if word.startswith("--"):
             flag, _, value = word.partition("=")
-        # Runs and studies store the paths of their data as they are written, and compare them as text.
-        is_kept = flag.startswith("--data.")
-        words.append(word if is_kept else word.removesuffix(value) + expand_home(value))
-    return words
+        yield word, flag, value
+
+
+def _expand_home_folder(arguments: Sequence[str]) -> list[str]:
+    """Expand a leading `~`, which a shell leaves in quotes, after an equal sign, and on Windows."""
+    # Runs and studies store the paths of their data as they are written, and compare them as text.
+    return [
+        word if flag.startswith("--data.") else word.removesuffix(value) + expand_home(value)
+        for word, flag, value in with_flags(arguments)
+    ]
 
 
 def _leading_values(words: Sequence[str]) -> list[str]:

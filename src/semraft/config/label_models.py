@@ -18,6 +18,9 @@ MASK_MODEL = "facebook/sam2.1-hiera-tiny"
 
 MaskFormat = Literal["mask", "inverted-mask", "instances", "classes"]
 TextFormat = Literal["yolo", "mot", "kitti", "yolo-pose", "yolo-polygons", "corners", "centers", "boxes"]
+LabelTable = Annotated[
+    IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")
+]
 LabelModel = Annotated[
     str,
     arg(
@@ -49,9 +52,15 @@ def class_names(classes: object) -> tuple[str, ...]:
     return tuple(map(str, plain_value(classes, like=()) or ()))
 
 
+@accepts_old_pickles
 @dataclass(frozen=True)
-class ObjectReading:
-    """How the files of --objects are read, and which detections are kept."""
+class ObjectOptions:
+    """How objects are read or detected. Each field is the option of `semraft predict` with the same name.
+
+    Examples:
+        >>> semraft.ObjectOptions(objects_start=1, object_classes=("car", "truck")).object_classes
+        ('car', 'truck')
+    """
 
     objects_format: Literal["auto", MaskFormat, TextFormat] = "auto"
     """What the images or text files of --objects hold. auto: recognize it from their content. corners and
@@ -67,6 +76,9 @@ class ObjectReading:
     detect_every: Annotated[int | None, arg(metavar="N")] = None
     """With --objects detect on a video or folder, run the models on the whole of every Nth frame, and carry
     the objects along in between. Default: about twice per second, and mainly near the horizon."""
+    label_table: LabelTable = None
+    model: LabelModel = DETECTOR
+    mask_model: MaskModel = MASK_MODEL
 
     def __post_init__(self) -> None:
         classes = class_names(self.object_classes)
@@ -83,28 +95,10 @@ class ObjectReading:
                 raise ValueError(f"{option(name)} is {value}: expected 1 or more")
 
 
-def stated_reading(reading: ObjectReading) -> list[str]:
-    """Return the names of the fields of `ObjectReading` that differ from their defaults."""
-    return _stated_fields(reading, ObjectReading)
-
-
-def _stated_fields(reading: ObjectReading, kind: type[ObjectReading]) -> list[str]:
-    return [field.name for field in fields(kind) if getattr(reading, field.name) not in (field.default, [])]
-
-
-@accepts_old_pickles
-@dataclass(frozen=True)
-class ObjectOptions(ObjectReading):
-    """How objects are read or detected. Each field is the option of `semraft predict` with the same name.
-
-    Examples:
-        >>> semraft.ObjectOptions(objects_start=1, object_classes=("car", "truck")).object_classes
-        ('car', 'truck')
-    """
-
-    label_table: IdTable | None = None
-    model: str = DETECTOR
-    mask_model: str | None = MASK_MODEL
+def stated_fields(options: ObjectOptions) -> list[str]:
+    """Return the names of the fields that differ from their defaults."""
+    known = fields(ObjectOptions)
+    return [field.name for field in known if getattr(options, field.name) not in (field.default, [])]
 
 
 _OF_SELECTION = ("object_classes", "min_score")
@@ -123,7 +117,7 @@ def warn_of_unused(options: ObjectOptions, *sources: str, is_tracked: bool = Fal
     used = {name for source in sources for name in _OF_SOURCES.get(source, _OF_FILES)}
     source_names = " ".join(map(str, sources))
     case = f"with {option('objects', source_names)}" if source_names else f"without {option('objects')}"
-    for name in _stated_fields(options, ObjectOptions):
+    for name in stated_fields(options):
         if name not in used:
             warn(f"{option(name)} has no effect {case}")
         elif name == "detect_every" and not is_tracked:

@@ -14,6 +14,7 @@ from PIL import Image
 
 import semraft
 from semraft.cli import main, network_commands
+from semraft.cli.command_help import list_arguments
 from semraft.config import DataConfig, ModelConfig, RunConfig, ShapesConfig, WorldConfig
 from semraft.config.run import to_json
 from semraft.data import open_dataset
@@ -196,8 +197,8 @@ def test_published_scores_stand_beside_ones_own(tmp_path: Path) -> None:
 
 
 def test_python_has_the_options_and_the_results_of_the_command(tmp_path):
-    options = inspect.signature(network_commands.evaluate).parameters.keys()
-    of_objects = {"model", "mask_model", "reading"}  # They are the fields of `object_options`.
+    options = {name.replace("-", "_") for name in list_arguments(network_commands.evaluate)}
+    of_objects = vars(semraft.ObjectOptions()).keys() - {"label_table"}  # `object_options` holds them.
     assert options - {"checkpoints"} - of_objects <= inspect.signature(semraft.evaluate).parameters.keys()
     command = (
         f"evaluate zero dis --dataset world --size 64 96 --pairs 2 --held-out 0.3 --json {tmp_path}/a.json"

@@ -2,7 +2,6 @@
 
 import csv
 import json
-from typing import Annotated, get_origin, get_type_hints
 from unittest.mock import Mock
 
 import cv2
@@ -11,7 +10,9 @@ import pytest
 
 import semraft
 from semraft.cli import adapt_command, camera_options
+from semraft.cli.command_help import list_arguments
 from semraft.cli.main import run
+from semraft.cli.predict_command import predict
 from semraft.config import changed, load_config
 from semraft.config.formats import FORMATS
 from semraft.config.label_models import ObjectOptions
@@ -352,11 +353,9 @@ def test_the_reduced_copies_are_refined_with_the_camera_of_the_drive(tmp_path, m
 
 
 def test_adapt_has_every_option_that_describes_the_camera_for_predict():
-    of_camera = [value for value in vars(camera_options).values() if get_origin(value) is Annotated]
-    of_camera.remove(camera_options.KnownSpeed)  # It gives only meters, and the targets are in pixels.
-    hints = get_type_hints(adapt_command.adapt, include_extras=True)
-    assert [hint for hint in of_camera if hint not in hints.values()] == []
-    assert {name for name in hints if hints[name] in of_camera} <= set(accepted_parameters(semraft.adapt))
+    of_camera = list_arguments(camera_options.CameraOptions).keys() | {"track"}
+    assert of_camera <= list_arguments(adapt_command.adapt).keys() & list_arguments(predict).keys()
+    assert {name.replace("-", "_") for name in of_camera} <= set(accepted_parameters(semraft.adapt))
 
 
 @pytest.mark.extended

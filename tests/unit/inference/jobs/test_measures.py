@@ -9,6 +9,8 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.cli.camera_options import CameraOptions
+from semraft.cli.frame_options import FlowOptions
 from semraft.cli.main import run
 from semraft.cli.predict_command import predict
 from semraft.data.cameras.frames import FrameShape
@@ -57,6 +59,8 @@ def trace(pairs):
 )
 def test_each_option_is_an_argument_with_the_same_default(function, options, others):
     parameters = accepted_parameters(function)
+    for group in (CameraOptions, FlowOptions) if function is predict else ():
+        parameters |= accepted_parameters(group)
     for field in fields(options):
         if field.name not in others and field.default is not MISSING:
             assert parameters[field.name].default in (field.default, None), field.name
