@@ -53,7 +53,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.studies.built_in.catalog import STUDIES
 
         names = list(RECIPES)
-        flags = ["json", *re.findall(r"(?m)^  --([a-z-]+)", TRAIN_HELP)]
+        flags = re.findall(r"(?m)^  --([a-z-]+)", TRAIN_HELP)
         if command == "study run":
             names = list(STUDIES)
             flags = [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]

@@ -7,7 +7,6 @@ import sys
 import textwrap
 from collections.abc import Callable, Sequence
 from functools import partial
-from json import dumps
 from pathlib import Path
 
 from semraft.cli import fast_imports
@@ -67,11 +66,10 @@ def train(arguments: Sequence[str]) -> None:
         raise ValueError("--validate-only scores initial weights: use --from RUN instead of --resume RUN")
     minutes = _take_number(rest, "--max-minutes", "minutes, 0 or more", lambda number: number >= 0)
     last_step = _take_number(rest, "--stop-after", "a step", lambda n: n >= 1 and n.is_integer())
-    profiled, as_json = "--profile" in rest, "--json" in rest
-    if profiled:
-        rest = [option for option in rest if option not in ("--profile", "--json")]
-        if first == "--resume":
-            raise ValueError("--profile cannot resume a run: use --from RUN instead of --resume RUN")
+    profiled = "--profile" in rest
+    if profiled and first == "--resume":
+        raise ValueError("--profile cannot resume a run: use --from RUN instead of --resume RUN")
+    rest = [option for option in rest if option != "--profile"]
     if first in ("--resume", "--from") and not rest:
         raise ValueError(f"{first} needs the folder of a run")
     if first == "--resume":
@@ -114,7 +112,6 @@ def train(arguments: Sequence[str]) -> None:
     if first in ("--resume", "--from"):
         with fast_imports():
             from semraft.plugins.records import recorded_plugins, require_parts
-            from semraft.training import loop  # Only the first `fast_imports` of a process has an effect.
 
             require_parts(config, recorded_plugins(earlier))
     stop_after = None if last_step is None else int(last_step)
@@ -125,13 +122,15 @@ def train(arguments: Sequence[str]) -> None:
         print(to_json(config), end="")
         return
     if profiled:
-        _profile(config, as_json)
+        _profile(config)
         return
+    with fast_imports():
+        from semraft.training.failure import require_success
     if resumption == "finished":
         if is_main:
             kept = ", ".join(path.name for path in kept_checkpoints(run)) or "none"
             print(f"{run} has finished its {config.optim.steps} steps; its remaining checkpoints: {kept}")
-            _require_success(run)
+            require_success(run)
         return
     resume = resumption == "continue"
     # The time limit is not part of the configuration, because stopping and resuming does not change a run.
@@ -151,13 +150,7 @@ def train(arguments: Sequence[str]) -> None:
         from semraft.training.progress.score_lines import summary_lines
 
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
-        _require_success(run)
-
-
-def _require_success(run: Path) -> None:
-    from semraft.training.failure import require_success  # It imports torch.
-
-    require_success(run)
+        require_success(run)
 
 
 def _resumed_config(run: Path, words: Sequence[str]) -> RunConfig:
@@ -202,7 +195,7 @@ def _take_number(options: list[str], name: str, expected: str, fits: Callable[[f
     return number
 
 
-def _profile(config: RunConfig, as_json: bool) -> None:
+def _profile(config: RunConfig) -> None:
     """Print the time that each part of a training step takes, without writing a run."""
     if config.output:
         raise ValueError(f"--profile does not write a run: remove --output {config.output}")
@@ -210,8 +203,7 @@ def _profile(config: RunConfig, as_json: bool) -> None:
         raise ValueError("--profile measures one process: start it without torchrun")
     from semraft.training.progress.profile import profile
 
-    step_profile = profile(config)
-    print(dumps(step_profile.to_json(), indent=2) if as_json else step_profile.table())
+    print(*profile(config), sep="\n")
 
 
 TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--weights NAME] [--out RUN] ...
@@ -242,7 +234,7 @@ options:
   --overwrite       Replace the run in --out, which moves to a subfolder.
   --print-config    Print the configuration as JSON, without training.
   --validate-only   Score the initial weights, without training.
-  --profile         Time the parts of a step, without training. Accepts --json.
+  --profile         Time the parts of a step, without training.
 
 `semraft train RECIPE --help` lists the common settings with the recipe's
 values, and --help-all lists every setting. Under torchrun, the same command

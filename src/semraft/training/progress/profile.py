@@ -9,9 +9,8 @@ import os
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from statistics import median
-from typing import Any
 
 import torch
 from torch.autograd.profiler_util import FunctionEvent
@@ -44,70 +43,31 @@ type Seconds = dict[str, float]
 """Maps a part of a step, or the name of a loss term, to its time in seconds."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Profile:
-    """The median time of each part over the measured steps."""
+def format_parts(parts: Seconds, clock: str) -> list[str]:
+    """Format one line per part of a step, followed by the relative cost of the terms.
 
-    clock: str
-    """The kind of time that was measured: wall time on the CPU, or kernel time on the device."""
-    parts: Seconds
-    data_s: float
-    """The wall time in which one process loads a batch."""
-    workers: int
-    """The number of loader workers that would share the loading in a run."""
-
-    @property
-    def step_s(self) -> float:
-        """The duration of a step in seconds, excluding loading, validation and logging."""
-        return sum(self.parts.values())
-
-    @property
-    def base_s(self) -> float:
-        """The seconds spent in the base step, without auxiliary loss terms and heads."""
-        return sum(self.parts[part] for part in BASE)
-
-    @property
-    def terms_s(self) -> float:
-        """The seconds spent in the loss terms, excluding the passes and heads that they read."""
-        return sum(seconds for part, seconds in self.parts.items() if part not in (*BASE, *READ))
-
-    def to_json(self) -> dict[str, Any]:
-        """Convert the profile to a JSON-serializable dict."""
-        return {
-            "clock": self.clock,
-            "steps": STEPS,
-            "step_s": self.step_s,
-            "base_s": self.base_s,
-            "terms_of_base_pct": 100 * self.terms_s / self.base_s,
-            "added_of_base_pct": 100 * (self.step_s / self.base_s - 1),
-            "parts": {
-                part: {"seconds": seconds, "share_pct": 100 * seconds / self.step_s}
-                for part, seconds in self.parts.items()
-            },
-            "data_s": self.data_s,
-            "workers": self.workers,
-        }
-
-    def table(self) -> str:
-        """Format one line per part, followed by the relative cost of the terms and the cost of the data."""
-        width = max(map(len, self.parts))
-        rows = [
-            f"{part:{width}}  {1000 * seconds:10.1f} ms  {100 * seconds / self.step_s:5.1f} %"
-            for part, seconds in (*self.parts.items(), ("step", self.step_s))
-        ]
-        values = self.to_json()
-        head = f"{self.clock} per step (median of {STEPS} steps, after {WARM_UP_STEPS} warm-up steps)"
-        base = (
-            f"The step without auxiliary terms takes {1000 * self.base_s:.1f} ms. The terms add "
-            f"{values['terms_of_base_pct']:.1f} %, or {values['added_of_base_pct']:.1f} % with the heads and "
-            "extra network passes that they need."
-        )
-        data = f"One process loads a batch in {1000 * self.data_s:.1f} ms. Loader workers: {self.workers}."
-        return "\n".join([head, *rows, base, data])
+    Args:
+        clock: The kind of time that was measured: wall time on the CPU, or kernel time on the device.
+    """
+    step_s = sum(parts.values())
+    base_s = sum(parts[part] for part in BASE)
+    terms_s = sum(seconds for part, seconds in parts.items() if part not in (*BASE, *READ))
+    width = max(map(len, parts))
+    rows = [
+        f"{part:{width}}  {1000 * seconds:10.1f} ms  {100 * seconds / step_s:5.1f} %"
+        for part, seconds in (*parts.items(), ("step", step_s))
+    ]
+    head = f"{clock} per step (median of {STEPS} steps, after {WARM_UP_STEPS} warm-up steps)"
+    base = (
+        f"The step without auxiliary terms takes {1000 * base_s:.1f} ms. The terms add "
+        f"{100 * terms_s / base_s:.1f} %, or {100 * (step_s / base_s - 1):.1f} % with the heads and "
+        "extra network passes that they need."
+    )
+    return [head, *rows, base]
 
 
-def profile(config: RunConfig) -> Profile:
-    """Profile STEPS training steps of a configuration, after WARM_UP_STEPS steps of warm-up.
+def profile(config: RunConfig) -> list[str]:
+    """Profile STEPS training steps of a configuration, after WARM_UP_STEPS, and return the lines to print.
 
     Raises:
         ValueError: The configuration does not match the data.
@@ -117,7 +77,7 @@ def profile(config: RunConfig) -> Profile:
         return _profile(config)
 
 
-def _profile(config: RunConfig) -> Profile:
+def _profile(config: RunConfig) -> list[str]:
     device = runtime.choose_device(config.device)
     runtime.keep_freed_memory()
     optim = replace(config.optim, steps=WARM_UP_STEPS + STEPS, restarts=())
@@ -133,9 +93,8 @@ def _profile(config: RunConfig) -> Profile:
     if on_cpu:  # The profiler logs every start and stop. On a GPU, its log also explains missing kernels.
         os.environ.setdefault("KINETO_LOG_LEVEL", "6")
     activities = [ProfilerActivity.CPU] if on_cpu else [ProfilerActivity.CPU, ProfilerActivity.CUDA]
-    data = replace(
-        config.data, workers=0
-    )  # A worker would load these few batches ahead, and hide their cost.
+    # A worker would load these few batches ahead, and hide their cost.
+    data = replace(config.data, workers=0)
     decoded = for_training(training, config)
     names = {*BASE, *READ, APART, *(chosen.name for chosen in config.loss.terms)}
     steps: list[Seconds] = []
@@ -153,12 +112,13 @@ def _profile(config: RunConfig) -> Profile:
                 runtime.synchronize(device)
             steps.append(parts_of(profiler.events(), names, on_cpu))
     counted = steps[WARM_UP_STEPS:]
-    return Profile(
-        clock="wall time on the CPU" if on_cpu else f"time on {device}",
-        parts={part: median(seconds[part] for seconds in counted) for part in counted[0]},
-        data_s=median(loading_s[WARM_UP_STEPS:]),
-        workers=runtime.loader_workers(config.data.workers, device),
-    )
+    parts = {part: median(seconds[part] for seconds in counted) for part in counted[0]}
+    data_s = median(loading_s[WARM_UP_STEPS:])
+    workers = runtime.loader_workers(config.data.workers, device)
+    return [
+        *format_parts(parts, "wall time on the CPU" if on_cpu else f"time on {device}"),
+        f"One process loads a batch in {1000 * data_s:.1f} ms. Loader workers: {workers}.",
+    ]
 
 
 def parts_of(events: list[FunctionEvent], names: set[str], on_cpu: bool = True) -> Seconds:

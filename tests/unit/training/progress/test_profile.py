@@ -1,6 +1,5 @@
 """`semraft train --profile` times the parts of a real step, and leaves no hooks or files behind."""
 
-import json
 import re
 from collections.abc import Iterator
 from dataclasses import replace
@@ -16,7 +15,7 @@ from semraft.data.loader import training_batches
 from semraft.sample import FlowBatch
 from semraft.training import run_data
 from semraft.training.progress import profile
-from semraft.training.progress.profile import APART, BASE, READ, Profile, parts_of
+from semraft.training.progress.profile import APART, BASE, READ, format_parts, parts_of
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
 from tests.unit.training.tiny_run import CONFIG
@@ -110,17 +109,11 @@ def test_a_backward_operation_counts_for_the_range_that_recorded_it() -> None:
 def test_the_printed_profile() -> None:
     seconds = {"network forward": 3.0, "flow loss": 1.0, "network backward": 5.0, "optimiser": 1.0}
     seconds |= {"heads": 2.0, "smoothness": 4.0, "matching": 1.0}
-    found = Profile(clock="wall time", parts=seconds, data_s=0.25, workers=3)
-    values = found.to_json()
-    assert (values["clock"], values["steps"]) == ("wall time", profile.STEPS)
-    assert (values["step_s"], values["base_s"]) == (17, 10)
-    assert values["terms_of_base_pct"] == pytest.approx(50)
-    assert values["added_of_base_pct"] == pytest.approx(70)
-    assert sum(part["share_pct"] for part in values["parts"].values()) == pytest.approx(100)
-    *table, data = found.table().splitlines()
-    assert re.findall(r"\d+(?:\.\d)?", data) == ["250.0", "3"]
-    assert re.findall(r"[\d.]+ (?:ms|%)", table[-1]) == ["10000.0 ms", "50.0 %", "70.0 %"]
-    assert [line.split("  ")[0] for line in table[1:-2]] == list(found.parts)
+    head, *rows, step, costs = format_parts(seconds, "wall time")
+    assert head.startswith("wall time")
+    assert re.findall(r"[\d.]+ (?:ms|%)", step) == ["17000.0 ms", "100.0 %"]
+    assert re.findall(r"[\d.]+ (?:ms|%)", costs) == ["10000.0 ms", "50.0 %", "70.0 %"]
+    assert [line.split("  ")[0] for line in rows] == list(seconds)
 
 
 @pytest.mark.extended
@@ -132,12 +125,11 @@ def test_from_the_command_line(
     monkeypatch.setattr(profile, "WARM_UP_STEPS", 1)
     small = ["--data.crop", "64", "64", "--data.world.size", "64", "72", "--optim.batch", "1"]
     small += ["--num-updates", "1", "--device", "cpu", "--precision", "float32", "--data.world.scenes", "2"]
-    assert main.run(["train", "world-semantic-v1", "--profile", "--json", *small]) == 0
-    found = json.loads(capsys.readouterr().out)
-    assert found["clock"] == "wall time on the CPU"
-    assert set(found["parts"]) == {*BASE, "matching", "semantic-v1"}
-    assert found["step_s"] > found["base_s"] > 0
-    assert found["data_s"] > 0
+    assert main.run(["train", "world-semantic-v1", "--profile", *small]) == 0
+    head, *rows, _, costs, data = capsys.readouterr().out.splitlines()
+    assert head.startswith("wall time on the CPU")
+    assert {line.split("  ")[0] for line in rows} == {*BASE, "matching", "semantic-v1"}
+    assert all(float(number) > 0 for number in re.findall(r"([\d.]+) (?:ms|%)", costs + data))
     assert not list(tmp_path.iterdir())
     for arguments, says in (
         (["--resume", "run", "--profile"], "use --from RUN"),
