@@ -1,8 +1,7 @@
 """The threads that read samples ahead of a predictor, and score its predictions behind it."""
 
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from typing import Literal
 
 from semraft.runtime import own_cores
@@ -50,14 +49,8 @@ def map_in_background[Item, Result](
 
     Closing the iterator does not wait for the items that are in progress.
     """
-    pending: deque[Future[Result]] = deque()
     threads = ThreadPoolExecutor(ahead)
     try:
-        for item in items:
-            pending.append(threads.submit(function, item))
-            if len(pending) > ahead:
-                yield pending.popleft().result()
-        while pending:
-            yield pending.popleft().result()
+        yield from threads.map(function, items, buffersize=ahead)
     finally:
         threads.shutdown(wait=False, cancel_futures=True)

@@ -1,9 +1,9 @@
 """Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, cast
@@ -100,22 +100,21 @@ def open_session(
             if resume and processes.is_main:
                 restore_last_checkpoint(run)
         with by_all(processes):
-            prepared = _prepare(
-                asked, run, resume, device, processes, open_batches, draw_seed, has_own_loop, held
+            session, record, changes = _prepare(
+                asked, run, resume, device, processes, is_late, open_batches, draw_seed, has_own_loop, held
             )
             if alter_start and not resume:
-                alter_start(prepared.state)
+                alter_start(session.state)
         with by_all(processes):
-            if prepared.first is not None:
-                dead = try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
-                try_shares(prepared.state, prepared.first.batch, prepared.config)
-                try_validation_pair(prepared.state, prepared.validation, prepared.config)
-                prepared = replace(prepared, without_gradient=dead)
+            without_gradient = _try_first_batch(session)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
             if processes.is_main and not is_locked:
                 held.enter_context(lock_run(run))
-            session = _begin(prepared, asked, run, device, processes, is_late, held)
-        del prepared  # It holds the first batch, which occupies shared memory.
+            # A function may have imported further files in the trial.
+            session.state.plugins = used_plugins(replace(session.config, loss=asked.loss))
+            if processes.is_main:
+                _write_records(session, asked, device, record, changes, without_gradient)
+            _open_outputs(session, device, held)
         share_batch_norm(session.state, session.config, device, processes.is_main)
         starting.close()
         with by_all(processes):
@@ -139,40 +138,25 @@ def open_session(
             raise
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class _Prepared:
-    """A run that has passed all checks but has not written any files yet."""
-
-    config: RunConfig
-    state: TrainingState
-    validation: Validation
-    fixed_pairs: FixedPairs
-    source: Generator[TrainingBatch]
-    first: TrainingBatch | None
-    is_asked: Callable[[], bool]
-    workers: int
-    record: dict[str, Any] | None
-    """The content of environment.json for a new run. None for a resumed run and in all other processes."""
-    changes: list[str]
-    """The changes of its data with which a run resumes."""
-    without_gradient: list[str] = field(default_factory=list)
-    """The terms that had no gradient in the trial."""
-
-
 def _prepare(
     asked: RunConfig,
     run: Path,
     resume: bool,
     device: torch.device,
     processes: distributed.Processes,
+    is_late: Callable[[], bool],
     open_batches: OpenBatches,
     draw_seed: int | None,
     has_own_loop: bool,
     held: ExitStack,
-) -> _Prepared:
+) -> tuple[Session, dict[str, Any] | None, list[str]]:
     """Read the data, the weights and the first batch, and run every check that can reject the run.
 
     Everything that must be closed at the end of the session is added to `held`.
+
+    Returns:
+        A session that has written nothing yet, the content of environment.json if this process begins the
+            run, and the changes of its data with which a run resumes.
     """
     config = _checked_config(asked, run, resume, device, processes.is_main)
     required = roles_of_run(run, config, resume)
@@ -204,7 +188,7 @@ def _prepare(
         record_frame_height([state.model, state.scored], config, training)
     record = None
     if resume:
-        state.restore(run, device, leads=False)
+        state.restore(run, device)
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
@@ -234,64 +218,79 @@ def _prepare(
     first = next_batch(source)
     if isinstance(first, Exception):
         raise first
-    return _Prepared(
+    session = Session(
+        run=run,
         config=config,
+        processes=processes,
         state=state,
+        source=source,
+        workers=workers,
+        upcoming=first,
         validation=validation,
         fixed_pairs=FixedPairs(config=config, datasets=training, weights=weights, seed=seed),
-        source=source,
-        first=first,
+        is_late=is_late,
         is_asked=is_asked,
-        workers=workers,
-        record=record,
-        changes=changes,
+        saved_step=state.step,
     )
+    return session, record, changes
 
 
-def _begin(
-    prepared: _Prepared,
+def _try_first_batch(session: Session) -> list[str]:
+    """Run the trials that need a batch, and return the terms that had no gradient."""
+    if not isinstance(session.upcoming, TrainingBatch):
+        return []
+    without_gradient = try_plugin_parts(session.state, session.upcoming.batch, session.config)
+    try_shares(session.state, session.upcoming.batch, session.config)
+    try_validation_pair(session.state, session.validation, session.config)
+    return without_gradient
+
+
+def _write_records(
+    session: Session,
     asked: RunConfig,
-    run: Path,
     device: torch.device,
-    processes: distributed.Processes,
-    is_late: Callable[[], bool],
-    held: ExitStack,
-) -> Session:
-    """Write the records of a new or an extended run, and open its trackers and its monitor."""
-    config = prepared.config
-    state = prepared.state
-    tracker = None
-    clearml = None
-    # A function may have imported further files in the trial.
-    state.plugins = used_plugins(replace(config, loss=asked.loss))
-    if processes.is_main:
-        inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
-        if prepared.record is not None and config.model.weights:
-            inform(f"initial weights: {config.model.weights}")
-        if prepared.record is None:
-            state.truncate_records(run)
-            with editing_environment(run) as environment:
-                record_code_changes(environment, state, config, prepared.without_gradient)
-                add_warnings(environment, prepared.changes)
-                record_new_files(environment, prepared.validation, config)
-            keep_planned_weights(run, asked, state.step)
-            record_extension(run, asked, device, processes)
-        else:
-            _write_run(run, config, prepared.record | _describe_code(state, prepared.without_gradient))
+    record: dict[str, Any] | None,
+    changes: list[str],
+    without_gradient: list[str],
+) -> None:
+    """Write the records of a new run, or bring those of a resumed one up to date."""
+    run, config, state = session.run, session.config, session.state
+    inform(runtime.describe_device(device, config.precision, session.processes, session.workers))
+    if record is None:
+        state.truncate_records(run)
         with editing_environment(run) as environment:
-            if state.step < config.optim.steps:
-                record_video_encoder(environment, config.data, state.step)
-            if has_other_ids(state.model.class_list):  # A report draws the saved pairs with these classes.
-                environment["classes"] = cast(list[ClassEntry], class_records(state.model.class_list))
-        state._history = portable_history(history_of_run(run))
-        if prepared.record is not None:
-            keep_start(state, run, config)
-        if config.tracker == "clearml":
-            clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
-        tracker = held.enter_context(directory.Tracker(run, state.step + 1, [clearml] if clearml else []))
+            record_code_changes(environment, state, config, without_gradient)
+            add_warnings(environment, changes)
+            record_new_files(environment, session.validation, config)
+        keep_planned_weights(run, asked, state.step)
+        record_extension(run, asked, device, session.processes)
+    else:
+        if config.model.weights:
+            inform(f"initial weights: {config.model.weights}")
+        _write_run(run, config, record | _describe_code(state, without_gradient))
+    with editing_environment(run) as environment:
+        if state.step < config.optim.steps:
+            record_video_encoder(environment, config.data, state.step)
+        if has_other_ids(state.model.class_list):  # A report draws the saved pairs with these classes.
+            environment["classes"] = cast(list[ClassEntry], class_records(state.model.class_list))
+    state._history = portable_history(history_of_run(run))
+    if record is not None:
+        keep_start(state, run, config)
+
+
+def _open_outputs(session: Session, device: torch.device, held: ExitStack) -> None:
+    """Give a session its trackers, its monitor, its timer and its progress bar."""
+    run, config, state = session.run, session.config, session.state
+    is_main = session.processes.is_main
+    if is_main and config.tracker == "clearml":
+        session.clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
+    clearml = session.clearml
+    if is_main:
+        writers = [clearml] if clearml else []
+        session.tracker = held.enter_context(directory.Tracker(run, state.step + 1, writers))
     if clearml:  # This runs on exit, before the tracker closes the task.
         held.push(lambda _, error, __: clearml.record_outcome(error, state.step == config.optim.steps))
-    monitor = Monitor(
+    session.monitor = Monitor(
         run=run,
         config=config,
         model=state.model,
@@ -299,35 +298,16 @@ def _begin(
         scaler=state.scaler,
         statistics=state.statistics,
         step=state.step,
-        tracker=tracker,
+        tracker=session.tracker,
         backlog=Backlog(device),
     )
-    held.enter_context(closing(monitor))
-    remedy = loading_remedy(prepared.fixed_pairs.datasets, prepared.workers, device)
-    timer = RunTimer(run if processes.is_main else None, remedy)
+    held.enter_context(closing(session.monitor))
+    remedy = loading_remedy(session.fixed_pairs.datasets, session.workers, device)
+    session.timer = RunTimer(run if is_main else None, remedy)
     if state.step < config.optim.steps:  # A finished run keeps its file.
-        held.callback(timer.write)
-    progress = ProgressBar(
-        total=config.optim.steps, initial=state.step, unit="step", disable=not processes.is_main
-    )
-    return Session(
-        run=run,
-        config=config,
-        processes=processes,
-        state=state,
-        source=prepared.source,
-        upcoming=prepared.first,
-        validation=prepared.validation,
-        fixed_pairs=prepared.fixed_pairs,
-        tracker=tracker,
-        monitor=monitor,
-        progress=held.enter_context(progress),
-        is_late=is_late,
-        is_asked=prepared.is_asked,
-        saved_step=state.step,
-        clearml=clearml,
-        timer=timer,
-    )
+        held.callback(session.timer.write)
+    progress = ProgressBar(total=config.optim.steps, initial=state.step, unit="step", disable=not is_main)
+    session.progress = held.enter_context(progress)
 
 
 def _checked_config(

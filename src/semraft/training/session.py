@@ -4,7 +4,6 @@ import math
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +33,7 @@ from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.progress.clearml_tracker import ClearMLSession
 from semraft.training.progress.run_timer import RunTimer
 from semraft.training.progress.score_lines import validation_line
-from semraft.training.progress.window_metrics import add_step, end_window, metrics_of
+from semraft.training.progress.window_metrics import add_step, end_window
 from semraft.training.records.resuming import has_finished
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.state import TrainingState, link_checkpoint
@@ -56,14 +55,16 @@ class Session:
     processes: distributed.Processes
     state: TrainingState
     source: Generator[TrainingBatch]
+    workers: int
+    """The number of processes that load the batches."""
     upcoming: TrainingBatch | Exception | None
     """The next batch, None after the last one, or the error if it cannot be read."""
     validation: Validation
     fixed_pairs: FixedPairs
-    tracker: directory.Tracker | None
+    tracker: directory.Tracker | None = None
     """The metric files. None in all processes except the main one."""
-    monitor: Monitor
-    progress: Any
+    monitor: Monitor = field(init=False)
+    progress: Any = field(init=False)
     is_late: Callable[[], bool]
     is_asked: Callable[[], bool]
     saved_step: int
@@ -146,7 +147,7 @@ class Session:
         add_step(self.state.window, result, config.loss)
         if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
             self._count_idle()
-            metrics = postponed(partial(metrics_of, end_window(self.state, result, batch, config), config))
+            metrics = postponed(end_window(self.state, result, batch, config))
             self.monitor.backlog.add(step, lambda: self._write_metrics(step, metrics()))
 
     def _write_metrics(self, step: int, values: dict[str, float]) -> None:

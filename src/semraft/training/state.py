@@ -15,7 +15,7 @@ from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
 from semraft.evaluation.export.private_names import portable_plugin, portable_tensors
 from semraft.losses.schedules import TermWeights
-from semraft.losses.terms import TERMS, needed_passes
+from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.models.heads import is_of_head
 from semraft.models.iterative import IterativeNetwork
@@ -85,8 +85,6 @@ class TrainingState:
     optimizer: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     term_weights: TermWeights
-    has_auxiliary_passes: bool
-    """Whether a loss term needs extra forward passes (`training.auxiliary_passes`)."""
     plugins: list[PluginRecord] = field(default_factory=list)
     """The plugins whose parts the run uses."""
     can_separate_terms: bool = True
@@ -192,16 +190,14 @@ class TrainingState:
         with atomic_write(path) as file:
             file.write(packed.getbuffer())
 
-    def restore(self, run: Path, device: torch.device, leads: bool) -> None:
-        """Restore a run's last checkpoint. With `leads`, also truncate the run's records to that step."""
+    def restore(self, run: Path, device: torch.device) -> None:
+        """Restore a run's last checkpoint."""
         saved, path = load_last_checkpoint(run), run / CHECKPOINTS / "last.pt"
         try:
             self._restore(saved, device)
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
             reason = next(iter(str(error).splitlines()), type(error).__name__)
             raise DamagedFile(path, f"does not match {run / directory.CONFIG}: {reason}") from error
-        if leads:
-            self.truncate_records(run)
 
     def truncate_records(self, run: Path) -> None:
         """Remove the lines of later steps from the run's records, because those steps are repeated."""
@@ -293,7 +289,6 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         term_weights=term_weights,
         plugins=used_plugins(config),
         _edits=json.dumps(edits_of_network(model)),
-        has_auxiliary_passes=bool(needed_passes(config.loss)),
         scaler=torch.amp.GradScaler(device.type, enabled=config.precision == "float16"),
     )
 

@@ -189,8 +189,7 @@ def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Predic
         else:
             image2 = batch.image2 if needs_frame2(config, batch) else batch.image1
             prediction = state.network(batch.image1, image2, with_flow=False)
-    if state.has_auxiliary_passes:
-        add_passes(prediction, state.model, batch, config, state.step + 1)
+    add_passes(prediction, state.model, batch, config, state.step + 1)
     return prediction
 
 

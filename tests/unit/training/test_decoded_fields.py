@@ -47,7 +47,6 @@ def test_each_field_can_be_read_alone(tmp_path: Path, name: str, is_packed: bool
 def test_no_term_depends_on_a_field_that_is_left_out() -> None:
     base = changed(CONFIG, model={"heads": ("occlusion", "decoder")})
     state = initial_state(base, torch.device("cpu"))
-    state.has_auxiliary_passes = True
     of_recipes = [term for recipe in RECIPES.values() for term in recipe.config.loss.terms]
     terms = [*(parse_term(f"{name}:1") for name in TERMS), *of_recipes]
     for term in {(term.name, term.mask, term.labels, term.where): term for term in terms}.values():

@@ -74,7 +74,7 @@ def test_checkpoint_tensors_are_restored_to_their_devices(tmp_path: Path) -> Non
     saved.statistics = [{"epe_px": torch.ones(())}]
     saved.save(tmp_path / CHECKPOINTS / "last.pt", CONFIG)
     state = initial_state(CONFIG, ELSEWHERE)
-    state.restore(tmp_path, ELSEWHERE, leads=True)
+    state.restore(tmp_path, ELSEWHERE)
     *of_network, of_log_variance = devices(state.optimizer.state_dict()["state"]).values()
     assert all(set(of.values()) == {"meta"} for of in of_network)
     assert set(of_log_variance.values()) == {"cpu"}

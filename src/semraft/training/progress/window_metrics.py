@@ -1,7 +1,7 @@
 """Training metrics of a logging window, which covers the steps since the last line of metrics.jsonl."""
 
 import math
-from typing import NamedTuple
+from collections.abc import Callable
 
 import torch
 from torch import Tensor
@@ -63,37 +63,31 @@ def window_means(window: dict[str, Tensor], gamma: float, skipped: int = 0) -> d
     return means
 
 
-class EndedWindow(NamedTuple):
-    """What the metrics of a logging window are computed from. Later steps change none of it."""
+def end_window(
+    state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
+) -> Callable[[], dict[str, float]]:
+    """Take the window that ends with this step from the state, and begin the next one.
 
-    sums: dict[str, Tensor]
-    result: StepResult
-    batch: FlowBatch
-    skipped: int
-    """The number of flows before the first iteration. SEA-RAFT's would shift the iterations' numbers."""
-    rates: dict[str, float]
-
-
-def end_window(state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig) -> EndedWindow:
-    """Take the window that ends with this step from the state, and begin the next one."""
+    Returns:
+        A function that computes the window's metrics, even after later steps. All processes must call it.
+    """
     sums = dict(state.window)
     state.window.clear()
     flows = result.prediction.flows
+    # SEA-RAFT's flow before the first iteration would shift the iterations' numbers.
     skipped = len(flows[: -config.num_updates]) if isinstance(state.model, IterativeNetwork) else 0
     rates = {"learning_rate": state.optimizer.param_groups[0]["lr"]}
     for group in state.optimizer.param_groups:
         if "rate_factor" in group:
             rates["head_learning_rate"] = group["lr"]
-    return EndedWindow(sums, result, batch, skipped, rates)
 
+    def compute_metrics() -> dict[str, float]:
+        values = window_means(sums, config.loss.gamma, skipped)
+        if not config.model.has_frozen_flow:
+            values |= batch_metrics(Prediction(flows=flows[skipped:]), batch)
+        return values | rates | changing_weights(config.loss, result.weights)
 
-def metrics_of(window: EndedWindow, config: RunConfig) -> dict[str, float]:
-    """Compute the metrics of a window. All processes must call this together."""
-    prediction = window.result.prediction
-    values = window_means(window.sums, config.loss.gamma, window.skipped)
-    if not config.model.has_frozen_flow:
-        values |= batch_metrics(Prediction(flows=prediction.flows[window.skipped :]), window.batch)
-    return values | window.rates | changing_weights(config.loss, window.result.weights)
+    return compute_metrics
 
 
 def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
