@@ -4,6 +4,8 @@ from semraft.config.data import AugmentConfig as AugmentConfig
 from semraft.config.data import DataConfig as DataConfig
 from semraft.config.data import ShapesConfig as ShapesConfig
 from semraft.config.data import WorldConfig as WorldConfig
+from semraft.config.json_files import load_config as load_config
+from semraft.config.json_files import to_json as to_json
 from semraft.config.run import DECODERS as DECODERS
 from semraft.config.run import HEADS as HEADS
 from semraft.config.run import OCCLUSION_HEADS as OCCLUSION_HEADS
@@ -19,8 +21,6 @@ from semraft.config.run import Recompute as Recompute
 from semraft.config.run import RunConfig as RunConfig
 from semraft.config.run import changed as changed
 from semraft.config.run import flat as flat
-from semraft.config.run import load_config as load_config
-from semraft.config.run import to_json as to_json
 from semraft.config.run import with_terms as with_terms
 from semraft.config.term import TermConfig as TermConfig
 from semraft.config.term import parse_term as parse_term

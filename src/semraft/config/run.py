@@ -4,23 +4,18 @@ This module does not import torch, which keeps `--help` fast. Each field's docst
 """
 
 import dataclasses
-import json
 import math
 import typing
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from semraft.config.architectures import ARCHITECTURES, FlowLoss
 from semraft.config.data import DataConfig
-from semraft.config.migration import read_upgraded
 from semraft.config.ranges import require, require_range
 from semraft.config.term import TermConfig, parse_term
 from semraft.config.values import store_plain_values
-from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
-from semraft.storage.records import validate_schema
 from semraft.system.notices import option
 
 Precision = Literal["float32", "bfloat16", "float16"]
@@ -407,14 +402,8 @@ def with_terms(config: RunConfig, *terms: str) -> RunConfig:
         ['census']
     """
     loss = changed(config.loss, terms=(*config.loss.terms, *map(parse_term, terms)))
-    return _with_origin(
-        dataclasses.replace(config, loss=loss), config, set()
-    )  # The others stay the recipe's.
-
-
-def to_json(config: RunConfig) -> str:
-    """Serialize a configuration to JSON text, including the fields that have their default value."""
-    return json.dumps(dataclasses.asdict(config), indent=2) + "\n"
+    # The other terms stay the recipe's.
+    return _with_origin(dataclasses.replace(config, loss=loss), config, set())
 
 
 def flat(tree: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
@@ -424,18 +413,3 @@ def flat(tree: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
         path = f"{prefix}{name}"
         leaves |= flat(value, f"{path}.") if isinstance(value, Mapping) else {path: value}
     return leaves
-
-
-def load_config(path: Path | str) -> RunConfig:
-    """Read a configuration that `to_json` wrote, in this version or an earlier one.
-
-    Raises:
-        DamagedFile: The file has an unknown field or an invalid value.
-    """
-    path = user_path(path)
-    return validate_schema(path, read_upgraded(path), RunConfig)
-
-
-def read_settings(path: Path) -> dict[str, Any]:
-    """Read a configuration as `load_config` does, but as dotted fields whose values are not validated."""
-    return flat(read_upgraded(path))

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.schema import CodeEdits, Environment, edits_of
 from semraft.runs.study_layout import INITIAL, RUNS, START, read_inputs, study_of

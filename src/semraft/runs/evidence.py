@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.runs.checkpoints import BEST, checkpoints_of, kept_checkpoints
 from semraft.runs.course import Curve
 from semraft.runs.directory import CONFIG, FIXED_PAIRS, METRICS, VERDICT

@@ -4,7 +4,7 @@ import fnmatch
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.results.analysis.study_file import read_study
 from semraft.runs.directory import CONFIG
 from semraft.studies.folder import load_stored_study

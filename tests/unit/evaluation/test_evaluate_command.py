@@ -16,7 +16,7 @@ import semraft
 from semraft.cli import main, network_commands
 from semraft.cli.command_help import list_arguments
 from semraft.config import DataConfig, ModelConfig, RunConfig, ShapesConfig, WorldConfig
-from semraft.config.run import to_json
+from semraft.config.json_files import to_json
 from semraft.data import open_dataset
 from semraft.data.held_out import part_of_split
 from semraft.data.synthetic.world.export import synthesize

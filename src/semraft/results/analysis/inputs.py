@@ -7,7 +7,7 @@ from itertools import combinations, product, zip_longest
 from operator import itemgetter
 from typing import NamedTuple
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.results.analysis.runs import Run
 from semraft.runs.code import scope_of
 from semraft.runs.data_records import (

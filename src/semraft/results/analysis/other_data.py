@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.results.analysis.answer import describe_runs
 from semraft.results.analysis.breakdown import Breakdown
 from semraft.results.analysis.caveats import Caveat

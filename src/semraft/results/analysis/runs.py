@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.metrics import OBJECTS, metric_name, split_metric_name
 from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome

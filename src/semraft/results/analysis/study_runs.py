@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from semraft.config.run import read_settings
+from semraft.config.json_files import read_settings
 from semraft.results.analysis.earlier_run import schedule_before, without_later_records
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.steps import at_step, validated_steps
