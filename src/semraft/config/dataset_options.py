@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from semraft.config.data import MADE, WITH_IDS, DataConfig, IdTable, parse_augment_entry
+from semraft.config.data import MADE, WITH_IDS, DataConfig, parse_augment_entry
 from semraft.config.per_dataset import SAME_FOLDER, by_name, is_by_name, own_roots, parse_mixture, parse_roots
 from semraft.config.recipes import RECIPES
 from semraft.config.run import RunConfig
@@ -31,8 +31,6 @@ class DatasetOptions:
     has_root: bool
     """Whether `root` was given for this dataset, and not only for another one."""
     split: str | None
-    label_table: IdTable | None
-    pictures_only: bool
 
     def used_entries(self) -> set[Entry]:
         """Return the entries that have an effect on the dataset if they are stated."""
@@ -65,8 +63,6 @@ def resolve_datasets(data: DataConfig) -> dict[str, DatasetOptions]:
             common_root=common,
             has_root=name in dedicated_roots or (common is not None and name in (*weights, common.name)),
             split=data.split_of(name),
-            label_table=data.table_of(name),
-            pictures_only=name in data.pictures_only,
         )
         for name in names
     }

@@ -31,7 +31,12 @@ def select_pairs(
 ) -> tuple[FlowDataset, Sequence[int]]:
     """Return the part of a dataset that is scored, and the indices of the scored pairs in it."""
     if held_out:
-        draw_seed = _common_setting(checkpoints, "draw_seed")
+        draw_seed, *others = draw_seeds_of(checkpoints)
+        if others:
+            raise ValueError(
+                f"{option('held_out')}: these runs held out different pairs ({option('data.draw_seed')} "
+                f"{' and '.join(map(str, [draw_seed, *others]))}): evaluate them separately"
+            )
         _warn_of_unknown_draw(checkpoints, draw_seed)
         dataset = part_of_split(dataset, held_out, draw_seed, "val")
     if dataset.name == "world" and is_reused:
@@ -81,16 +86,6 @@ def _warn_of_unknown_draw(checkpoints: Sequence[str], draw_seed: int) -> None:
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
     """Return the sorted `data.draw_seed` values of the checkpoints' runs, or else the default."""
     return _settings(checkpoints, "draw_seed")
-
-
-def _common_setting(checkpoints: Sequence[str], name: str) -> Any:
-    values = _settings(checkpoints, name)
-    if len(values) > 1:
-        raise ValueError(
-            f"{option('held_out')}: these runs held out different pairs ({option(f'data.{name}')} "
-            f"{' and '.join(map(str, values))}): evaluate them separately"
-        )
-    return values[0]
 
 
 def _settings(checkpoints: Iterable[str], name: str) -> list[Any]:

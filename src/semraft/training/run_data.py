@@ -82,7 +82,7 @@ def training_data(
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         datasets.append(
             pictures_only(dataset)
-            if options.pictures_only
+            if options.name in config.pictures_only
             else hide_truth(dataset, config.truth, config.truth_frac, config.draw_seed, config.no_truth_in)
         )
     if config.no_truth_in:
@@ -111,7 +111,7 @@ def _opened(
     name = options.name
     root = options.root
     rule = options.split
-    table = options.label_table
+    table = config.table_of(name)
     split = "train" if rule else part
     roles = required["train" if part == "train" else "validation"]
     if rule:  # Both parts must divide the same pairs.
