@@ -78,6 +78,14 @@ class ClearMLSession:
     def _open_task(self, first_step: int, project: str) -> Any:
         """Create the task, or continue the task that the run used before it was resumed."""
         from clearml import Task
+        from clearml.utilities.resource_monitor import ResourceMonitor
+
+        class MonitorWithLock(ResourceMonitor):  # type: ignore[misc]
+            def __init__(self, task: Any, **options: Any) -> None:
+                # Reading this creates the lock. Otherwise the monitor's thread and `Task.init` may each
+                # create their own at once, and then wait for each other forever.
+                task._edit_lock  # noqa: B018
+                super().__init__(task, **options)
 
         id_file = self._run / FOLDER / TASK
         continues = first_step > 1 and not self._offline and id_file.exists()
@@ -91,6 +99,7 @@ class ClearMLSession:
                 task_name=name if first_step == 1 else f"{name} from step {first_step}",
                 auto_connect_frameworks=dict.fromkeys(NOT_CONNECTED, False),
                 auto_connect_arg_parser=False,
+                auto_resource_monitoring=MonitorWithLock,
                 reuse_last_task_id=read_text(id_file) if continues else False,
                 continue_last_task=0,  # An offset for the steps. False would reset the task.
             )
