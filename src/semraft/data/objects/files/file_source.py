@@ -23,8 +23,8 @@ from semraft.data.objects.boxes.units import check_fit, check_units
 from semraft.data.objects.checks import MAX_USUAL_OBJECTS, check_traffic, resize_checked
 from semraft.data.objects.detections import Detection, is_wanted, mask_detection, paint
 from semraft.data.objects.files.label_folders import INSTANCES_FOLDER, MASK_SUFFIXES, list_label_files
-from semraft.data.objects.files.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
-from semraft.data.objects.files.numbering import carried_numbers, find_step, require_known_step
+from semraft.data.objects.files.matching import FrameKey, InputFrames, LabelNames, match_frames
+from semraft.data.objects.files.numbering import Match, carried_numbers, find_step, require_known_step
 from semraft.data.objects.masks.encodings import choose_reader, read_own_instances
 from semraft.data.objects.masks.images import read_pixels, to_values
 from semraft.data.objects.masks.public_labels import KnownTable

@@ -16,19 +16,11 @@ from semraft.config.formats import FORMATS
 from semraft.data.frames.folders import LABEL_WORDS
 from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.data.objects.files.label_files import LabelFiles
-from semraft.data.objects.files.numbering import (
-    carried_numbers,
-    counts_steps,
-    label_numbers,
-    require_clear_gaps,
-    require_within_input,
-)
+from semraft.data.objects.files.numbering import DIGITS, FrameSequence, Match, match_numbers
 from semraft.sample.instances import Size
 from semraft.storage.paths import absolute_path
 from semraft.system.notices import join_some, option, warn
 
-_DIGITS = re.compile(r"(\d+)")
-_STARTS_WITH_NUMBER = re.compile(r"(?<![^/])[-_. ]*\d[^/]*$")
 _EXPORT_MARKS = re.compile(
     r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])(?!20\d\d[01]\d[0-3]\d)[0-9a-f]{8}-(?![0-9a-f]{8})"
 )
@@ -85,27 +77,6 @@ class LabelNames(NamedTuple):
     """For each table that semraft wrote, the label of each frame by the frame's name."""
 
 
-class Match(NamedTuple):
-    """The labels of each labeled frame, and a description of how they were matched."""
-
-    labels: dict[FrameKey, list[str]]
-    how: str
-    skipped: frozenset[FrameKey] = frozenset()
-    """The frames between those that labels with a step were made for."""
-    fits_input: bool = True
-    """Whether a label is known to fit some frame, which need not be a used one."""
-
-
-class _Sequence(NamedTuple):
-    folders: list[str]
-    """The folders of the frames, and for a video its name."""
-    prefix: str
-    """The text before the number in a frame's name."""
-    frames: dict[int, FrameKey]
-    digits: set[str]
-    """The frame numbers as they are written in the names of images."""
-
-
 def match_frames(
     frames: InputFrames, labels: LabelNames, start: int | None = None, step: int | None = None
 ) -> Match:
@@ -124,9 +95,10 @@ def match_frames(
         return Match(named, "by name")
     groups = _group_by_frame(labels, list(paths.values()))
     sequences = [] if labels.are_exact and not is_stated else _sequences(frames, labels)
+    numbering = labels.are_rows, labels.first_number, start, step
     match = None
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
-        match = _match_numbers(sequences[0], list(groups), labels, start, step)
+        match = match_numbers(sequences[0], list(groups), *numbering)
     if match is None:
         frame_labels = _match_names(paths, groups, labels.are_exact)
         # A sequence that has a folder of labels to itself may be numbered differently there.
@@ -143,14 +115,10 @@ def match_frames(
             has_label_folder = (
                 len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
             )
-            if has_label_folder and (
-                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step)
-            ):
+            if has_label_folder and (numbered := match_numbers(sequence, in_folder[min(home)], *numbering)):
                 is_numbered = True
-                skipped |= number_match.skipped
-                frame_labels |= {
-                    frame: number_match.labels.get(frame, []) for frame in sequence.frames.values()
-                }
+                skipped |= numbered.skipped
+                frame_labels |= {frame: numbered.labels.get(frame, []) for frame in sequence.frames.values()}
         match = Match(frame_labels, "by name", skipped)
         for setting, value in (("objects_start", start), ("objects_step", step)):
             if value is not None and not is_numbered:
@@ -216,7 +184,7 @@ def _match_names(paths: dict[FrameKey, str], names: Iterable[str], exact: bool) 
     return {frame: [file.as_posix()[:-4]] for frame, path in paths.items() if (file := files.of(path))}
 
 
-def _reject_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:
+def _reject_other_drive(video: Path | None, sequences: list[FrameSequence], label: str) -> None:
     """Raise a ValueError if a label is named after another drive.
 
     Another drive is a video or a folder of frames beside this one, or has its name with other numbers.
@@ -238,7 +206,7 @@ def _reject_other_drive(video: Path | None, sequences: list[_Sequence], label: s
         others = _find_neighbors(sequences[0], label)
     folders = sequences[0].folders if len(sequences) == 1 else []
     for drive in folders[-NAMING_FOLDERS:]:
-        pattern = r"\d+".join(map(re.escape, _DIGITS.split(drive)[::2]))
+        pattern = r"\d+".join(map(re.escape, DIGITS.split(drive)[::2]))
         if drive.isdigit():  # Frames and objects are numbered too, so only a folder of this width counts.
             pattern = rf"\d{{{len(drive)}}}(?=/)"
         if (name_match := find_name(pattern)) and name_match[0] not in folders:
@@ -251,7 +219,7 @@ def _reject_other_drive(video: Path | None, sequences: list[_Sequence], label: s
         )
 
 
-def _find_neighbors(sequence: _Sequence, label: str) -> list[tuple[str, str]]:
+def _find_neighbors(sequence: FrameSequence, label: str) -> list[tuple[str, str]]:
     """Return each folder of a sequence with the folder of a label, if that also has frames of these names."""
     frame = absolute_path(Path(str(sequence.frames[min(sequence.frames)])))
     names = list(map(drive_of_table, label.split("/")[:-1]))
@@ -294,19 +262,19 @@ def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[
     return groups
 
 
-def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
+def _sequences(frames: InputFrames, labels: LabelNames) -> list[FrameSequence]:
     """Split the frames into sequences by the last number that varies in their names."""
     if frames.video is not None:
         folders = [*absolute_path(frames.video).parent.parts, frames.video.stem]
-        return [_Sequence(folders, frames.video.stem, dict(enumerate(frames.all)), set())]
+        return [FrameSequence(folders, frames.video.stem, dict(enumerate(frames.all)), set())]
     paths = [Path(str(frame)) for frame in frames.all]
     if len(paths) == 2 and paths[0].parent.is_dir():  # The neighbors of two images show their position.
         paths += sorted(set(paths[0].parent.glob(f"*{paths[0].suffix}")) - set(paths))
     series = defaultdict(list)
     for path in paths:
-        pieces = _DIGITS.split(path.stem)
+        pieces = DIGITS.split(path.stem)
         series[path.parent, *pieces[::2]].append((pieces, path))
-    sequences: dict[tuple[Path | str, str, str], _Sequence] = {}
+    sequences: dict[tuple[Path | str, str, str], FrameSequence] = {}
     for (folder, *texts), members in series.items():
         columns = range(1, 2 * len(texts) - 1, 2)
         varying = [at for at in columns if any(pieces[at] != members[0][0][at] for pieces, _ in members)]
@@ -314,7 +282,7 @@ def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
             for pieces, path in members:
                 key = folder, "".join(pieces[:at]), "".join(pieces[at + 1 :])
                 if key not in sequences:
-                    sequences[key] = _Sequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
+                    sequences[key] = FrameSequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
                 sequences[key].frames[int(pieces[at])] = path
                 sequences[key].digits.add(pieces[at])
     orders = [
@@ -324,112 +292,8 @@ def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
         # The digits after a point do not number the frames. Labels have their names, or count as in a video.
         if not labels.are_rows and any(DECIMAL.search(name) for name in labels.names):
             return []
-        return [_Sequence(os.path.abspath(timed[0].parent).split(os.sep), "", dict(enumerate(timed)), set())]
+        return [
+            FrameSequence(os.path.abspath(timed[0].parent).split(os.sep), "", dict(enumerate(timed)), set())
+        ]
     used = set(frames.used)
     return [sequence for sequence in sequences.values() if not used.isdisjoint(sequence.frames.values())]
-
-
-def _match_numbers(
-    sequence: _Sequence,
-    names: list[str],
-    labels: LabelNames,
-    start: int | None,
-    step: int | None,
-) -> Match | None:
-    """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence."""
-    for folder in reversed(sequence.folders):
-        names = [name for name in names if f"/{folder}/" in f"/{name}"] or names
-    prefix = sequence.prefix.rstrip("_- .")
-    prefix_pattern = re.compile(
-        rf"(?<![^/]){re.escape(prefix)}(?![^\W_]{'' if prefix[-1:].isdigit() else '(?<![0-9])'})(?=[^/]*$)"
-    )
-    remainders = {
-        name: prefix_pattern.sub("", name) for name in names if prefix and prefix_pattern.search(name)
-    }
-    remainders = {name: rest for name, rest in remainders.items() if _DIGITS.search(os.path.basename(rest))}
-    pieces = {
-        name: _DIGITS.split(rest)
-        for name, rest in (remainders or dict(zip(names, names, strict=True))).items()
-    }
-    lengths = Counter(len(parts) for parts in pieces.values() if len(parts) > 1)
-    if not lengths or (
-        not remainders and _DIGITS.search(prefix) and sequence.digits and len(sequence.frames) <= 2
-    ):
-        return None
-    length = min(lengths) if remainders else lengths.most_common(1)[0][0]
-    pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
-    if remainders:  # Beside `city_7`, the label `city_night_7` belongs to another sequence.
-        pieces = {
-            name: pieces[name] for name in pieces if _STARTS_WITH_NUMBER.search(remainders[name])
-        } or pieces
-    column = length - 2
-    if not labels.are_rows:
-        columns = list(zip(*pieces.values(), strict=True))
-        column = max(range(column, 0, -2), key=lambda index: _rate_column(columns[index], sequence))
-    # Labels of other sequences have other words before the frame number, or for tables anything else.
-    series = {"".join(parts[: column : 1 if labels.are_rows else 2]): name for name, parts in pieces.items()}
-    if len(series) > 1:
-        name1, name2, *_ = series.values()
-        raise ValueError(
-            f"holds labels of several sequences, such as {name1} and {name2}: pass the folder or file of "
-            f"one, or name it like the input ({sequence.folders[-1]})"
-        )
-    by_number = defaultdict(list)
-    for name, parts in pieces.items():
-        by_number[int(parts[column])].append(name)
-    first = labels.first_number
-    if remainders and not sequence.digits and length == 3:
-        # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
-        widths = {len(parts[column]) for parts in pieces.values() if parts[column][0] == "0"}
-        first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
-    return _place_numbers(sequence, by_number, labels.are_rows, first, start, step)
-
-
-def _place_numbers(
-    sequence: _Sequence,
-    by_number: dict[int, list[str]],
-    are_rows: bool,
-    first: int | None,
-    start: int | None,
-    step: int | None,
-) -> Match:
-    """Give each frame the labels with its number. `first` is the first number that their format defines."""
-    frames = sorted(sequence.frames)
-    labeled = set(by_number)
-    is_ultralytics = first == 1 and not are_rows
-    if step is None or step == 1:
-        has_gaps = frames[-1] - frames[0] >= len(frames)
-        is_stepped = step == 1 and are_rows and has_gaps and max(labeled) <= len(frames)
-    else:
-        is_stepped = counts_steps(labeled, step, len(frames), is_ultralytics)
-    if step and is_stepped:
-        # Ultralytics keeps the last frame of each group, and other tools the first.
-        frames = frames[(step - 1) * (is_ultralytics and start is None) :: step] or frames[:1]
-        if start is None:
-            require_within_input(list(range(1, len(frames) + 1)), max(labeled), is_stepped)
-        numbers = label_numbers(list(range(len(frames))), labeled, first, start, has_names=False)
-        how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
-    else:
-        # The rows of a table may count from 1 although the images count from 0.
-        has_names = bool(sequence.digits) and not (are_rows and frames[0] == 0)
-        numbers = label_numbers(frames, labeled, first, start, has_names)
-        if are_rows:
-            require_clear_gaps(frames, numbers, labeled, start)
-        if start is None and not sequence.digits:
-            require_within_input(numbers, max(labeled), is_stepped)
-        how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
-    carried = set() if is_stepped else carried_numbers(numbers, labeled, step or 1)
-    frame_labels = {
-        sequence.frames[frame]: by_number.get(number, [])
-        for frame, number in zip(frames, numbers, strict=True)
-        if number not in carried
-    }
-    return Match(frame_labels, how, frozenset(sequence.frames.values()) - frame_labels.keys())
-
-
-def _rate_column(digits: Sequence[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:
-    """Rate how much one of the numbers in the names looks like a frame's, unlike a date or an object's."""
-    distinct, last = set(digits), max(sequence.frames) + 1
-    is_named = 2 * len(distinct & sequence.digits) > len(distinct)
-    is_in_range = 2 * sum(int(text) <= last for text in distinct) >= len(distinct)
-    return is_named, len(distinct) > 1, is_in_range, min(map(len, distinct)), len(distinct)

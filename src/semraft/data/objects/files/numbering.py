@@ -1,14 +1,153 @@
 """The numbers that labels give to the frames of a sequence, whose names may count differently."""
 
-from collections.abc import Iterable
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from math import gcd
+from pathlib import Path
+from typing import NamedTuple
 
 from semraft.system.notices import option, warn
 
 USUAL_STEPS = range(2, 11)
 MIN_UNLABELED = 3
 """Fewer frames after the last label suggest no step."""
+DIGITS = re.compile(r"(\d+)")
+_STARTS_WITH_NUMBER = re.compile(r"(?<![^/])[-_. ]*\d[^/]*$")
+
+
+class Match(NamedTuple):
+    """The labels of each labeled frame, and a description of how they were matched."""
+
+    labels: dict[int | Path, list[str]]
+    how: str
+    skipped: frozenset[int | Path] = frozenset()
+    """The frames between those that labels with a step were made for."""
+    fits_input: bool = True
+    """Whether a label is known to fit some frame, which need not be a used one."""
+
+
+class FrameSequence(NamedTuple):
+    """The frames of a video, or the images whose names differ only in one number."""
+
+    folders: list[str]
+    """The folders of the frames, and for a video its name."""
+    prefix: str
+    """The text before the number in a frame's name."""
+    frames: dict[int, int | Path]
+    digits: set[str]
+    """The frame numbers as they are written in the names of images."""
+
+
+def match_numbers(
+    sequence: FrameSequence,
+    names: list[str],
+    are_rows: bool,
+    first: int | None,
+    start: int | None,
+    step: int | None,
+) -> Match | None:
+    """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence.
+
+    `are_rows` and `first` describe the labels as in `LabelNames`.
+    """
+    for folder in reversed(sequence.folders):
+        names = [name for name in names if f"/{folder}/" in f"/{name}"] or names
+    prefix = sequence.prefix.rstrip("_- .")
+    prefix_pattern = re.compile(
+        rf"(?<![^/]){re.escape(prefix)}(?![^\W_]{'' if prefix[-1:].isdigit() else '(?<![0-9])'})(?=[^/]*$)"
+    )
+    remainders = {
+        name: prefix_pattern.sub("", name) for name in names if prefix and prefix_pattern.search(name)
+    }
+    remainders = {name: rest for name, rest in remainders.items() if DIGITS.search(os.path.basename(rest))}
+    pieces = {
+        name: DIGITS.split(rest)
+        for name, rest in (remainders or dict(zip(names, names, strict=True))).items()
+    }
+    lengths = Counter(len(parts) for parts in pieces.values() if len(parts) > 1)
+    if not lengths or (
+        not remainders and DIGITS.search(prefix) and sequence.digits and len(sequence.frames) <= 2
+    ):
+        return None
+    length = min(lengths) if remainders else lengths.most_common(1)[0][0]
+    pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
+    if remainders:  # Beside `city_7`, the label `city_night_7` belongs to another sequence.
+        pieces = {
+            name: pieces[name] for name in pieces if _STARTS_WITH_NUMBER.search(remainders[name])
+        } or pieces
+    column = length - 2
+    if not are_rows:
+        columns = list(zip(*pieces.values(), strict=True))
+        column = max(range(column, 0, -2), key=lambda index: _rate_column(columns[index], sequence))
+    # Labels of other sequences have other words before the frame number, or for tables anything else.
+    series = {"".join(parts[: column : 1 if are_rows else 2]): name for name, parts in pieces.items()}
+    if len(series) > 1:
+        name1, name2, *_ = series.values()
+        raise ValueError(
+            f"holds labels of several sequences, such as {name1} and {name2}: pass the folder or file of "
+            f"one, or name it like the input ({sequence.folders[-1]})"
+        )
+    by_number = defaultdict(list)
+    for name, parts in pieces.items():
+        by_number[int(parts[column])].append(name)
+    if remainders and not sequence.digits and length == 3:
+        # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
+        widths = {len(parts[column]) for parts in pieces.values() if parts[column][0] == "0"}
+        first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
+    return _place_numbers(sequence, by_number, are_rows, first, start, step)
+
+
+def _place_numbers(
+    sequence: FrameSequence,
+    by_number: dict[int, list[str]],
+    are_rows: bool,
+    first: int | None,
+    start: int | None,
+    step: int | None,
+) -> Match:
+    """Give each frame the labels with its number."""
+    frames = sorted(sequence.frames)
+    labeled = set(by_number)
+    is_ultralytics = first == 1 and not are_rows
+    if step is None or step == 1:
+        has_gaps = frames[-1] - frames[0] >= len(frames)
+        is_stepped = step == 1 and are_rows and has_gaps and max(labeled) <= len(frames)
+    else:
+        is_stepped = counts_steps(labeled, step, len(frames), is_ultralytics)
+    if step and is_stepped:
+        # Ultralytics keeps the last frame of each group, and other tools the first.
+        frames = frames[(step - 1) * (is_ultralytics and start is None) :: step] or frames[:1]
+        if start is None:
+            require_within_input(list(range(1, len(frames) + 1)), max(labeled), is_stepped)
+        numbers = label_numbers(list(range(len(frames))), labeled, first, start, has_names=False)
+        how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
+    else:
+        # The rows of a table may count from 1 although the images count from 0.
+        has_names = bool(sequence.digits) and not (are_rows and frames[0] == 0)
+        numbers = label_numbers(frames, labeled, first, start, has_names)
+        if are_rows:
+            require_clear_gaps(frames, numbers, labeled, start)
+        if start is None and not sequence.digits:
+            require_within_input(numbers, max(labeled), is_stepped)
+        how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
+    carried = set() if is_stepped else carried_numbers(numbers, labeled, step or 1)
+    frame_labels = {
+        sequence.frames[frame]: by_number.get(number, [])
+        for frame, number in zip(frames, numbers, strict=True)
+        if number not in carried
+    }
+    return Match(frame_labels, how, frozenset(sequence.frames.values()) - frame_labels.keys())
+
+
+def _rate_column(digits: Sequence[str], sequence: FrameSequence) -> tuple[bool, bool, bool, int, int]:
+    """Rate how much one of the numbers in the names looks like a frame's, unlike a date or an object's."""
+    distinct, last = set(digits), max(sequence.frames) + 1
+    is_named = 2 * len(distinct & sequence.digits) > len(distinct)
+    is_in_range = 2 * sum(int(text) <= last for text in distinct) >= len(distinct)
+    return is_named, len(distinct) > 1, is_in_range, min(map(len, distinct)), len(distinct)
 
 
 def label_numbers(
