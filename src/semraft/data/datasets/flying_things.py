@@ -6,6 +6,7 @@ from pathlib import Path
 from semraft.data.datasets.pairs import find_folder, frame_numbers, make_dataset, new_listing, subfolders
 from semraft.sample import FlowDataset, Pair
 
+RENDERINGS = ("clean", "final")
 STEPS = {"future": 1, "past": -1}
 """The offset from the first to the second frame, for each direction in time."""
 SUBSET_FOLDER = "FlyingThings3D_subset"
@@ -13,17 +14,12 @@ SUBSET_FOLDER = "FlyingThings3D_subset"
 
 
 def index(
-    root: Path,
-    split: str,
-    renderings: tuple[str, ...] = ("clean", "final"),
-    cameras: tuple[str, ...] = ("left",),
-    directions: tuple[str, ...] = ("future", "past"),
-    dataset: str = "flying-things",
+    root: Path, split: str, renderings: tuple[str, ...] = RENDERINGS, dataset: str = "flying-things"
 ) -> FlowDataset:
     """FlyingThings3D: rendered objects that fly at random, with forward and backward flow.
 
-    The dataset consists of subsets A, B and C of TRAIN or TEST, with PNG or WebP frames. The defaults select
-    what RAFT is trained on: both renderings and the left camera. A rendering that is not unpacked is skipped.
+    The dataset consists of subsets A, B and C of TRAIN or TEST, with PNG or WebP frames. As in RAFT's
+    training, only the left camera is used. A rendering that is not unpacked is skipped.
     Pair ids have the form `clean/A/0000/left/future/0006`. The last frame of a sequence (for `past`, the
     first) has a flow file but no second frame, and is skipped.
 
@@ -46,12 +42,12 @@ def index(
         {flow_folder / subset.name / path.name for subset in subsets for path in subfolders(subset, r"\d{4}")}
     )
     listing, pairs = new_listing(), []
-    for rendering, sequence, camera, direction in product(renderings, sequences, cameras, directions):
+    for rendering, sequence, direction in product(renderings, sequences, STEPS):
         if not images[rendering].is_dir():
             continue
         place, step = f"{sequence.parent.name}/{sequence.name}", STEPS[direction]
-        frames, flows = images[rendering] / place / camera, sequence / f"into_{direction}" / camera
-        prefix, suffix = f"OpticalFlowInto{direction.capitalize()}_", f"_{camera[0].upper()}.pfm"
+        frames, flows = images[rendering] / place / "left", sequence / f"into_{direction}" / "left"
+        prefix, suffix = f"OpticalFlowInto{direction.capitalize()}_", "_L.pfm"
         numbers = frame_numbers(listing, frames, r"(\d{4})\.(?:png|webp)")
         suffixes = {Path(name).suffix for name in listing(frames)}
         kind = "webp" if ".webp" in suffixes and ".png" not in suffixes else "png"
@@ -62,7 +58,7 @@ def index(
                 "image2": frames / f"{frame + step:04d}.{kind}",
                 "flow": flows / f"{prefix}{frame:04d}{suffix}",
             }
-            name = f"{rendering}/{place}/{camera}/{direction}/{frame:04d}"
+            name = f"{rendering}/{place}/left/{direction}/{frame:04d}"
             pairs.append(Pair(id=name, scene=f"flying-things/{part}/{place}", files=files))
     return make_dataset(dataset, split, pairs, listing)
 

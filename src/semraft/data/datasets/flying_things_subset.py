@@ -9,18 +9,12 @@ from itertools import product
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.datasets.flying_things import STEPS, SUBSET_FOLDER
+from semraft.data.datasets.flying_things import RENDERINGS, STEPS, SUBSET_FOLDER
 from semraft.data.datasets.sintel import read_with_masks
 from semraft.sample import FlowDataset, Pair
 
 
-def index(
-    root: Path,
-    split: str,
-    renderings: tuple[str, ...] = ("clean", "final"),
-    cameras: tuple[str, ...] = ("left",),
-    directions: tuple[str, ...] = ("future", "past"),
-) -> FlowDataset:
+def index(root: Path, split: str) -> FlowDataset:
     """FlyingThings3D's FlowNet 2.0 subset (`train/image_clean/left/0000000.png`), with occlusion masks.
 
     `root` is FlyingThings3D_subset or the folder that holds it. Pair ids have the form
@@ -31,7 +25,7 @@ def index(
     folder = pairs.find_folder(
         "flying-things-subset", root / split / "flow", root / SUBSET_FOLDER / split / "flow"
     ).parent
-    images = {rendering: folder / f"image_{rendering}" for rendering in renderings}
+    images = {rendering: folder / f"image_{rendering}" for rendering in RENDERINGS}
     pairs.find_folder("flying-things-subset", *images.values())
     listing = pairs.new_listing()
     frames = {
@@ -48,13 +42,13 @@ def index(
     for frame in sorted(linked):
         first_frame[frame + 1] = first_frame.setdefault(frame, frame)
     candidates = []
-    for rendering, camera, direction in product(renderings, cameras, directions):
+    for rendering, direction in product(RENDERINGS, STEPS):
         if not images[rendering].is_dir():
             continue
-        place, image_folder = f"{camera}/into_{direction}", images[rendering] / camera
+        place, image_folder = f"left/into_{direction}", images[rendering] / "left"
         masks = folder / "flow_occlusions" / place
         has_masks = masks.is_dir()
-        for frame in sorted(frames[camera, direction]):
+        for frame in sorted(frames["left", direction]):
             files = {
                 "image1": image_folder / f"{frame:07d}.png",
                 "image2": image_folder / f"{frame + STEPS[direction]:07d}.png",
@@ -62,7 +56,7 @@ def index(
             }
             if has_masks:
                 files["occluded1"] = masks / f"{frame:07d}.png"
-            name = f"{rendering}/{camera}/{direction}/{frame:07d}"
+            name = f"{rendering}/left/{direction}/{frame:07d}"
             scene = f"flying-things-subset/{split}/{first_frame[frame]:07d}"
             candidates.append(Pair(id=name, scene=scene, files=files))
     return pairs.make_dataset("flying-things-subset", split, candidates, listing, read_with_masks)

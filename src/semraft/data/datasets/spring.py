@@ -21,12 +21,7 @@ STEPS = {"FW": 1, "BW": -1}
 """The offset from the first to the second frame, for each direction in time."""
 
 
-def index(
-    root: Path,
-    split: str,
-    cameras: tuple[str, ...] = ("left", "right"),
-    directions: tuple[str, ...] = ("FW", "BW"),
-) -> FlowDataset:
+def index(root: Path, split: str) -> FlowDataset:
     """Spring: an animated film at 1920x1080, with forward and backward flow and occlusion masks.
 
     `root` is the folder that holds train/ or spring/train/. Both `train` and `val` are all pairs in train/,
@@ -40,7 +35,7 @@ def index(
     hdf5()  # Report a missing h5py here, rather than later in a loader worker.
     scenes = pairs.find_folder("spring", root / "train", root / "spring" / "train")
     listing, candidates = pairs.new_listing(), []
-    for scene, camera, direction in product(pairs.subfolders(scenes, r"\d{4}"), cameras, directions):
+    for scene, camera, direction in product(pairs.subfolders(scenes, r"\d{4}"), ("left", "right"), STEPS):
         images, kind, step = scene / f"frame_{camera}", f"{direction}_{camera}", STEPS[direction]
         flows, maps = scene / f"flow_{kind}", scene / "maps" / f"matchmap_flow_{kind}"
         if not flows.is_dir():

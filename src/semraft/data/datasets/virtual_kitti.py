@@ -4,7 +4,6 @@ This module does not read Virtual KITTI 1.3.1, whose files look similar but are 
 """
 
 import functools
-from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -45,7 +44,7 @@ BOX_COLUMNS = ("frame", "cameraID", "trackID", "isMoving")
 READERS: pairs.Readers = dict.fromkeys(("instances1", "instances2"), virtual_kitti_instances)
 
 
-def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDataset:
+def index(root: Path, split: str) -> FlowDataset:
     """Virtual KITTI 2: rendered driving in ten variants, with full ground truth for both frames.
 
     Pair ids have the form `Scene01/clone/Camera_0/00000`. All variants of a scene share one `scene`, because
@@ -56,7 +55,6 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
         root: The folder that holds Scene01, Scene02 and so on, or one folder per archive
             (vkitti_2.0.3_rgb/Scene01), or a mixture of both layouts.
         split: `val` for `VALIDATION_SCENES`, or `train` for the other scenes. Both include all variants.
-        cameras: The cameras to use. Camera 1 is the right stereo view of the same moments.
     """
     candidate_homes = {
         modality: _home(root, f"frames/{modality}", modality) for modality, _, _ in FILES.values()
@@ -78,9 +76,9 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
         for variant in pairs.subfolders(scene)
     }
     listing, candidates = pairs.new_listing(), []
-    for (scene, variant), camera in product(sorted(drives), cameras):
+    for scene, variant in sorted(drives):
         folders = {
-            modality: home / scene / variant / "frames" / modality / f"Camera_{camera}"
+            modality: home / scene / variant / "frames" / modality / "Camera_0"
             for modality, home in homes.items()
         }
         image_numbers = pairs.frame_numbers(listing, folders["rgb"], r"rgb_(\d{5})\.jpg")
@@ -93,7 +91,7 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
             }
             if boxes:
                 files["moving1"] = boxes / scene / variant / "bbox.txt"
-            name = f"{scene}/{variant}/Camera_{camera}/{frame:05d}"
+            name = f"{scene}/{variant}/Camera_0/{frame:05d}"
             candidates.append(Pair(id=name, scene=f"virtual-kitti/{scene}", files=files))
     return pairs.make_dataset("virtual-kitti", split, candidates, listing, _read, label_table=LABEL_TABLE)
 
@@ -111,9 +109,9 @@ def _read(pair: Pair, choose: Choose) -> pairs.Fields:
         backward = read_flow(files["backward_flow"], "virtual-kitti", part)
         arrays["backward_flow"], arrays["backward_valid"] = backward
     if "moving1" in files:
-        frame, camera = int(files["flow"].stem[-5:]), int(files["flow"].parent.name[-1])
+        frame = int(files["flow"].stem[-5:])
         tracks = _cached_tracks(files["moving1"].absolute(), files["moving1"].stat().st_mtime_ns)
-        moving_tracks = tracks.get((frame, camera), frozenset())
+        moving_tracks = tracks.get((frame, 0), frozenset())
         # The instance maps store trackID + 1.
         arrays["moving1"] = np.isin(arrays["instances1"], [track + 1 for track in moving_tracks])
     return arrays, part

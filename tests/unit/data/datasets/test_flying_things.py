@@ -42,18 +42,6 @@ def test_pairs(tmp_path: Path) -> None:
     assert {pair.scene for pair in test.pairs} == {"flying-things/TEST/A/0000"}
 
 
-def test_right_camera(tmp_path: Path) -> None:
-    write_flying_things(tmp_path, "TRAIN", "B/0001", [6, 7])
-    write_flying_things(tmp_path, "TRAIN", "B/0001", [6, 7], camera="right")
-    dataset = flying_things.index(
-        tmp_path, "train", renderings=("final",), cameras=("left", "right"), directions=("future",)
-    )
-    assert [pair.files["flow"].name for pair in dataset.pairs] == [
-        "OpticalFlowIntoFuture_0006_L.pfm",
-        "OpticalFlowIntoFuture_0006_R.pfm",
-    ]
-
-
 def test_values(tmp_path: Path) -> None:
     write_flying_things(tmp_path, "TRAIN", "A/0000", [6, 7])
     dataset = flying_things.index(tmp_path, "train", renderings=("clean",))
@@ -71,11 +59,12 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) ->
     images, flows = tmp_path / "frames_cleanpass/TRAIN/A/0000/left", tmp_path / "optical_flow/TRAIN/A/0000"
     (images / "0010.png").unlink()
     (flows / "into_future/left/OpticalFlowIntoFuture_0008_L.pfm").write_bytes(b"")
-    dataset = flying_things.index(tmp_path, "train", renderings=("clean",), directions=("future",))
-    assert [pair.id[-4:] for pair in dataset.pairs] == ["0006", "0007"]
+    dataset = flying_things.index(tmp_path, "train", renderings=("clean",))
+    assert [pair.id[-4:] for pair in dataset.pairs] == ["0006", "0007", "0007", "0008", "0009"]
     assert [(bad.pair_id[-4:], bad.kind, bad.path.name) for bad in dataset.problems] == [
         ("0008", "empty", "OpticalFlowIntoFuture_0008_L.pfm"),
         ("0009", "missing", "0010.png"),
+        ("0010", "missing", "0010.png"),
     ]
     cut_off(flows / "into_future/left/OpticalFlowIntoFuture_0006_L.pfm")
     with pytest.raises(DamagedFile, match=r"OpticalFlowIntoFuture_0006_L\.pfm"):

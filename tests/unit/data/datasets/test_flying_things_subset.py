@@ -40,11 +40,10 @@ def test_pairs(root: Path) -> None:
     assert {pair.scene for pair in validation.pairs} == {"flying-things-subset/val/0000000"}
 
 
-def test_other_renderings_cameras_and_directions(root: Path) -> None:
-    write_flying_things_subset(root / "train", 0, frames=3, camera="right")
+def test_the_final_rendering(root: Path) -> None:
     (root / "train/image_clean").rename(root / "train/image_final")
-    dataset = flying_things_subset.index(root, "train", cameras=("right",), directions=("past",))
-    assert [pair.id for pair in dataset.pairs] == ["final/right/past/0000001", "final/right/past/0000002"]
+    dataset = flying_things_subset.index(root, "val").pairs + flying_things_subset.index(root, "train").pairs
+    assert [pair.id.partition("/")[0] for pair in dataset] == ["clean"] * 2 + ["final"] * 6
 
 
 def test_values(root: Path) -> None:
@@ -62,11 +61,12 @@ def test_values(root: Path) -> None:
 def test_missing_and_damaged_files_are_named(root: Path) -> None:
     (root / "train/image_clean/left/0000002.png").unlink()
     (root / "train/flow_occlusions/left/into_future/0000003.png").unlink()
-    dataset = flying_things_subset.index(root, "train", directions=("future",))
-    assert [pair.id[-7:] for pair in dataset.pairs] == ["0000000"]
+    dataset = flying_things_subset.index(root, "train")
+    assert [pair.id[-7:] for pair in dataset.pairs] == ["0000000", "0000001", "0000004"]
     assert [(bad.pair_id[-7:], bad.kind, bad.path.name) for bad in dataset.problems] == [
         ("0000001", "missing", "0000002.png"),
         ("0000003", "missing", "0000003.png"),
+        ("0000002", "missing", "0000002.png"),
     ]
     cut_off(root / "train/flow/left/into_future/0000000.flo")
     with pytest.raises(DamagedFile, match=r"into_future[/\\]0000000\.flo"):

@@ -41,7 +41,7 @@ def test_pairs(tmp_path: Path) -> None:
 
 def test_values(tmp_path: Path) -> None:
     write_spring(tmp_path, "0001", frames=2)
-    forward, backward = spring.index(tmp_path, "train", cameras=("left",))
+    forward, backward, *_ = spring.index(tmp_path, "train")
     for sample, shift_px, numbers in ((forward, 0.0, (1, 2)), (backward, 0.5, (2, 1))):
         expected = flow_field(shift_px)
         expected[2, 3] += 10
@@ -68,7 +68,7 @@ def test_missing_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
     write_spring(tmp_path, "0001", frames=4)
     flows = tmp_path / "train/0001/flow_FW_left"
     (flows / "flow_FW_left_0003.flo5").unlink()
-    dataset = spring.index(tmp_path, "train", cameras=("left",), directions=("FW",))
+    dataset = spring.index(tmp_path, "train")
     assert [(bad.pair_id, bad.kind) for bad in dataset.problems] == [("0001/FW_left_0003", "missing")]
     cut_off(flows / "flow_FW_left_0001.flo5")
     with pytest.raises(DamagedFile, match=r"flow_FW_left_0001\.flo5: .*HDF5"):

@@ -52,7 +52,6 @@ def test_pairs(tmp_path: Path, unpack: object) -> None:
     ]
     assert dataset.problems == ()
     assert dataset.provides == ALL
-    assert ids(virtual_kitti.index(tmp_path, "train", cameras=(1,))) == ["Scene01/clone/Camera_1/00000"]
 
 
 def test_split_is_by_scene(tmp_path: Path) -> None:
