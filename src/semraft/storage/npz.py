@@ -7,13 +7,13 @@ invalid archive, and for an array that is missing, corrupt, too large or of the 
 import io
 import math
 import struct
-import tokenize
 import zipfile
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import IO, Any, NamedTuple, cast
+from typing import IO, Any, cast
 
 import numpy as np
 from isal import isal_zlib
@@ -69,16 +69,16 @@ def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] =
             if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
                 raise DamagedFile(path, f"{name} is compressed in a way that numpy does not use")
             with archive.open(entry) as member:
-                header = _read_header(path, name, member, entry.file_size, layout[name], sizes)
-            arrays[name] = header.array_in(_extract(content, entry))
+                view = _read_header(path, name, member, entry.file_size, layout[name], sizes)
+            arrays[name] = view(_extract(content, entry))
     return arrays
 
 
-def read_npy(path: Path, layout: Layout) -> Any:
-    """Read the array in a .npy file and validate it against `layout`."""
+def read_npy(path: Path) -> np.ndarray:
+    """Read the array in a .npy file, which may have any shape."""
     content = read_bytes(path)
     with _readable(path):
-        return _read_header(path, "the array", io.BytesIO(content), len(content), layout, {}).array_in(
+        return _read_header(path, "the array", io.BytesIO(content), len(content), ("", ANY_SHAPE), {})(
             content
         )
 
@@ -100,37 +100,12 @@ def _readable(path: Path) -> Iterator[None]:
     """Convert the errors that NumPy, zipfile and zlib raise on corrupt content to `DamagedFile`."""
     try:
         yield
-    except DamagedFile:
+    except DamagedFile, MemoryError:
         raise
-    except (
-        *(
-            zipfile.BadZipFile,
-            zlib.error,
-            InflateError,
-            EOFError,
-            OSError,
-            ValueError,
-            RuntimeError,
-            KeyError,
-        ),
-        # Raised by their parsers.
-        *(TypeError, OverflowError, struct.error, SyntaxError, tokenize.TokenError),
-    ) as error:
+    except Exception as error:  # The errors of their parsers share no base class.
         if isinstance(error, OSError) and error.filename is not None:
             raise  # The file cannot be opened, so its content may still be valid.
         raise DamagedFile(path, f"its arrays can't be read: {error}") from error
-
-
-class _ArrayHeader(NamedTuple):
-    shape: tuple[int, ...]
-    is_fortran: bool
-    dtype: np.dtype
-    size_bytes: int
-
-    def array_in(self, content: bytes) -> np.ndarray:
-        """Return a view of the array that follows this header in the content of a .npy file."""
-        values = np.frombuffer(content, self.dtype, math.prod(self.shape), self.size_bytes)
-        return values.reshape(self.shape, order="F" if self.is_fortran else "C")
 
 
 def _read_header(
@@ -140,8 +115,11 @@ def _read_header(
     size: int,
     layout: Layout,
     sizes: dict[str, int],
-) -> _ArrayHeader:
-    """Check the header of a .npy file of `size` bytes. `sizes` records the values of the layout's letters."""
+) -> Callable[[bytes], np.ndarray]:
+    """Check the header of a .npy file of `size` bytes, and return a function from its bytes to the array.
+
+    `sizes` records the values of the layout's letters.
+    """
     version = np.lib.format.read_magic(member)
     readers = {(1, 0): np.lib.format.read_array_header_1_0, (2, 0): np.lib.format.read_array_header_2_0}
     shape, is_fortran, dtype = readers[version](member)
@@ -166,4 +144,4 @@ def _read_header(
         raise DamagedFile(path, f"{name} has values of {dtype.itemsize} bytes each")
     if size != member.tell() + count * dtype.itemsize:
         raise DamagedFile(path, f"{name} is longer or shorter than its header declares")
-    return _ArrayHeader(shape, is_fortran, dtype, member.tell())
+    return partial(np.ndarray, shape, dtype, offset=member.tell(), order="F" if is_fortran else "C")

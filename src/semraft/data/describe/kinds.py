@@ -20,7 +20,8 @@ from semraft.data.files.formats import KUBRIC_FLOW, Encoding, is_kubric_flow, re
 from semraft.data.files.pictures import JPEG_MASK, holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC
-from semraft.data.labels.label_images import count_colors, is_panoptic
+from semraft.data.labels.label_counts import count_labels
+from semraft.data.labels.label_images import is_panoptic
 from semraft.data.labels.predicted_labels import stated_classes
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
@@ -272,7 +273,7 @@ def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
         return Kind("mask", why)
     if hint in ("", "frames") and _shows_measurement(name):
         return Kind("other", "the name suggests a visualization")
-    if not is_ids and is_panoptic(count_colors(paths)):
+    if not is_ids and is_panoptic(count_labels(paths).colors):
         return Kind("panoptic", f"{why}: few small values in red, and more in the other channels")
     if hint in ("instances", "panoptic") or alpha_holds_ids(images[0]):
         return Kind("instances", why)

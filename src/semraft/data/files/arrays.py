@@ -65,7 +65,7 @@ def _first_key(keys: Sequence[str], names: Sequence[str]) -> str | None:
 def _read_array(path: Path, names: Sequence[str]) -> np.ndarray:
     """Read the only array of a file, or else the first array that has one of the names."""
     if path.suffix.lower() == ".npy":
-        return np.asarray(read_npy(path, ("", ANY_SHAPE)))
+        return read_npy(path)
     keys = npz_keys(path)
     key = keys[0] if len(keys) == 1 else _first_key(keys, names)
     if key is None:

@@ -149,7 +149,8 @@ def write_flow(
                 with atomic_write(path) as stream:
                     np.save(stream, flow)
             elif suffix == ".pfm":
-                write_pfm(path, np.dstack([flow, np.zeros(valid.shape, np.float32)]))
+                values = np.flipud(np.dstack([flow, np.zeros(valid.shape)])).astype("<f4")
+                write_bytes(path, b"PF\n%d %d\n-1.0\n" % valid.shape[::-1] + values.tobytes())
             else:
                 memory = io.BytesIO()
                 with hdf5().File(memory, "w") as file:
@@ -193,15 +194,6 @@ def read_pfm(path: Path | str) -> Float32[np.ndarray, "H W ..."]:
     _check_size(path, width, height, len(data), header.end() + 4 * math.prod(shape))
     values = np.frombuffer(data, "<f4" if header[4] else ">f4", offset=header.end())
     return np.flipud(values.reshape(shape)).astype(np.float32)
-
-
-def write_pfm(path: Path | str, values: Float[np.ndarray, "H W ..."]) -> None:
-    """Write an array of shape `(H, W)` or `(H, W, 3)` as a little-endian portable float map."""
-    if values.shape[2:] not in ((), (3,)) or values.size == 0:
-        raise ValueError(f"values: shape {values.shape}, expected (H, W) or (H, W, 3)")
-    height, width = values.shape[:2]
-    header = f"{'PF' if values.ndim == 3 else 'Pf'}\n{width} {height}\n-1.0\n".encode()
-    write_bytes(path, header + np.flipud(values).astype("<f4").tobytes())
 
 
 def _read_flo(path: Path) -> Float32[np.ndarray, "H W 2"]:

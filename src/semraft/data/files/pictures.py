@@ -213,10 +213,7 @@ def _decode_stored(
 
 def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
     """Write an RGB image as PNG or PPM (lossless), or as JPEG (lossy, with quality 95)."""
-    suffix = Path(path).suffix.lower()
-    if suffix not in (".png", ".ppm", ".jpg", ".jpeg"):
-        raise ValueError(f"{path}: images can be written as .png, .ppm or .jpg, not {suffix!r}")
-    write_bytes(path, encode(suffix, _swap_red_blue(image)))
+    write_bytes(path, encode(Path(path).suffix.lower(), _swap_red_blue(image)))
 
 
 def holds_ids(path: Path | str) -> bool:
@@ -256,7 +253,6 @@ def read_ids(
 
 def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
     """Write ids in 0..65535 as a grayscale PNG file, with 8 bits for uint8 and 16 bits for other types."""
-    _require_png(path)
     if ids.dtype != np.uint8:
         if ids.min() < 0 or ids.max() > 65535:
             raise ValueError(f"ids range from {ids.min()} to {ids.max()}, but a 16-bit PNG holds 0..65535")
@@ -271,7 +267,6 @@ def write_palette(
 
     `text` is the content of an optional tEXt chunk: a keyword, a zero byte and the text.
     """
-    _require_png(path)
     write_bytes(path, encode_palette(ids, palette, text))
 
 
@@ -279,8 +274,6 @@ def encode_palette(
     ids: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"], text: bytes = b""
 ) -> bytes:
     """Return the bytes of the file that `write_palette` writes."""
-    if ids.max() >= len(palette):
-        raise ValueError(f"ids go up to {ids.max()}, but the palette has only {len(palette)} colors")
     chunks = png.split_png(Path(), encode(".png", ids))
     recast = png.header_of(chunks)._replace(color_type=png.PALETTE)
     notes = [(b"tEXt", text)] if text else []
@@ -301,10 +294,7 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
     header = png.header_of(chunks)
     if header.color_type not in (png.RGB, png.PALETTE, png.RGBA) or header.depth > 8:
         raise DamagedFile(path, f"expected 8-bit colors, got {header.kind}")
-    if header.color_type == png.RGB:
-        return stored_pixels(path, chunks, choose)
-    colors = decode(path, data, cv2.IMREAD_COLOR | cv2.IMREAD_IGNORE_ORIENTATION)
-    return _swap_red_blue(choose(colors.shape[:2]).of(colors))
+    return np.asarray(_decode_stored(path, data, chunks, choose), np.uint8)
 
 
 def stored_pixels(
@@ -342,11 +332,6 @@ def encode(suffix: str, image: Shaped[np.ndarray, "H W ..."]) -> bytes:
     if not done:
         raise ValueError(f"image: {image.dtype}{image.shape} cannot be encoded as {suffix}")
     return data.tobytes()
-
-
-def _require_png(path: Path | str) -> None:
-    if Path(path).suffix.lower() != ".png":
-        raise ValueError(f"{path}: ids must be written as .png, not {Path(path).suffix!r}")
 
 
 def _swap_red_blue(image: Shaped[np.ndarray, "H W 3"]) -> Shaped[np.ndarray, "H W 3"]:

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,7 +10,7 @@ from jaxtyping import Int64, Integer
 
 from semraft.data.files import png
 from semraft.data.files.channels import read_samples
-from semraft.data.files.pictures import holds_ids, read_ids
+from semraft.data.files.pictures import holds_ids, is_grayscale, read_ids
 from semraft.data.labels.label_tables import IdCounts
 from semraft.data.labels.predicted_labels import stated_classes
 from semraft.ops.classes import Color
@@ -51,11 +50,12 @@ def count_labels(paths: Iterable[Path]) -> LabelCounts:
         try:
             is_ids = holds_ids(path)
             values, counts = _count_values(read_ids(path)[..., None] if is_ids else read_samples(path))
+            has_palette = is_ids and not is_grayscale(path)
+            palette = dict(png.split_png(path, read_bytes(path))).get(b"PLTE", b"") if has_palette else b""
         except (DamagedFile, OSError) as error:
             unreadable.append(str(error))
             continue
         all_ids &= is_ids
-        palette = _palette_bytes(path) if is_ids else b""
         lists.add(stated_classes(path) if palette else ())
         if is_ids and values.max() <= 255:
             ids[:, values[:, 0]] += counts.T
@@ -108,12 +108,3 @@ def _count_values(
     third = max(1, height // 3)
     parts = lengths, lengths * (rows < third), lengths * (rows >= height - third)
     return rgb[first], np.stack([np.bincount(places, part) for part in parts], axis=1).astype(np.int64)
-
-
-def _palette_bytes(path: Path) -> bytes:
-    """Return the palette of a palette PNG. The result is empty for other files and for unreadable files."""
-    with suppress(DamagedFile, OSError):
-        chunks = png.split_png(path, read_bytes(path))
-        if png.header_of(chunks).color_type == png.PALETTE:
-            return dict(chunks).get(b"PLTE", b"")
-    return b""

@@ -108,11 +108,6 @@ def needs_colors(paths: Sequence[Path]) -> bool:
     return not all_hold_ids(paths) or count_labels(paths).palette is None
 
 
-def count_colors(paths: Iterable[Path]) -> ColorCounts:
-    """Count the pixels of each color in PNG files. Unreadable files are skipped."""
-    return count_labels(paths).colors
-
-
 def is_panoptic(colors: Iterable[Color]) -> bool:
     """Return whether the colors look like class ids in the red channel and instance ids in the others."""
     colors = list(colors)

@@ -13,7 +13,7 @@ import numpy as np
 from semraft.ops.color import flow_to_color
 from semraft.results.report.drive_index import PAGE_ENDING, TABLES
 from semraft.storage.checksums import is_cut_off
-from semraft.storage.npz import ANY_SHAPE, read_npy
+from semraft.storage.npz import read_npy
 from semraft.storage.records import DamagedFile
 
 type Content = Literal["flow", "map", "media", "table", "cut off"]
@@ -127,7 +127,7 @@ def _draw_flow(path: Path) -> tuple[np.ndarray, str]:
 
 def _draw_map(path: Path) -> tuple[np.ndarray, str]:
     """Return a BGR image in which unknown values are black, and a text that states its scale."""
-    values = read_npy(path, ("", ANY_SHAPE)).squeeze().astype(float)
+    values = read_npy(path).squeeze().astype(float)
     known = np.isfinite(values)
     low, high = np.percentile(values[known], (1, 99)) if known.any() else (0, 0)
     if known.any() and low == high:  # It is a mask of a small object.

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from semraft.data.datasets import flying_things
-from semraft.data.files.formats import write_pfm
+from semraft.data.files.formats import write_flow
 from semraft.sample import DamagedFile, WrongSize
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_flying_things
 
@@ -69,7 +69,7 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) ->
     cut_off(flows / "into_future/left/OpticalFlowIntoFuture_0006_L.pfm")
     with pytest.raises(DamagedFile, match=r"OpticalFlowIntoFuture_0006_L\.pfm"):
         dataset[0]
-    write_pfm(flows / "into_future/left/OpticalFlowIntoFuture_0007_L.pfm", np.zeros((6, 8, 3), np.float32))
+    write_flow(flows / "into_future/left/OpticalFlowIntoFuture_0007_L.pfm", np.zeros((6, 8, 2), np.float32))
     with pytest.raises(WrongSize, match=r"OpticalFlowIntoFuture_0007_L\.pfm: is 8x6"):
         dataset[1]
 

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from semraft.data.files.formats import Encoding, read_flow, read_pfm, write_flow, write_pfm
+from semraft.data.files.formats import Encoding, read_flow, read_pfm, write_flow
 from semraft.sample import DamagedFile
 from tests.unit.data.fake_trees import png16
 
@@ -215,9 +215,6 @@ def test_pfm_has_its_rows_bottom_to_top(
     assert got.shape == ((2, 4) if channels == 1 else (2, 4, 3))
     assert got.dtype == np.float32
     np.testing.assert_array_equal(got[1].ravel(), np.arange(4 * channels))
-    write_pfm(tmp_path / "b.pfm", got)
-    np.testing.assert_array_equal(read_pfm(tmp_path / "b.pfm"), got)
-    assert (tmp_path / "b.pfm").read_bytes().endswith(values.astype("<f4").tobytes())
 
 
 def test_kitti_png_values(tmp_path: Path) -> None:
@@ -306,8 +303,6 @@ def test_unknown_suffixes_are_refused(tmp_path: Path, flow: np.ndarray) -> None:
 def test_wrong_shapes_are_refused(tmp_path: Path, flow: np.ndarray) -> None:
     with pytest.raises(ValueError, match=r"flow: shape \(2, 7, 11\), expected \(H, W, 2\)"):
         write_flow(tmp_path / "a.flo", flow.transpose(2, 0, 1))
-    with pytest.raises(ValueError, match=r"expected \(H, W\) or \(H, W, 3\)"):
-        write_pfm(tmp_path / "a.pfm", flow)
     with pytest.raises(ValueError, match="2x2"):
         write_flow(tmp_path / "a.png", flow[:, :1], encoding="virtual-kitti")
 
@@ -352,7 +347,7 @@ def test_a_negative_or_absurd_size_is_damaged(tmp_path: Path) -> None:
 
 
 def test_a_scalar_pfm_is_no_flow(tmp_path: Path) -> None:
-    write_pfm(tmp_path / "a.pfm", np.ones((3, 4), np.float32))
+    (tmp_path / "a.pfm").write_bytes(b"Pf\n4 3\n-1.0\n" + bytes(48))
     with pytest.raises(DamagedFile, match="one channel"):
         read_flow(tmp_path / "a.pfm")
 

@@ -131,8 +131,6 @@ def test_palette_round_trip_keeps_ids_and_colours(tmp_path: Path, rng: np.random
     write_palette(tmp_path / "a.png", ids, palette)
     np.testing.assert_array_equal(read_ids(tmp_path / "a.png"), ids)
     np.testing.assert_array_equal(read_colors(tmp_path / "a.png"), palette[ids])
-    with pytest.raises(ValueError, match="3 colors"):
-        write_palette(tmp_path / "b.png", ids, palette[:3])
 
 
 @pytest.mark.parametrize(
@@ -233,20 +231,6 @@ def test_a_palette_of_one_color_sets_the_mask_and_is_reported_unless_it_is_white
         write_palette(tmp_path / "a.png", np.zeros((HEIGHT, WIDTH), np.uint8), np.uint8([color]))
         assert read_mask(tmp_path / "a.png").all()
         assert len(recwarn) == notices
-
-
-# --- invalid arguments
-
-
-def test_unknown_suffixes_are_refused(tmp_path: Path, image: np.ndarray) -> None:
-    for call in (
-        lambda: write_image(tmp_path / "a.tif", image),
-        lambda: write_ids(tmp_path / "a.jpg", image[..., 0]),
-        lambda: write_palette(tmp_path / "a.jpg", image[..., 0], image[0]),
-    ):
-        with pytest.raises(ValueError, match=r"a\.\w+: .* not '\."):
-            call()
-    assert list(tmp_path.iterdir()) == []
 
 
 # --- format-specific corruption (see also test_damaged_files.py)

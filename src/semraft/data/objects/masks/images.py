@@ -16,7 +16,7 @@ from semraft.data.objects.ids import number_values, split_into_parts
 from semraft.data.objects.masks.class_scores import as_stack, without_batch_axes
 from semraft.data.objects.masks.nesting import fills_box, has_void, holds_8_bit_scores
 from semraft.data.objects.masks.score_maps import Meaning, cut_score_map, interpret_floats
-from semraft.storage.npz import ANY_SHAPE, read_npy
+from semraft.storage.npz import read_npy
 from semraft.storage.records import read_bytes
 
 COLOR = 1 << 24
@@ -78,7 +78,7 @@ def read_stack(path: Path) -> np.ndarray | None:
 
 
 def _read_array(path: Path) -> np.ndarray:
-    return without_batch_axes(np.asarray(read_npy(path, ("", ANY_SHAPE))))
+    return without_batch_axes(read_npy(path))
 
 
 def is_lossy(path: Path) -> bool:
