@@ -21,25 +21,21 @@ def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
         return train
     own_ids = {f"val/{pair.id}" if pair.id in taken else pair.id: pair.id for pair in others}
     added = (dataclasses.replace(pair, id=name) for pair, name in zip(others, own_ids, strict=True))
-    ids = frozenset(own_ids)
     changes: dict[str, Any] = {"problems": (*train.problems, *val.problems)}
     changes["stills"] = train.stills and val.stills
     for name in ("read", "read_window", "origin"):
         functions = getattr(train, name), getattr(val, name)
-        by_split = functions[0], partial(_call_with_own_id, functions[1], own_ids)
-        changes[name] = partial(_call_by_split, by_split, ids) if all(functions) else None
+        # Unlike a closure, a partial can be pickled.
+        changes[name] = partial(_call_by_split, *functions, own_ids) if all(functions) else None
     pairs, provides = (*train.pairs, *added), train.provides & val.provides
     return dataclasses.replace(train, pairs=pairs, provides=provides, **changes)
 
 
-def _call_by_split(functions: tuple[Any, Any], val_ids: frozenset[str], pair: Pair, *arguments: Any) -> Any:
-    """Call the function of the split that a pair belongs to. Unlike a closure, a partial can be pickled."""
-    return functions[pair.id in val_ids](pair, *arguments)
-
-
-def _call_with_own_id(function: Any, own_ids: dict[str, str], pair: Pair, *arguments: Any) -> Any:
-    """Call a split's function with the id that it knows, and give a returned sample the merged id."""
-    match function(dataclasses.replace(pair, id=own_ids[pair.id]), *arguments):
+def _call_by_split(of_train: Any, of_val: Any, own_ids: dict[str, str], pair: Pair, *arguments: Any) -> Any:
+    """Call the function of a pair's split with the id that it knows. A returned sample gets the merged id."""
+    if pair.id not in own_ids:
+        return of_train(pair, *arguments)
+    match of_val(dataclasses.replace(pair, id=own_ids[pair.id]), *arguments):
         case FlowSample() as sample:
             return dataclasses.replace(sample, id=pair.id)
         case FlowSample() as sample, frame:

@@ -21,25 +21,8 @@ def keep_in_memory(
         planned_reads: A function that yields the id of each pair that the calling process reads, as often as
             it is read. A sample is then kept only until its last read.
     """
-    plan = _ReadPlan(planned_reads) if planned_reads else None
-    return dataclasses.replace(dataset, read=_KeptInMemory(dataset.read, max_mb, plan=plan), read_window=None)
-
-
-@dataclasses.dataclass(slots=True)
-class _ReadPlan:
-    """The reads that remain. It looks ahead only as far as needed, because a run may have millions."""
-
-    list_reads: Callable[[], Iterator[str]]
-    ahead: Iterator[str] | None = None
-    remaining: Counter[str] = dataclasses.field(default_factory=Counter)
-
-    def count_read(self, pair_id: str) -> bool:
-        """Count one read of a pair, and return whether another will follow."""
-        self.ahead = self.ahead or self.list_reads()
-        self.remaining[pair_id] -= 1
-        while self.remaining[pair_id] < 1 and (planned := next(self.ahead, None)) is not None:
-            self.remaining[planned] += 1
-        return self.remaining[pair_id] > 0
+    read = _KeptInMemory(dataset.read, max_mb, planned_reads)
+    return dataclasses.replace(dataset, read=read, read_window=None)
 
 
 @dataclasses.dataclass(slots=True)
@@ -48,9 +31,11 @@ class _KeptInMemory:
 
     read: Callable[[Pair], FlowSample]
     max_mb: float
+    planned_reads: Callable[[], Iterator[str]] | None
     used_mb: float = 0.0
     kept: dict[str, FlowSample] = dataclasses.field(default_factory=dict)
-    plan: _ReadPlan | None = None
+    ahead: Iterator[str] | None = None
+    remaining: Counter[str] = dataclasses.field(default_factory=Counter)
 
     def __call__(self, pair: Pair) -> FlowSample:
         if pair.id in self.kept:
@@ -58,11 +43,21 @@ class _KeptInMemory:
             self.used_mb -= _size_mb(sample)
         else:
             sample = self.read(pair)
-        is_read_again = self.plan is None or self.plan.count_read(pair.id)
-        if is_read_again and self.used_mb + _size_mb(sample) <= self.max_mb:
+        if self._count_read(pair.id) and self.used_mb + _size_mb(sample) <= self.max_mb:
             self.kept[pair.id] = sample
             self.used_mb += _size_mb(sample)
         return sample
+
+    def _count_read(self, pair_id: str) -> bool:
+        """Count one read of a pair, and return whether another may follow."""
+        if self.planned_reads is None:
+            return True
+        self.ahead = self.ahead or self.planned_reads()
+        self.remaining[pair_id] -= 1
+        # It looks ahead only as far as needed, because a run may have millions of reads.
+        while self.remaining[pair_id] < 1 and (planned := next(self.ahead, None)) is not None:
+            self.remaining[planned] += 1
+        return self.remaining[pair_id] > 0
 
 
 def _size_mb(sample: FlowSample) -> float:

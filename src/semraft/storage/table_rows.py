@@ -46,12 +46,12 @@ class Row(NamedTuple):
         """Return the text of a cell, or an empty string if it is empty or a placeholder such as `NA`."""
         return without_placeholder(self.values.get(column, ""))
 
-    def choice[Choice](self, column: str, choices: Mapping[str, Choice], expected: str = "") -> Choice | None:
+    def choice[Choice](self, column: str, choices: Mapping[str, Choice]) -> Choice | None:
         """Look up a cell in `choices`, whose keys are `keyword`s. An empty cell gives None."""
         if not (text := self.get(column)):
             return None
         if keyword(text) not in choices:
-            expected = expected or ", ".join(dict.fromkeys(map(str, choices.values())))
+            expected = ", ".join(dict.fromkeys(map(str, choices.values())))
             raise self.fault(f"{column} is {text!r}: expected {expected} or nothing")
         return choices[keyword(text)]
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
@@ -47,21 +47,12 @@ _UNRELATED = re.compile(
 """Matches the keys for the calibration target, the camera's pose and the residuals, which are not needed."""
 
 
-class Entries(NamedTuple):
-    """The content of a camera file."""
+def find_entries(document: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
+    """Return the entries by their names in `SPELLINGS`, and the other keys that look like a part of a camera.
 
-    values: dict[str, Any]
-    """The entries by their names in `SPELLINGS`."""
-    unread: list[str]
-    """The other keys that look like a distortion, a matrix or a size."""
-    unread_distortion: list[str]
-    """The keys among them that probably hold the only distortion of the file."""
-    unread_point: list[str]
-    """The keys that may hold the principal point, if the file has none under a known name."""
-
-
-def find_entries(document: Mapping[str, Any]) -> Entries:
-    """Sort the keys of a parsed file, or raise a ValueError if it describes several cameras."""
+    Raises:
+        ValueError: The file has no camera or several, or an unknown key may hold a value that is missing.
+    """
     values: dict[str, Any] = {}
     others = {}
     # ROS's own spelling takes precedence, and otherwise the longer and more specific one.
@@ -80,12 +71,23 @@ def find_entries(document: Mapping[str, Any]) -> Entries:
     has_distortion = "distortion_coefficients" in values
     is_complete = has_distortion or "k1" in values
     unread = dict(sorted(_list_unread(others, is_complete), key=lambda item: item[0]))
-    distortion = [key for key, value in unread.items() if not has_distortion and _is_distortion(key, value)]
+    if "camera_matrix" not in values and "fx" not in values:
+        unread_note = f", and these keys are not read: {', '.join(unread)}" if unread else ""
+        raise ValueError(f"camera_matrix is missing{unread_note}")
+    distortion = [key for key, value in unread.items() if _is_distortion(key, value)]
+    if distortion and not has_distortion:
+        raise ValueError(
+            f"{', '.join(distortion)} may be the distortion: state it as distortion_coefficients in "
+            "OpenCV's order, or as [0, 0, 0, 0, 0] if the lens has none"
+        )
     numeric = {key: len(_NUMBER.findall(str(value))) for key, value in others.items()}
     point = [key for key, count in numeric.items() if count and not _UNRELATED.search(normalize_name(key))]
-    has_point = not values.keys().isdisjoint(("camera_matrix", "cx", "cy"))
-    may_hold_point = not has_point and sum(map(numeric.__getitem__, point)) >= 2
-    return Entries(values, list(unread), distortion, sorted(point) if may_hold_point else [])
+    if values.keys().isdisjoint(("camera_matrix", "cx", "cy")) and sum(map(numeric.__getitem__, point)) >= 2:
+        raise ValueError(
+            f"cx and cy are missing, and {', '.join(sorted(point))} may hold the principal point: state it "
+            "in pixels as cx and cy"
+        )
+    return values, list(unread)
 
 
 def read_numbers(entries: Mapping[str, Any], name: str, *counts: int) -> np.ndarray:

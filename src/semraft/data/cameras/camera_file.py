@@ -87,20 +87,7 @@ def read_camera(path: Path, fisheye: bool = False) -> Camera:
 
 def _parse_camera(text: str, path: Path, fisheye: bool) -> Camera:
     text, height = _extract_height(text)
-    entries, unread, unread_distortion, unread_point = find_entries(parse_document(text))
-    if "camera_matrix" not in entries and "fx" not in entries:
-        unread_note = f", and these keys are not read: {', '.join(unread)}" if unread else ""
-        raise ValueError(f"camera_matrix is missing{unread_note}")
-    if unread_distortion:
-        raise ValueError(
-            f"{', '.join(unread_distortion)} may be the distortion: state it as distortion_coefficients in "
-            "OpenCV's order, or as [0, 0, 0, 0, 0] if the lens has none"
-        )
-    if unread_point:
-        raise ValueError(
-            f"cx and cy are missing, and {', '.join(unread_point)} may hold the principal point: state it in "
-            "pixels as cx and cy"
-        )
+    entries, unread = find_entries(parse_document(text))
     if height is not None:
         entries["camera_height_m"] = height
         unread = [key for key in unread if not _HEIGHT_LINE.match(f"{key.rpartition('.')[2]}: 1")]

@@ -29,6 +29,7 @@ from semraft.system.quoting import shell_command
 
 MIN_CROP_PX = 64
 """The smallest side of a training crop."""
+MAX_UNUSED = 10
 
 
 class Guess(NamedTuple):
@@ -111,7 +112,7 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
             path.write_bytes(content)
 
 
-def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
+def as_text(description: Description, out: Path) -> str:
     """Format each finding with its certainty and its evidence, followed by the next steps."""
     width = max(len(guess.about) for guess in description.guesses)
     lines = [f"{description.folder}: {description.files} files"]
@@ -124,7 +125,7 @@ def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
         lines.append(f"{'':{width}}    there is only one scene, so the validation error will be optimistic")
     if description.labels:
         lines += [f"note: {line}" for line in description.labels.notes]
-    lines += [f"not used: {line}" for line in limit_lines(description.unused, max_unused)]
+    lines += [f"not used: {line}" for line in limit_lines(description.unused, MAX_UNUSED)]
     first, *others = _next_steps(description, out)
     return "\n".join([*lines, f"next: {first}", *(f"      {step}" for step in others)])
 

@@ -92,14 +92,8 @@ def guesses_of_labels(labels: LabelSet | None, paired: set[Path]) -> Iterator[Gu
         summary += f"; {missing} frames have none"
     why = classes.why + (f"; training reads them as masks from {CONVERTED}/" if labels.conversions else "")
     if labels.rival:
-        yield Guess(
-            "labels",
-            summary,
-            "guess",
-            f"{labels.rival} could be the labels as well: choose with --labels; {why}",
-        )
-    else:
-        yield Guess("labels", summary, classes.sure, why)
+        why = f"{labels.rival} could be the labels as well: choose with --labels; {why}"
+    yield Guess("labels", summary, "guess" if labels.rival else classes.sure, why)
 
 
 def guesses_of_roles(roles: Roles) -> Iterator[Guess]:

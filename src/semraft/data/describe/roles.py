@@ -93,20 +93,12 @@ def eligible(families: Sequence[Family], role: Role, stated: Stated) -> list[Fam
     return known if known or stated.has(role) else [family for family in families if not family.kind.stated]
 
 
-def _sample(folder: Path, family: Family) -> list[Path]:
-    """Return some files of a group, spread evenly."""
-    return [folder / path for path in spread(sorted(family.files), LABELS_LOOKED_AT)]
-
-
-def _coverage(family: Family, frames: set[Path]) -> int:
-    return len(frames & family.of_frame().keys())
-
-
 def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice | None:
     ranks = {
-        family: (_coverage(family, frames), family.kind.hint == "instances")
+        family: (coverage, family.kind.hint == "instances")
         for family in families
-        if family.kind.name in ("instances", "panoptic") and _coverage(family, frames)
+        if family.kind.name in ("instances", "panoptic")
+        and (coverage := len(frames & family.of_frame().keys()))
     }
     if not ranks:
         return None
@@ -121,7 +113,8 @@ def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice |
 
 def _instance_channels(folder: Path, family: Family) -> Channels:
     """Return the smallest set of channels that encodes the instances, which is empty for ids and colors."""
-    paths, images = _sample(folder, family), {}
+    paths = [folder / path for path in spread(sorted(family.files), LABELS_LOOKED_AT)]
+    images = {}
     for path in paths:
         with suppress(DamagedFile, OSError):
             images[path] = read_samples(path)

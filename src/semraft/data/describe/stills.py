@@ -5,7 +5,6 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
 
@@ -27,17 +26,10 @@ _ROBOFLOW_COPY = re.compile(r"\.rf\.[0-9a-zA-Z]{20,}$")
 """The ending of the names in Roboflow's exports. It distinguishes the augmented copies of an image."""
 
 
-class Stills(NamedTuple):
-    """The rows of a folder's table, and the reason why some of them are still images."""
-
-    pairs: Pairs
-    why: str = ""
-
-
 def separate_stills(
     folder: Path, pairs: Pairs, labels: LabelSet, splits: Mapping[Path, str], bits: int, is_stated: bool
-) -> Stills:
-    """Replace the pairs that are not consecutive frames with the labeled images among them.
+) -> tuple[Pairs, str]:
+    """Replace the pairs that are not consecutive frames with the labeled images among them, and say why.
 
     Labeled images outside all pairs become still images too, unless they are a few strays of a video.
     The export of a labeling tool has pairs only if it consists of videos whose frames all have labels.
@@ -76,7 +68,7 @@ def separate_stills(
         paired.clear()
     alone = labeled - paired
     if not alone or (not reasons and 2 * len(alone) < len(labeled)):
-        return Stills([(pair, flow) for pair, flow in pairs if not joins_splits(pair, splits)])
+        return [(pair, flow) for pair, flow in pairs if not joins_splits(pair, splits)], ""
     for image in alone:
         scene = videos.get(image) or _ROBOFLOW_COPY.sub("", image.with_suffix("").as_posix())
         kept.append(Candidate(image, image, scene, "still images"))
@@ -86,7 +78,7 @@ def separate_stills(
         why = "stated with --stills"
     elif reasons:
         why = f"{reasons[0]} (--consecutive pairs them anyway)"
-    return Stills([(pair, None) for pair in kept], why)
+    return [(pair, None) for pair in kept], why
 
 
 def is_video(folder: Path, pairs: Pairs, bits: int) -> bool:

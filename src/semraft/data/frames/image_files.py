@@ -17,6 +17,7 @@ from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import (
     MIN_TIME_STAMP,
     NumberedFrame,
+    NumberedPairs,
     find_reversed_pair,
     in_order,
     numbered_pairs,
@@ -214,9 +215,7 @@ def _select_pairs(pairs: Sequence[tuple[Path, Path]], every: int) -> list[tuple[
     return [pair for frames in runs for pair in pairwise(frames[::every])]
 
 
-def _describe_reversed_pair(
-    sequences: Iterable[Sequence[tuple[NumberedFrame, NumberedFrame]]], folder: Path
-) -> list[str]:
+def _describe_reversed_pair(sequences: Iterable[NumberedPairs], folder: Path) -> list[str]:
     """Return a notice about the first sequence that may be ordered by the wrong number, if any."""
     for pair in filter(None, map(find_reversed_pair, sequences)):
         first, second = (path.relative_to(folder) for path in pair)
@@ -227,9 +226,7 @@ def _describe_reversed_pair(
     return []
 
 
-def _describe_uneven_numbers(
-    sequences: Iterable[Sequence[tuple[NumberedFrame, NumberedFrame]]], folder: Path
-) -> list[str]:
+def _describe_uneven_numbers(sequences: Iterable[NumberedPairs], folder: Path) -> list[str]:
     """Return a notice about the first sequence whose frame numbers advance by uneven steps, if any."""
     for pairs in sequences:
         steps = [frame2.number - frame1.number for frame1, frame2 in pairs if frame2.number < MIN_TIME_STAMP]

@@ -102,17 +102,12 @@ def single_frames(inputs: Sequence[PathName], cut: Cut = WHOLE) -> Frames:
     Raises:
         ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
     """
-    return _open_frames(user_paths(inputs), cut)
-
-
-def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
+    paths = user_paths(inputs)
     frame_source = Frames(count=0)
-    if _is_video(inputs, cut):
-        index = index_video(inputs[0])
-        frame_source.count, frame_source.frames_per_s = (
-            _count_selected(index, cut, 1),
-            index.frames_per_s / cut.every,
-        )
+    if _is_video(paths, cut):
+        index = index_video(paths[0])
+        frame_source.count = _count_selected(index, cut, 1)
+        frame_source.frames_per_s = index.frames_per_s / cut.every
         frame_source.names = list(name_selected(index.name, cut, frame_source.count))
 
         def video_frames() -> Iterator[Frame]:
@@ -124,15 +119,15 @@ def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
 
         frame_source.frames = video_frames()
         return frame_source
-    if len(inputs) == 1 and inputs[0].is_dir():
-        named = list(name_frames(inputs[0], frame_source.notices).items())
+    if len(paths) == 1 and paths[0].is_dir():
+        named = list(name_frames(paths[0], frame_source.notices).items())
         if cut != WHOLE:
-            selected = _select_files(inputs[0], cut)
+            selected = _select_files(paths[0], cut)
             named = [(path, name) for path, name in named if path in selected]
-    elif inputs and all(path.is_file() and not is_video(path) for path in inputs):
-        named = list(zip(inputs, name_files(inputs), strict=True))
+    elif paths and all(path.is_file() and not is_video(path) for path in paths):
+        named = list(zip(paths, name_files(paths), strict=True))
     else:
-        raise _unknown_inputs("images", inputs)
+        raise _unknown_inputs("images", paths)
     frame_source.count = len(named)
     frame_source.names = [name for _, name in named]
     reader = ImageReader(frame_source)
@@ -167,12 +162,9 @@ def sample_images(pair_source: FramePairs, cut: Cut, places: Sequence[int]) -> I
         wanted = {*firsts, *(run + cut.every).tolist()}
         frames = read_frames(video, Cut(min(wanted), max(wanted), cut.every), seek=True, only=wanted)
         for (number, image1, _), (_, image2, _) in pairwise(frames):
-            if (
-                number in firsts
-                and image1 is not None
-                and image2 is not None
-                and image1.shape == image2.shape
-            ):
+            if image1 is None or image2 is None:
+                continue
+            if number in firsts and image1.shape == image2.shape:
                 yield image1, image2
 
 

@@ -63,6 +63,10 @@ class NumberedFrame(NamedTuple):
     """Whether the name spells out a time. The number is then in nanoseconds."""
 
 
+type NumberedPairs = Sequence[tuple[NumberedFrame, NumberedFrame]]
+"""The pairs of one sequence."""
+
+
 def consecutive(pictures: Sequence[Path]) -> list[list[tuple[Path, Path]]]:
     """Return the pairs of consecutive frames in each sequence. No pair spans a gap.
 
@@ -103,7 +107,7 @@ def order_by_decimals(images: Sequence[Path]) -> list[Path]:
     return [frame.path for frame in frames] if len(frames) == len(images) and frames[0].is_time else []
 
 
-def find_reversed_pair(pairs: Sequence[tuple[NumberedFrame, NumberedFrame]]) -> tuple[Path, Path] | None:
+def find_reversed_pair(pairs: NumberedPairs) -> tuple[Path, Path] | None:
     """Return a pair of a sequence in which an earlier number decreases, as `0007_speed51, 0005_speed52`.
 
     The last number may then be a measurement. It is trusted if it is a time or leaves no gap, because the

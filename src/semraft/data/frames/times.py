@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import date
-from functools import cache
+from functools import cache, partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median_low
@@ -17,6 +17,7 @@ from semraft.data.frames.sequences import (
     MAX_STEP_RATIO,
     MIN_TIME_STAMP,
     NumberedFrame,
+    NumberedPairs,
     is_slower_rate,
 )
 from semraft.data.frames.time_lists import TIME_LISTS, read_times
@@ -45,18 +46,6 @@ class Timing(NamedTuple):
     """The usual rate of all frames, or None if the times are unknown."""
     source: str = ""
     """Where the times come from, such as "the file names"."""
-
-
-class FileTimes(NamedTuple):
-    """The times of the image files of one input."""
-
-    times_s: dict[Path, float]
-    """The time of each file from the start of its sequence."""
-    origins_s: dict[Path, float]
-    """For each file, the start of its sequence on the input's own clock."""
-    timing: Timing
-    notices: list[str]
-    """Why lists of times were not used."""
 
 
 class _SequenceTimes(NamedTuple):
@@ -114,9 +103,9 @@ def find_gaps(times_s: Float64[np.ndarray, " N"], frames_per_s: float) -> list[G
 
 
 def time_files(
-    sequences: Sequence[Sequence[tuple[NumberedFrame, NumberedFrame]]], frames_per_s: float | None
-) -> FileTimes:
-    """Return the times of the paired files, where they are known.
+    sequences: Sequence[NumberedPairs], frames_per_s: float | None
+) -> tuple[dict[Path, float], dict[Path, float], Timing, list[str]]:
+    """Return `times_s`, `origins_s` and `timing` of `FramePairs`, and why lists of times were not used.
 
     A stated rate replaces all other times. The frames that are missing in a gap count at that rate.
     """
@@ -125,7 +114,7 @@ def time_files(
     steps: list[float] = []
     source = ""
     notices: dict[Path, str] = {}
-    find_lists = cache(_find_lists)  # A folder may hold thousands of sequences.
+    find_lists = cache(partial(find_in_any_case, names=TIME_LISTS))  # A folder may hold many sequences.
     numbers: dict[Path, set[int]] = {}
     for frame in (frame for pairs in sequences for pair in pairs for frame in pair):
         numbers.setdefault(frame.path.parent, set()).add(frame.number)
@@ -138,7 +127,7 @@ def time_files(
             clock = _stated_times(frames, set(pairs), step, frames_per_s)
         else:
             clock = _named_times(frames, step)
-            for path in find_lists(folder) + find_lists(folder.absolute().parent):
+            for path in find_lists(folder.absolute()) + find_lists(folder.absolute().parent):
                 try:
                     clock = _listed_times(path, frames, numbers[folder])
                     break
@@ -152,7 +141,7 @@ def time_files(
         steps += [times[frame2.path] - times[frame1.path] for frame1, frame2 in pairs]
         source = clock.source
     rate = frames_per_s or (1 / usual_step(np.array(steps)) if steps else None)
-    return FileTimes(times, origins, Timing(rate, source), list(notices.values()))
+    return times, origins, Timing(rate, source), list(notices.values())
 
 
 def _stated_times(
@@ -163,10 +152,6 @@ def _stated_times(
         count = 1 if (frame1, frame2) in pairs else round((frame2.number - frame1.number) / step)
         seconds.append(seconds[-1] + count / rate)
     return _SequenceTimes(seconds, 0.0, option("frames_per_s"))
-
-
-def _find_lists(folder: Path) -> list[Path]:
-    return find_in_any_case(folder.absolute(), TIME_LISTS)
 
 
 def _listed_times(path: Path, frames: Sequence[NumberedFrame], numbers: set[int]) -> _SequenceTimes:

@@ -195,10 +195,8 @@ def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
     first, last = chapters[0], chapters[-1]
     recording = replace(first, chapters=chapters, frames=0, duration_s=0.0, gaps=[], truncated=last.truncated)
     for chapter in chapters:
-        if (chapter.size, chapter.timing.frames_per_s is None) != (
-            first.size,
-            first.timing.frames_per_s is None,
-        ):
+        has_other_clock = (chapter.timing.frames_per_s is None) != (first.timing.frames_per_s is None)
+        if chapter.size != first.size or has_other_clock:
             raise ValueError(f"{chapter.path} is not a chapter of {first.path}: their sizes or clocks differ")
         for after, start_s, length_s in chapter.gaps:
             recording.gaps.append(Gap(recording.frames + after, recording.duration_s + start_s, length_s))

@@ -184,10 +184,8 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
     for index, (window, mask) in regions.items():
         if detections[index].is_tight and mask.size:
             _uncover_edges(ids[window], index + 1)
-    names, tracks = (
-        tuple(detection.name for detection in detections),
-        [detection.track for detection in detections],
-    )
+    names = tuple(detection.name for detection in detections)
+    tracks = [detection.track for detection in detections]
     may_be_car = np.array([detection.may_be_car for detection in mark_possible_cars(detections)], bool)
     return Instances(
         ids,

@@ -84,22 +84,17 @@ def url_of(weights: PublicWeights) -> str:
 
 
 def download(weights: PublicWeights) -> Path:
-    """Return the path of weights in their cache, and download them if they are missing."""
-    if weights.repository:
-        return hugging_face.download(weights.repository, TIMEOUT_S)
-    return _download_from_torchvision(weights)
+    """Return the path of weights in their cache, and download them if they are missing.
 
-
-def _download_from_torchvision(weights: PublicWeights) -> Path:
-    """Return the path of one of torchvision's files in torch's cache, and download it if it is missing.
-
-    The cache is shared with torchvision. The digest is checked on every call, because users without a
-    network copy the file there themselves.
+    torchvision's files share torch's cache with it. Their digest is checked on every call, because users
+    without a network copy the file there themselves.
 
     Raises:
         OSError: The download failed or the file has another digest. The message gives the address and the
             path at which the file is expected.
     """
+    if weights.repository:
+        return hugging_face.download(weights.repository, TIMEOUT_S)
     import torch.hub  # Listing the weights must not import torch.
 
     url, path = url_of(weights), Path(torch.hub.get_dir()) / "checkpoints" / weights.file

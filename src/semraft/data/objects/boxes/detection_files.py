@@ -100,14 +100,10 @@ class DetectionFiles:
                     raise ValueError(
                         f"both {self.files[name]} and {file} have the frame {name}: pass one of them"
                     )
-                wanted, place = (
-                    self._select(detections),
-                    file.name if key is None else f"frame {key} of {file.name}",
-                )
-                self.files[name], self.counts[name] = (
-                    file,
-                    (sum(detection.has_area for detection in detections), len(wanted)),
-                )
+                wanted = self._select(detections)
+                place = file.name if key is None else f"frame {key} of {file.name}"
+                self.files[name] = file
+                self.counts[name] = sum(detection.has_area for detection in detections), len(wanted)
                 self.found_classes.update(detection.name for detection in detections)
                 unnamed.update(
                     detection.name for detection in detections if detection.name == detection.number
