@@ -99,8 +99,7 @@ def test_right_flow_is_aligned() -> None:
     assert (test.verdict, test.labels_verdict, test.pairs) == ("aligned", "aligned", 3)
     assert test.photometric_flow < 0.1  # The same remap made the image, so only rounding remains.
     assert test.photometric_zero > 20
-    assert test.label_agreement_flow_frac == 1
-    assert test.label_agreement_zero_frac < 0.8
+    assert test.labels_reason.startswith("0.00% of the pixels differ")
     assert test.moving_frac == 1
     assert report.sound
 
@@ -133,7 +132,6 @@ def test_flow_that_leaves_the_frame_is_not_aligned() -> None:
     raw = dataclasses.replace(sample, flow=64 * sample.flow + np.float32(32768))
     report = check_dataset(dataset_of(raw))
     assert verdict(report) == "not aligned"
-    assert report.alignment.in_frame_frac == 0
     assert report.alignment.readings["as read"] == report.alignment.readings["zero flow"] > 20
 
 
@@ -164,7 +162,6 @@ def test_labels_of_the_wrong_frame() -> None:
     sample = textured_sample()
     report = check_dataset(dataset_of(dataclasses.replace(sample, labels2=sample.labels1)))
     assert (verdict(report), report.alignment.labels_verdict) == ("aligned", "not aligned")
-    assert report.alignment.label_agreement_zero_frac == 1
     assert not report.sound
 
 

@@ -5,7 +5,7 @@ motion estimated from the frames (see `alignment_errors`). The decision uses sum
 pairs, because a single dark or blurred pair is weak evidence.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Literal
 
 import numpy as np
@@ -77,28 +77,22 @@ CRITERION = (
 class Alignment:
     """The result of the alignment test. Photometric errors are in 0..255, averaged over the channels.
 
-    `photometric_*` and `label_agreement_*` cover the valid pixels that stay in the frame and are not known to
-    be occluded. `readings` has the color error of each way to read the flow on the valid moving pixels, and
-    `texture_readings` has the texture error. A reading that leaves the frame gets the error of zero flow.
-    `label_readings` has the fraction of pixels whose labels differ along the flow.
+    `photometric_*` cover the valid pixels that stay in the frame and are not known to be occluded. `readings`
+    has the color error of each way to read the flow on the valid moving pixels. A reading that leaves the
+    frame gets the error of zero flow.
     """
 
     pairs: int
     moving_frac: float
-    in_frame_frac: float
     photometric_flow: float
     photometric_zero: float
     readings: dict[str, float]
     verdict: Verdict
     reason: str
-    label_agreement_flow_frac: float | None
-    label_agreement_zero_frac: float | None
-    label_readings: dict[str, float]
     labels_verdict: Verdict | None
     labels_reason: str
     occlusion_verdict: Verdict | None
     occlusion_reason: str
-    texture_readings: dict[str, float] = field(default_factory=dict)
 
     @property
     def contradictions(self) -> tuple[str, ...]:
@@ -131,16 +125,11 @@ def judge(sums: Sums) -> Alignment | None:
     return Alignment(
         pairs=int(sums["pairs"]),
         moving_frac=moving_frac,
-        in_frame_frac=in_frame_frac,
         photometric_flow=float(sums["error_flow"][COLOR]) / max(sums["seen"], 1),
         photometric_zero=float(sums["error_zero"][COLOR]) / max(sums["seen"], 1),
         readings={name: float(error[COLOR]) for name, error in readings.items()},
-        texture_readings={name: float(error[TEXTURE]) for name, error in readings.items()},
         verdict=verdict,
         reason=reason,
-        label_agreement_flow_frac=1 - differ[AS_READ] if AS_READ in differ else None,
-        label_agreement_zero_frac=1 - differ[ZERO_FLOW] if ZERO_FLOW in differ else None,
-        label_readings=differ,
         labels_verdict=labels_verdict,
         labels_reason=labels_reason,
         occlusion_verdict=occlusion_verdict,
