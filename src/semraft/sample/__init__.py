@@ -6,73 +6,37 @@ semraft's common classes, with 255 for ignored pixels. Instance id 0 means no in
 docs/reference/conventions.md has the details.
 """
 
-from semraft.sample.classes import ClassList, NamedClass
-from semraft.sample.datasets import (
-    AnyTable,
-    Choose,
-    FlowDataset,
-    FramePart,
-    LabelTable,
-    OwnTable,
-    Pair,
-    Problem,
-    SourceClass,
-    WrongSize,
-    require_size,
-    unreadable_is_damaged,
-)
-from semraft.sample.origin import Origin
-from semraft.sample.predictions import Estimate, Prediction, View, Viewed, join_predictions
-from semraft.sample.samples import (
-    IGNORE_LABEL,
-    MAX_FLOW_PX,
-    OPTIONAL_FIELDS,
-    Flow,
-    FlowBatch,
-    FlowSample,
-    Image,
-    Labels,
-    Mask,
-    Window,
-    required,
-    spread,
-    trusted_pixels,
-)
-from semraft.storage.records import DamagedFile
-
-__all__ = [
-    "IGNORE_LABEL",
-    "MAX_FLOW_PX",
-    "OPTIONAL_FIELDS",
-    "AnyTable",
-    "Choose",
-    "ClassList",
-    "DamagedFile",
-    "Estimate",
-    "Flow",
-    "FlowBatch",
-    "FlowDataset",
-    "FlowSample",
-    "FramePart",
-    "Image",
-    "LabelTable",
-    "Labels",
-    "Mask",
-    "NamedClass",
-    "Origin",
-    "OwnTable",
-    "Pair",
-    "Prediction",
-    "Problem",
-    "SourceClass",
-    "View",
-    "Viewed",
-    "Window",
-    "WrongSize",
-    "join_predictions",
-    "require_size",
-    "required",
-    "spread",
-    "trusted_pixels",
-    "unreadable_is_damaged",
-]
+from semraft.sample.classes import ClassList as ClassList
+from semraft.sample.classes import NamedClass as NamedClass
+from semraft.sample.datasets import AnyTable as AnyTable
+from semraft.sample.datasets import Choose as Choose
+from semraft.sample.datasets import FlowDataset as FlowDataset
+from semraft.sample.datasets import FramePart as FramePart
+from semraft.sample.datasets import LabelTable as LabelTable
+from semraft.sample.datasets import OwnTable as OwnTable
+from semraft.sample.datasets import Pair as Pair
+from semraft.sample.datasets import Problem as Problem
+from semraft.sample.datasets import SourceClass as SourceClass
+from semraft.sample.datasets import WrongSize as WrongSize
+from semraft.sample.datasets import require_size as require_size
+from semraft.sample.datasets import unreadable_is_damaged as unreadable_is_damaged
+from semraft.sample.origin import Origin as Origin
+from semraft.sample.predictions import Estimate as Estimate
+from semraft.sample.predictions import Prediction as Prediction
+from semraft.sample.predictions import View as View
+from semraft.sample.predictions import Viewed as Viewed
+from semraft.sample.predictions import join_predictions as join_predictions
+from semraft.sample.samples import IGNORE_LABEL as IGNORE_LABEL
+from semraft.sample.samples import MAX_FLOW_PX as MAX_FLOW_PX
+from semraft.sample.samples import OPTIONAL_FIELDS as OPTIONAL_FIELDS
+from semraft.sample.samples import Flow as Flow
+from semraft.sample.samples import FlowBatch as FlowBatch
+from semraft.sample.samples import FlowSample as FlowSample
+from semraft.sample.samples import Image as Image
+from semraft.sample.samples import Labels as Labels
+from semraft.sample.samples import Mask as Mask
+from semraft.sample.samples import Window as Window
+from semraft.sample.samples import required as required
+from semraft.sample.samples import spread as spread
+from semraft.sample.samples import trusted_pixels as trusted_pixels
+from semraft.storage.records import DamagedFile as DamagedFile

@@ -4,24 +4,15 @@
 indexes a video, and `decoding` decodes it. `reading` opens any input.
 """
 
-from semraft.config.formats import IMAGES
-from semraft.data.frames.folders import files_below
-from semraft.data.frames.reading import frame_pairs, single_frames
-from semraft.data.frames.sequences import consecutive
-from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames
-from semraft.data.frames.video import VIDEOS, WHOLE, Cut
-
-__all__ = [
-    "IMAGES",
-    "VIDEOS",
-    "WHOLE",
-    "Cut",
-    "Frame",
-    "FramePair",
-    "FramePairs",
-    "Frames",
-    "consecutive",
-    "files_below",
-    "frame_pairs",
-    "single_frames",
-]
+from semraft.config.formats import IMAGES as IMAGES
+from semraft.data.frames.folders import files_below as files_below
+from semraft.data.frames.reading import frame_pairs as frame_pairs
+from semraft.data.frames.reading import single_frames as single_frames
+from semraft.data.frames.sequences import consecutive as consecutive
+from semraft.data.frames.types import Frame as Frame
+from semraft.data.frames.types import FramePair as FramePair
+from semraft.data.frames.types import FramePairs as FramePairs
+from semraft.data.frames.types import Frames as Frames
+from semraft.data.frames.video import VIDEOS as VIDEOS
+from semraft.data.frames.video import WHOLE as WHOLE
+from semraft.data.frames.video import Cut as Cut
