@@ -11,13 +11,13 @@ from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Complex64, Float32, Int64, Shaped, UInt8
+from jaxtyping import Bool, Complex64, Float32, Int64, Shaped
 
 from semraft.config import AugmentConfig
 from semraft.ops.bounds import in_frame
 from semraft.ops.class_lists import make_lookup
 from semraft.ops.warp import match_positions
-from semraft.sample import IGNORE_LABEL, FlowSample, Window, required
+from semraft.sample import IGNORE_LABEL, Flow, FlowSample, Image, Mask, Window, required
 from semraft.sample.samples import CLASS_FIELDS
 
 BLEND_TOLERANCE_PX = 0.5
@@ -149,7 +149,7 @@ def resize(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
     return dataclasses.replace(sample, **changes)
 
 
-def erase(sample: FlowSample, erased: Bool[np.ndarray, "H W"]) -> FlowSample:
+def erase(sample: FlowSample, erased: Mask) -> FlowSample:
     """Fill the `erased` pixels of frame 2 with its mean color, and update the annotations.
 
     The erased pixels lose their label, instance and backward flow. Pixels of frame 1 whose rounded match is
@@ -203,7 +203,7 @@ def _exchange_classes(sample: FlowSample, ids: tuple[int, ...]) -> FlowSample:
     return dataclasses.replace(sample, **changes)
 
 
-def recolour(image: UInt8[np.ndarray, "H W 3"], colour: Colour) -> UInt8[np.ndarray, "H W 3"]:
+def recolour(image: Image, colour: Colour) -> Image:
     """Change the brightness b, contrast c, saturation s and hue of an image.
 
     The result is b (c (s x + (1 - s) gray(x)) + (1 - c) mean gray). These are torchvision's three
@@ -237,7 +237,7 @@ def _draw_boxes(
     crop: tuple[int, int],
     sides_px: tuple[int, int],
     rng: np.random.Generator,
-) -> Bool[np.ndarray, "H W"]:
+) -> Mask:
     """Sample one or two boxes in the whole frame, as RAFT does, and return their mask within the crop."""
     erased = np.zeros(crop, bool)
     origin, factor = np.array(window[:2]), np.array(crop) / window[2:]
@@ -249,9 +249,7 @@ def _draw_boxes(
     return erased
 
 
-def _blend(
-    flow: Float32[np.ndarray, "h w 2"], valid: Bool[np.ndarray, "h w"], nearest: Float32[np.ndarray, "H W 2"]
-) -> Float32[np.ndarray, "H W 2"]:
+def _blend(flow: Float32[np.ndarray, "h w 2"], valid: Bool[np.ndarray, "h w"], nearest: Flow) -> Flow:
     """Interpolate flow bilinearly where all sources are valid and consistent, and use `nearest` elsewhere."""
     crop = nearest.shape[:2]
     blend = _resize(flow, crop, cv2.INTER_LINEAR)
@@ -294,13 +292,13 @@ def hide_outside(sample: FlowSample) -> FlowSample:
     return dataclasses.replace(sample, **changes)
 
 
-def _occlusion_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
+def _occlusion_masks(sample: FlowSample) -> dict[str, Mask]:
     """Return the occlusion masks of frame 1 that a sample has, by the names of their fields."""
     masks = {"occluded1": sample.occluded1, "occluded_by_flow": sample.occluded_by_flow}
     return {name: mask for name, mask in masks.items() if mask is not None}
 
 
-def _as_one(flow: Float32[np.ndarray, "H W 2"]) -> Complex64[np.ndarray, "H W"]:
+def _as_one(flow: Flow) -> Complex64[np.ndarray, "H W"]:
     """View a flow as one complex number u + iv per pixel, because NumPy is slow along an axis of size 2."""
     return np.asarray(flow.view(np.complex64)[..., 0])
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
-from jaxtyping import Bool, Float32, Int64, Integer
+from jaxtyping import Bool, Int64, Integer
 
 from semraft.data.describe.stated import Role
 from semraft.data.describe.unread_formats import ANY_EXPORT, describe_unread
@@ -25,7 +25,7 @@ from semraft.data.labels.label_images import is_panoptic
 from semraft.data.labels.predicted_labels import stated_classes
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, Flow, Mask
 
 FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".npy", ".npz")
 PICTURES_OF = re.compile(
@@ -115,9 +115,7 @@ def name_hint(name: Path) -> Hint:
     return next(filter(None, hints), "")
 
 
-def marks_leaving_pixels(
-    mask: Bool[np.ndarray, "h w"], flow: Float32[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W"]
-) -> bool:
+def marks_leaving_pixels(mask: Bool[np.ndarray, "h w"], flow: Flow, valid: Mask) -> bool:
     """Return whether a mask covers the pixels whose flow leaves the image, and few others."""
     leaving = valid & ~in_frame(*match_positions(flow))
     if mask.shape != valid.shape or not 0.005 < leaving.mean() < 1:

@@ -18,7 +18,6 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Float32, UInt8
 
 from semraft.data.describe.excluded_scenes import ExcludedScenes
 from semraft.data.describe.kinds import Kind
@@ -31,7 +30,7 @@ from semraft.data.frames import consecutive
 from semraft.data.frames.sequences import in_order
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
-from semraft.sample import DamagedFile, spread
+from semraft.sample import DamagedFile, Flow, Image, Mask, spread
 from semraft.system.notices import join_some
 
 TRIED = 4
@@ -204,7 +203,7 @@ def _camera(frame: Path, frames: Sequence[Path]) -> tuple[str, ...]:
     return tuple(sorted((words(frame) - shared).elements()))
 
 
-def read_frame(path: Path, bits: int, upright: bool = False) -> UInt8[np.ndarray, "H W 3"]:
+def read_frame(path: Path, bits: int, upright: bool = False) -> Image:
     """Read a frame with 8 bits per channel. `bits` is the number of bits that a 16-bit file uses."""
     image = read_full_depth(path, upright)
     return image if image.dtype == np.uint8 else to_8_bits(image, bits)
@@ -259,10 +258,10 @@ def _fits(
 
 
 def _errors(
-    image1: UInt8[np.ndarray, "H W 3"],
-    image2: UInt8[np.ndarray, "H W 3"],
-    flow: Float32[np.ndarray, "H W 2"],
-    valid: Bool[np.ndarray, "H W"],
+    image1: Image,
+    image2: Image,
+    flow: Flow,
+    valid: Mask,
 ) -> tuple[float, float]:
     """Return the photometric error with the flow and with zero flow. Flow out of the image counts as zero."""
     x, y = match_positions(flow)

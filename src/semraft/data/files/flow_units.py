@@ -4,11 +4,10 @@ from pathlib import Path
 from typing import NamedTuple, get_args
 
 import numpy as np
-from jaxtyping import Bool, Float32
 
 from semraft.config.data import FlowEncoding
 from semraft.data.files.formats import Encoding, read_flow
-from semraft.sample import FramePart
+from semraft.sample import Flow, FramePart, Mask
 
 FLOW_ENCODINGS: tuple[FlowEncoding, ...] = get_args(FlowEncoding)
 PNG_ENCODINGS: dict[FlowEncoding | None, Encoding] = {
@@ -37,9 +36,7 @@ class FlowUnits(NamedTuple):
             return f"the encoding dsec requires a PNG file, but the flow file is {path}"
         return ""
 
-    def read(
-        self, path: Path, part: FramePart | None = None, use_mask: bool = True
-    ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+    def read(self, path: Path, part: FramePart | None = None, use_mask: bool = True) -> tuple[Flow, Mask]:
         """Read a flow file as `read_flow` does, and convert the flow to pixels."""
         flow, valid = read_flow(path, PNG_ENCODINGS.get(self.encoding), part, use_mask=use_mask)
         height, width = part.frame if part else valid.shape

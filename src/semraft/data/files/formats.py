@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import Any, Literal
 
 import numpy as np
-from jaxtyping import Bool, Float, Float32
+from jaxtyping import Float, Float32
 from torch import Tensor
 
 from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
 from semraft.ops.color import UNKNOWN_FLOW_PX
-from semraft.sample import Choose, DamagedFile, FramePart
+from semraft.sample import Choose, DamagedFile, Flow, FramePart, Mask
 from semraft.sample import require_size as require_same_size
 from semraft.storage.atomic import atomic_write, write_bytes
 from semraft.storage.npz import npz_keys, read_npz, require_size
@@ -41,7 +41,7 @@ _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")
 
 def read_flow(
     path: Path | str, encoding: Encoding | None = None, part: FramePart | None = None, use_mask: bool = True
-) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+) -> tuple[Flow, Mask]:
     """Read flow and its validity mask from a .flo, .flo5, .pfm, .png, .npz or .npy file.
 
     The flow is in pixels, with u to the right and v down. Invalid flow is returned as 0, never as NaN. In a
@@ -69,7 +69,7 @@ def read_flow(
         ([1.5, 1.5], True)
     """
     path = user_path(path)
-    valid: Bool[np.ndarray, "H W"] | None = None
+    valid: Mask | None = None
     match path.suffix.lower():
         case ".flo":
             flow = _part(path, _read_flo(path), part)
@@ -107,7 +107,7 @@ def read_flow(
 def write_flow(
     path: Path | str,
     flow: Float[np.ndarray, "H W C"] | Tensor,
-    valid: Bool[np.ndarray, "H W"] | Tensor | None = None,
+    valid: Mask | Tensor | None = None,
     encoding: Encoding | None = None,
 ) -> int:
     """Write a flow, and return the number of pixels that were written as valid.
@@ -196,7 +196,7 @@ def read_pfm(path: Path | str) -> Float32[np.ndarray, "H W ..."]:
     return np.flipud(values.reshape(shape)).astype(np.float32)
 
 
-def _read_flo(path: Path) -> Float32[np.ndarray, "H W 2"]:
+def _read_flo(path: Path) -> Flow:
     data = read_bytes(path)
     if data[:4] != b"PIEH" or len(data) < 12:
         raise DamagedFile(
@@ -246,9 +246,7 @@ def is_kubric_flow(path: Path, samples: np.ndarray) -> bool:
     return not samples[..., 2].any() and path.with_name("data_ranges.json").exists()
 
 
-def _read_flow_png(
-    path: Path, encoding: Encoding | None, part: FramePart | None
-) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+def _read_flow_png(path: Path, encoding: Encoding | None, part: FramePart | None) -> tuple[Flow, Mask]:
     data = read_bytes(path)
     chunks = png.split_png(path, data)
     header = png.header_of(chunks)
@@ -292,9 +290,7 @@ def _largest_component(flow: Float[np.ndarray, "H W 2"]) -> Float[np.ndarray, "H
     return largest
 
 
-def _check_flow(
-    flow: np.ndarray | Tensor, valid: np.ndarray | Tensor | None
-) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+def _check_flow(flow: np.ndarray | Tensor, valid: np.ndarray | Tensor | None) -> tuple[Flow, Mask]:
     if isinstance(flow, Tensor):
         if flow.shape[:-2] not in ((2,), (1, 2)):
             raise ValueError(f"flow: shape {tuple(flow.shape)}, expected the tensor (2, H, W) of one pair")
