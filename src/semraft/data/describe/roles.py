@@ -94,11 +94,11 @@ def eligible(families: Sequence[Family], role: Role, stated: Stated) -> list[Fam
 
 
 def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice | None:
+    candidates = (family for family in families if family.kind.name in ("instances", "panoptic"))
     ranks = {
         family: (coverage, family.kind.hint == "instances")
-        for family in families
-        if family.kind.name in ("instances", "panoptic")
-        and (coverage := len(frames & family.of_frame().keys()))
+        for family in candidates
+        if (coverage := len(frames & family.of_frame().keys()))
     }
     if not ranks:
         return None
