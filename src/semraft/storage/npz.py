@@ -78,9 +78,8 @@ def read_npy(path: Path) -> np.ndarray:
     """Read the array in a .npy file, which may have any shape."""
     content = read_bytes(path)
     with _readable(path):
-        return _read_header(path, "the array", io.BytesIO(content), len(content), ("", ANY_SHAPE), {})(
-            content
-        )
+        view = _read_header(path, "the array", io.BytesIO(content), len(content), ("", ANY_SHAPE), {})
+        return view(content)
 
 
 def _extract(archive: bytes, entry: zipfile.ZipInfo) -> bytes:

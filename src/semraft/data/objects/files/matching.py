@@ -292,8 +292,7 @@ def _sequences(frames: InputFrames, labels: LabelNames) -> list[FrameSequence]:
         # The digits after a point do not number the frames. Labels have their names, or count as in a video.
         if not labels.are_rows and any(DECIMAL.search(name) for name in labels.names):
             return []
-        return [
-            FrameSequence(os.path.abspath(timed[0].parent).split(os.sep), "", dict(enumerate(timed)), set())
-        ]
+        folders = os.path.abspath(timed[0].parent).split(os.sep)
+        return [FrameSequence(folders, "", dict(enumerate(timed)), set())]
     used = set(frames.used)
     return [sequence for sequence in sequences.values() if not used.isdisjoint(sequence.frames.values())]
