@@ -11,7 +11,6 @@ import zipfile
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 from typing import IO, Any, cast
 
@@ -143,4 +142,5 @@ def _read_header(
         raise DamagedFile(path, f"{name} has values of {dtype.itemsize} bytes each")
     if size != member.tell() + count * dtype.itemsize:
         raise DamagedFile(path, f"{name} is longer or shorter than its header declares")
-    return partial(np.ndarray, shape, dtype, offset=member.tell(), order="F" if is_fortran else "C")
+    start = member.tell()
+    return lambda content: np.ndarray(shape, dtype, content, start, order="F" if is_fortran else "C")
