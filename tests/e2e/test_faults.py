@@ -155,7 +155,6 @@ def test_the_study_of_the_collapse_runs_at_toy_size(tmp_path, monkeypatch):
         "--data.validation-pairs 2"
     )
     assert main.run(["study", "run", str(COLLAPSE_STUDY), *options.split(), "--out", str(tmp_path)]) == 0
-    assert "Top logit of the upsampling" in (tmp_path / "report.html").read_text("utf-8")
     answer = json.loads((tmp_path / "summary.json").read_text("utf-8"))["verdict"]["headline"]
     assert '"v1-half-softmax"' in answer
     assert 'with "v1"' in answer

@@ -240,8 +240,8 @@ def warn_of_runs(chosen: ChosenRuns) -> None:
     """Warn of the runs that are not sound or are left out, for a caller who gets only the evaluations."""
     for sentence in describe_runs(list(chosen.breakdown.run_outcomes.values()), {}):
         warn(sentence)
-    if chosen.unfinished:
-        warn(f"Runs without a result, which are left out: {', '.join(chosen.unfinished)}.")
+    if chosen.missing:
+        warn(f"Runs without a result, which are left out: {', '.join(chosen.missing)}.")
     if chosen.without_checkpoint:
         warn(describe_removed(chosen))
 

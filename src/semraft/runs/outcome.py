@@ -14,7 +14,6 @@ from operator import attrgetter
 from typing import Literal, NamedTuple, get_args
 
 from semraft.runs.course import NOISE, Course, Curve, Rise, find_course
-from semraft.storage.pickles import accepts_old_pickles
 
 Kind = Literal["sound", "recovered", "suspected", "unlearned", "collapsed", "diverged", "stopped"]
 KINDS: tuple[Kind, ...] = get_args(Kind)
@@ -58,7 +57,6 @@ class Evidence:
         return ({TRAINING: self.training} if self.training else {}) | dict(self.validations)
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Outcome:
     """What has become of a run, since which step, and which curves show it."""

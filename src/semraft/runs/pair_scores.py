@@ -6,7 +6,7 @@ millions of these values.
 
 import math
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -32,11 +32,10 @@ class PairScores(NamedTuple):
     values: Float64[np.ndarray, "N M"]
     """The scores. A metric that was not measured for a pair is NaN."""
 
-    def rows(self, names: Collection[str] | None = None) -> dict[tuple[str, str], dict[str, float]]:
-        """Return the scores by pair and metric, for all metrics or for those of `names` that exist."""
-        columns = {name: at for at, name in enumerate(self.names) if names is None or name in names}
-        rows = zip(self.pairs, self.values[:, list(columns.values())].tolist(), strict=True)
-        return {pair: dict(zip(columns, row, strict=True)) for pair, row in rows}
+    def rows(self) -> dict[tuple[str, str], dict[str, float]]:
+        """Return the scores by pair and metric."""
+        rows = zip(self.pairs, self.values.tolist(), strict=True)
+        return {pair: dict(zip(self.names, row, strict=True)) for pair, row in rows}
 
 
 def write_pair_scores(run: Path, step: int, rows: Sequence[Mapping[str, Any]]) -> None:

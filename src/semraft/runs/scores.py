@@ -9,7 +9,6 @@ from typing import Any
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU, OF_HEADS
 from semraft.runs.directory import METRICS
 from semraft.runs.schema import TRAIN_SUFFIX, MetricsLine
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_lines
 
 EPE, PHOTOMETRIC = "epe", "photometric_error"
@@ -28,7 +27,6 @@ ALONG_PREDICTION = "consistency_along_prediction"
 """A flag: pairs have no ground-truth flow, so the temporal consistency follows the predicted flow."""
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ValidationScore:
     """The score of one validation set at one step."""

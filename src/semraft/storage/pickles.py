@@ -30,7 +30,6 @@ Fields that were appended need no entry.
 """
 REMOVED_FIELDS: dict[str, dict[str, int]] = {
     "FlowDataset": {"has_native_strata": 17},
-    "Outcome": {"rises": 5, "grave_splits": 6, "knows_training": 7},
     "Pair": {"ignores_orientation": 5},
     "Recipe": {"superseded_by": 4},
     "Study": {"superseded_by": 15},

@@ -1,8 +1,8 @@
 """The settings in which a request differs from the runs that a study already has."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
 from pathlib import Path
-from typing import Any, NamedTuple
 
 from semraft.config import load_config
 from semraft.config.resumable import protocol_changes, settings_of
@@ -13,46 +13,30 @@ from semraft.studies.study import Study
 from semraft.system.notices import option
 
 
-class StartedVariant(NamedTuple):
-    """The stored and the requested settings of a variant that has a run."""
-
-    name: str
-    stored: Mapping[str, Any]
-    requested: Mapping[str, Any]
-    changed_fields: Sequence[str]
-
-
-def compare_started(study: Study, jobs: Sequence[Job], prefix: str = "") -> Iterator[StartedVariant]:
-    """Yield the settings of each job whose variant is still in the study. `prefix` precedes the names."""
-    requested = {name: settings_of(config) for name, config in study.variants.items()}
-    for job in jobs:
-        if job.variant in requested and job.config.exists():
-            # Load the stored configuration, so that fields added in later versions get their defaults.
-            stored = settings_of(load_config(job.config))
-            fields = protocol_changes(stored, requested[job.variant])
-            fields = [field for field in fields if field != "precision" or fixes_precision(job)]
-            yield StartedVariant(prefix + job.variant, stored, requested[job.variant], fields)
-
-
-def require_same_protocol(folder: Path, variants: Sequence[StartedVariant]) -> None:
-    """Raise a ValueError that lists every changed setting with its stored value."""
-    if changes := _list_changes(variants):
+def require_same_protocol(folder: Path, changes: Iterable[tuple[str, str]]) -> None:
+    """Raise a ValueError that lists each result of `find_changed_settings` under its first variant."""
+    first_variants: dict[str, str] = {}
+    for variant, change in changes:
+        first_variants.setdefault(change, variant)
+    if first_variants:
+        groups = groupby(first_variants, key=first_variants.get)
+        listed = "; ".join(f"{variant} had {'; '.join(of_variant)}" for variant, of_variant in groups)
         raise OutputExists(
-            f"{folder} holds runs with a different protocol ({changes}): restore these settings "
+            f"{folder} holds runs with a different protocol ({listed}): restore these settings "
             f"({option('extend')} trains the runs for longer), choose another {option('out')}"
         )
 
 
-def _list_changes(variants: Sequence[StartedVariant]) -> str:
-    """List each distinct change under the first variant that has it."""
+def find_changed_settings(study: Study, jobs: Sequence[Job], prefix: str) -> Iterator[tuple[str, str]]:
+    """Yield each changed setting with its stored value, after its variant's name with a `prefix`."""
     from semraft.results.analysis.variants import short_setting  # It imports NumPy.
 
-    first_variants: dict[str, str] = {}
-    for name, stored, requested, fields in variants:
-        for field in fields:
-            before, after = (short_setting(settings[field]) or "none" for settings in (stored, requested))
-            first_variants.setdefault(f"{field} {before}, now {after}", name)
-    return "; ".join(
-        f"{name} had " + "; ".join(change for change, first in first_variants.items() if first == name)
-        for name in dict.fromkeys(first_variants.values())
-    )
+    for job in jobs:
+        if job.variant in study.variants and job.config.exists():
+            # Load the stored configuration, so that fields added in later versions get their defaults.
+            stored = settings_of(load_config(job.config))
+            requested = settings_of(study.variants[job.variant])
+            for field in protocol_changes(stored, requested):
+                if field != "precision" or fixes_precision(job):
+                    before, after = (short_setting(each[field]) or "none" for each in (stored, requested))
+                    yield prefix + job.variant, f"{field} {before}, now {after}"

@@ -16,7 +16,7 @@ from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_unused
 from semraft.storage.output_tree import OutputExists
-from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
+from semraft.studies.changed_protocol import find_changed_settings, require_same_protocol
 from semraft.studies.job import Job
 from semraft.studies.study import OptionalReferences, Study, with_seeds
 from semraft.studies.weights import weights_checksums
@@ -138,12 +138,12 @@ def _recorded_jobs(folder: Path) -> list[Job]:
     ]
 
 
-def _compare_with_stored(folder: Path, study: Study, prefix: str = "") -> list[StartedVariant]:
+def _compare_with_stored(folder: Path, study: Study, prefix: str = "") -> list[tuple[str, str]]:
     """Compare the started variants of a study and of its start, because an option changes both."""
     if not (folder / STUDY).exists():
         return []
     of_start = _compare_with_stored(folder / START, study.start, f"{prefix}{START}/") if study.start else []
-    return [*compare_started(study, _recorded_jobs(folder), prefix), *of_start]
+    return [*find_changed_settings(study, _recorded_jobs(folder), prefix), *of_start]
 
 
 def store_study(

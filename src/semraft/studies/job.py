@@ -24,7 +24,6 @@ from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import MetricsLine
 from semraft.runs.study_layout import JOBS, RUNS
 from semraft.storage.atomic import write_text
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
 from semraft.system.engine.worker import GRACE_S
 from semraft.system.files import remove_file, when_closed
@@ -46,7 +45,6 @@ LAUNCHED = (
 and does not inherit them."""
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Job:
     """One run of a study, with the paths of its files."""

@@ -65,9 +65,7 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
     # The choice reads the data and may be announced, so it waits until a job needs it.
     choose_engine: Callable[[], Engine] = cache(
-        partial(
-            engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher, folder=folder
-        )
+        partial(engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
     )
     require_output_folder(folder)
     with collect_warnings() as announced, _reporting_changes(study, folder):
@@ -208,20 +206,16 @@ def _check_request(
     changes = require_same_weights(study, folder, _begun_jobs(study, folder), unfinished, copies)
     if unfinished:
         require_hardware(study, execution.ray, execution.launcher)
-    from semraft.studies.data_checks import (
-        check_data,  # It imports torch.
-        require_roots,
-    )
-    from semraft.studies.network_checks import check_networks
+    from semraft.studies import data_checks, network_checks  # They import torch.
 
     if study.start:
         require_same_study(folder / START, study.start)
     for job in () if variants.isdisjoint(study.continuing) else unfinished:
-        require_roots(job.variant, study.variants[job.variant].data)
+        data_checks.require_roots(job.variant, study.variants[job.variant].data)
     is_local = not (execution.launcher or execution.ray)
-    inputs = check_data(study, folder, unfinished, is_local, is_start)
+    inputs = data_checks.check_data(study, folder, unfinished, is_local, is_start)
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
-    check_networks(study, new, copies, is_local)
+    network_checks.check_networks(study, new, copies, is_local)
     _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
     inputs["plugins"] = _relative_files(study, folder)

@@ -17,7 +17,7 @@ def test_scores_read_back_exactly(tmp_path):
     scores = read_pair_scores(tmp_path, 50)
     assert scores.pairs == [("kitti", "=straße"), ("viper-val", "b")]
     np.testing.assert_array_equal(scores.values, [[0.1, math.nan], [math.inf, 1 / 3]])
-    assert scores.rows(["epe_car", "fl"])["viper-val", "b"] == {"epe_car": 1 / 3}
+    assert scores.rows()["viper-val", "b"]["epe_car"] == 1 / 3
 
 
 def test_repeated_steps_are_forgotten(tmp_path):

@@ -24,15 +24,12 @@ from semraft.results.analysis.conclusion import (
 from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
-from semraft.results.analysis.records import JointComparison, Result, RunOutcome, StepResult, Summary
+from semraft.results.analysis.records import JointComparison, RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import find_worsened, is_broken, is_pending
 from semraft.results.analysis.variants import quoted
 from semraft.runs.course import describe_start
 from semraft.runs.outcome import AMBIGUITY, BROKEN, DOUBTFUL, TRAINING
 from semraft.runs.schema import TRAIN_SUFFIX
-
-Entry = Result | JointComparison
-"""A row: a variant's result, or its comparison with the base, its control or its initial weights."""
 
 MAX_ROWS = 10
 """The number of rows beyond which the answer leaves out those without a significant change."""
@@ -54,17 +51,17 @@ SHOWN_TOGETHER = {METRIC: (METRIC, "fl", "epe_objects"), MIOU: (MIOU, CONSISTENC
 """The metrics that are stated together with a main metric."""
 
 
-def entries_of(numbers: Summary, variant: str, split: str) -> list[Entry]:
+def entries_of(numbers: Summary, variant: str, split: str) -> list[JointComparison]:
     """Return a variant's comparisons with its reference, the base and its control, each of them once."""
-    every: list[Entry] = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
-    by_reference: dict[str, Entry] = {}
+    every = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
+    by_reference: dict[str, JointComparison] = {}
     for entry in every:
         if (entry["variant"], entry["split"]) == (variant, split):
             by_reference.setdefault(entry["against"], entry)
     return list(by_reference.values())
 
 
-def table_rows(numbers: Summary) -> list[Entry]:
+def table_rows(numbers: Summary) -> list[JointComparison]:
     """Return the rows of the table. A study that only checks the fit of its variants compares none."""
     if numbers["verdict"]["checks_fit"]:
         return []
@@ -72,39 +69,27 @@ def table_rows(numbers: Summary) -> list[Entry]:
     return [entry for variant, split in pairs for entry in entries_of(numbers, variant, split)]
 
 
-def select_rows[AnyEntry: Entry](entries: Sequence[AnyEntry]) -> list[AnyEntry]:
+def select_rows(entries: Sequence[JointComparison]) -> list[JointComparison]:
     """Shorten a long table. Every significant change stays."""
-    undecided = [entry for entry in entries if not _has_finding(entry)]
+    undecided = [entry for entry in entries if not (entry["better_in"] or entry["worse_in"])]
     left_out = undecided[max(MAX_ROWS - (len(entries) - len(undecided)), 0) :]
     return [entry for entry in entries if entry not in left_out]
 
 
-def _has_finding(entry: Entry) -> bool:
-    return any(change["state"] != "undecided" for change in (*entry["changes"], *entry.get("weighted", ())))
-
-
-def describe_row(entry: Entry | StepResult, place: str, is_control: bool = False, ending: str = "") -> str:
+def describe_row(entry: JointComparison, place: str, is_control: bool = False, ending: str = "") -> str:
     """State one comparison in a sentence that begins with its place, such as `kitti at step 100`."""
     variant = quoted(entry["variant"])
     reference = f"the {NAME}" if entry["against"] == NAME else quoted(entry["against"])
     reference = f"its control {reference}" if is_control else reference
-    deciding = entry["changes"][0]
     if entry["better_in"] or entry["worse_in"]:
         text = f"{variant} is {describe_decided(entry['changes'], reference)}"
     elif entry["reason"] == "not-significant":
         text = f"{variant} shows no significant difference from {reference}"
     else:
-        before, after = (with_unit(deciding["metric"], mean) for mean in deciding["means"])
-        text = (
-            f"the {metric_label(deciding['metric'])} is {after} with {variant} and {before} with {reference}"
-        )
+        before, after = (with_unit(entry["metric"], mean) for mean in entry["means"])
+        text = f"the {metric_label(entry['metric'])} is {after} with {variant} and {before} with {reference}"
         if entry["against"] != NAME:
             text += f" (no verdict: {OUTCOMES[str(entry['reason'])]})"
-    for change in entry.get("weighted", ()):
-        if change["state"] != "undecided":
-            text += (
-                f", and a separate test finds it {describe_decided([change], reference, names_region=True)}"
-            )
     if entry.get("remark") and not ending:
         kinds = {kind for of_runs in entry["run_outcomes"].values() for kind in of_runs}
         flaw = next((words for words, flaws in FLAWS.items() if kinds.intersection(flaws)), "are not counted")
@@ -117,7 +102,7 @@ def write_rows(numbers: Summary, endings: Mapping[tuple[str, str, str], str]) ->
     titles = numbers["split_titles"]
     when = f" at step {numbers['step']}" if numbers["step"] else " at the end" * bool(numbers["before_break"])
     controls = {(test["variant"], test["against"]) for test in numbers["controls"]}
-    final: list[Entry] = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
+    final = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
     for entry in (*final, *numbers["initial"]["changes"]):
         variant, reference, split = entry["variant"], entry["against"], entry["split"]
         ending = endings.get((variant, reference, split), "")

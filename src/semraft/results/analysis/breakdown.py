@@ -3,12 +3,11 @@
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 from semraft.results.analysis.comparability import count_runs
-from semraft.results.analysis.further_tests import compare_pairs
-from semraft.results.analysis.joint_tests import JointTest
-from semraft.results.analysis.records import BeforeBreak, BrokenRun, RunOutcome, WorseValidation
+from semraft.results.analysis.joint_tests import compare_jointly, pair_variants
+from semraft.results.analysis.records import BeforeBreak, JointComparison, RunOutcome, WorseValidation
 from semraft.results.analysis.run_outcomes import (
     describe_missing,
     describe_outcome,
@@ -45,21 +44,8 @@ class Breakdown:
     planned_base: str | None
     """The base, even if it has no scores. It is None if the user has left it out."""
     planned_settings: Mapping[str, Mapping[str, Any]]
-    step: int | None = None
-    """The last validation before any run broke or got worse, if there are such a run and such a step."""
-    tests: Sequence[JointTest] = ()
-    """The comparisons at that step."""
-
-    @property
-    def broken(self) -> list[BrokenRun]:
-        """The runs that broke."""
-        return [_as_broken_run(outcome) for outcome in self.run_outcomes.values() if is_broken(outcome)]
-
-    @property
-    def recovered(self) -> list[BrokenRun]:
-        """The runs whose errors had a large rise that has passed."""
-        outcomes = self.run_outcomes.values()
-        return [_as_broken_run(outcome) for outcome in outcomes if outcome["kind"] == "recovered"]
+    before: BeforeBreak | None = None
+    """The comparisons before any run broke or got worse, if there are such a run and such a validation."""
 
     def count(self, groups: Groups) -> dict[Path, RunOutcome]:
         """Return all outcomes, with the runs of `groups` that enter the statistics and the mean curves."""
@@ -108,21 +94,6 @@ class Breakdown:
             attached[name] = [replace(run, _variant_outcomes=planned) for run in runs]
         return attached
 
-    def before_to_json(self) -> BeforeBreak | None:
-        """Return the comparisons before the break as an entry of the summary."""
-        if self.step is None:
-            return None
-        return BeforeBreak(
-            step=self.step,
-            chosen_afterwards=True,
-            results=[{**test.deciding, **test.to_json()} for test in self.tests],
-        )
-
-
-def _as_broken_run(outcome: RunOutcome) -> BrokenRun:
-    fields = cast("dict[str, object]", outcome)
-    return cast(BrokenRun, {name: fields[name] for name in BrokenRun.__annotations__})
-
 
 def find_breakdown(
     runs: Sequence[Run],
@@ -163,7 +134,8 @@ def find_breakdown(
         name: [at_step(run, step) for run in group if step in validated_steps(run)]
         for name, group in groups.items()
     }
-    return replace(breakdown, step=step, tests=_compare_all(breakdown.attach(then), base, against, metric))
+    results = _compare_all(breakdown.attach(then), base, against, metric)
+    return replace(breakdown, before=BeforeBreak(step=step, results=results))
 
 
 def find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]]:
@@ -191,7 +163,7 @@ def _find_step_before_failures(runs: Sequence[Run], outcomes: Sequence[Outcome])
     return max((step for step in steps - raised if step < first_step), default=None)
 
 
-def _compare_all(groups: Groups, base: str, against: Mapping[str, str], metric: str) -> list[JointTest]:
+def _compare_all(groups: Groups, base: str, against: Mapping[str, str], metric: str) -> list[JointComparison]:
     """Compare each variant with its reference and with the base, as a report does."""
     counted = count_runs(groups)
     with_reference = [(name, against.get(name, base)) for name in groups if name != base]
@@ -201,5 +173,5 @@ def _compare_all(groups: Groups, base: str, against: Mapping[str, str], metric: 
         test
         for split in splits
         for pairs in (with_reference, with_base)
-        for test in compare_pairs(pairs, split, counted, metric, ())
+        for test in compare_jointly(pair_variants(pairs, split, counted), split, metric)
     ]

@@ -53,9 +53,9 @@ OUTCOMES = {
 def reason_of(comparison: Comparison) -> Reason | None:
     """Return the first reason that prevents a verdict, or None if the comparison is decided."""
     reason = _statistical_reason(comparison)
-    if reason in ("not-significant", "one-scene") and comparison.get("broken_runs"):
+    if reason in ("not-significant", "one-scene") and comparison["broken_runs"]:
         return "broken-runs"
-    return "idle-loss" if reason and comparison.get("idle_terms") else reason
+    return "idle-loss" if reason and comparison["idle_terms"] else reason
 
 
 def _statistical_reason(comparison: Comparison) -> Reason | None:
@@ -87,6 +87,11 @@ def state_of(comparison: Comparison) -> State:
     if reason_of(comparison):
         return "undecided"
     return "better" if (comparison["difference"] < 0) == lower_is_better(comparison["metric"]) else "worse"
+
+
+def verdict_of(change: Change) -> str:
+    """Return the verdict in one metric in words."""
+    return OUTCOMES[change["reason"] or change["state"]]
 
 
 def deciding_interval(comparison: Comparison, tests: int) -> DecidingInterval | None:

@@ -7,15 +7,13 @@ has no scores per scene and so gives no interval.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from semraft.results.analysis.conclusion import judged, with_unit
+from semraft.results.analysis.conclusion import with_unit
 from semraft.results.analysis.inputs import validation_difference, with_study_weights
-from semraft.results.analysis.joint_tests import answer_metrics, find_joint_tests
+from semraft.results.analysis.joint_tests import compare_jointly, compare_paired
 from semraft.results.analysis.means import mean_metrics
-from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Direction, InitialScores, JointComparison, ValidationSet
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_file import start_of
@@ -91,13 +89,10 @@ def compare_with_initial(
             label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
             means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
             scores["means"] += [mean | {"variants": names} for mean in means]
-        metrics = answer_metrics(metric)
-        changes = [compare_variant(name, NAME, split, pairs, metrics) for name, pairs in paired.items()]
-        for outcome in find_joint_tests(judged(list(chain(*changes)), metric), metric):
-            scores["changes"].append({**outcome.deciding, **outcome.to_json()})
+        scores["changes"] += compare_jointly({(name, NAME): paired[name] for name in paired}, split, metric)
         if reference := next((name for name in references if name in paired), None):
             swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]
-            scores["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)), metric)
+            scores["comparisons"] += compare_paired({(NAME, reference): swapped}, split, metric)
     return scores
 
 

@@ -11,8 +11,8 @@ from typing import Any
 from semraft.config.architectures import architecture_of
 from semraft.config.per_dataset import parse_mixture
 from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words
-from semraft.results.analysis.joint_tests import JointTest
 from semraft.results.analysis.metric_names import metric_label
+from semraft.results.analysis.records import JointComparison
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import differences, quoted
 from semraft.runs.schema import TRAIN_SUFFIX
@@ -46,7 +46,10 @@ def default_question(about: str, references: Mapping[str, str]) -> str:
 
 
 def describe_setup(
-    groups: Mapping[str, Sequence[Run]], metric: str, outcomes: Sequence[JointTest], titles: Mapping[str, str]
+    groups: Mapping[str, Sequence[Run]],
+    metric: str,
+    outcomes: Sequence[JointComparison],
+    titles: Mapping[str, str],
 ) -> str:
     """Describe what the runs share, how the variants differ, which metric decides, and what is scored."""
     runs = [run for group in groups.values() for run in group]
@@ -81,9 +84,9 @@ def describe_setup(
     return f"{text}; the {len(groups)} variants {differ}{decides}.{scores}"
 
 
-def _describe_deciding(metric: str, outcomes: Sequence[JointTest]) -> str:
+def _describe_deciding(metric: str, outcomes: Sequence[JointComparison]) -> str:
     """Name the metric that decided, which is the overall EPE wherever the chosen metric is missing."""
-    deciding = {outcome.deciding["metric"] for outcome in outcomes}
+    deciding = {outcome["metric"] for outcome in outcomes}
     if metric not in deciding:
         return f"the overall EPE decides, because the {metric_label(metric)} is not available"
     fallback = " where it is available, and otherwise the overall EPE" if len(deciding) > 1 else ""

@@ -5,94 +5,39 @@ reverse, and one metric alone would call it better.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from itertools import chain
 
 from semraft.metrics import OF_HEADS, split_metric_name
-from semraft.results.analysis.conclusion import METRIC, OUTCOMES, format_change, list_words, tested_together
+from semraft.results.analysis.comparability import pair_runs
+from semraft.results.analysis.conclusion import METRIC, format_change, judged, tested_together, verdict_of
 from semraft.results.analysis.metric_names import metric_label, region_phrase
-from semraft.results.analysis.records import Change, Comparison, JointDecision, State
+from semraft.results.analysis.paired_effects import compare_variant
+from semraft.results.analysis.records import Change, Comparison, JointComparison
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import Counted, comparable
+
+type Paired = Mapping[tuple[str, str], Sequence[tuple[Run, Run]]]
+"""The runs of each (variant, reference), in pairs with the same seed."""
 
 
-@dataclass(frozen=True, slots=True)
-class JointTest:
-    """A variant's changes from its reference on one validation set. The deciding metric comes first."""
-
-    variant: str
-    against: str
-    split: str
-    changes: tuple[Comparison, ...]
-    weighted: tuple[Comparison, ...] = ()
-    """The changes on further classes that `class-weight` names. They do not affect the state."""
-
-    @property
-    def deciding(self) -> Comparison:
-        """The change in the deciding metric."""
-        return self.changes[0]
-
-    @property
-    def state(self) -> State:
-        """`trade` if one metric is better and another is worse, and otherwise the deciding metric's state."""
-        return "trade" if self.metrics("better") and self.metrics("worse") else self.deciding["state"]
-
-    @property
-    def has_interval(self) -> bool:
-        """Whether there were enough seeds and scenes to test any of the metrics."""
-        return any(change["interval"] for change in self.changes)
-
-    @property
-    def idle_terms(self) -> list[str]:
-        """The loss terms that this comparison is meant to test, but that never acted."""
-        return self.deciding.get("idle_terms", [])
-
-    @property
-    def has_all_runs(self) -> bool:
-        """Whether every planned run is compared, and none is broken or doubtful on this validation set."""
-        planned = self.deciding.get("run_outcomes", {}).values()
-        return not self.deciding.get("remark") and all(
-            len(kinds) == self.deciding["seeds"] for kinds in planned
-        )
-
-    @property
-    def label(self) -> str:
-        """The verdict in a few words, such as `better` or `better on all pixels but worse on car pixels`."""
-        if len({change["state"] for change in self.changes}) == 1:
-            return OUTCOMES[self.deciding["reason"] or self.state]
-        return describe_decided(self.changes)
-
-    @property
-    def not_measured(self) -> list[str]:
-        """The metrics of the flow that belong beside the deciding one, but that the runs do not have."""
-        if split_metric_name(self.deciding["metric"])[0] in (*OF_HEADS, "iou_pct"):
-            return []
-        measured = {change["metric"] for change in self.changes}
-        return [metric for metric in tested_together(self.deciding["metric"]) if metric not in measured]
-
-    def metrics(self, state: State) -> list[str]:
-        """Return the metrics that have a state."""
-        return [change["metric"] for change in self.changes if change["state"] == state]
-
-    def places(self, metrics: Sequence[str]) -> str:
-        """Name some of the metrics by their regions."""
-        return list_words([_place(metric, self.changes) for metric in metrics])
-
-    def to_json(self) -> JointDecision:
-        """Return the fields of the summary that describe the test as a whole."""
-        return {
-            "state": self.state,
-            "reason": None if self.state == "trade" else self.deciding["reason"],
-            "outcome": self.label,
-            "better_in": self.metrics("better"),
-            "worse_in": self.metrics("worse"),
-            "not_measured": self.not_measured,
-            "changes": [change_of(comparison) for comparison in self.changes],
-            "weighted": [change_of(comparison) for comparison in self.weighted],
-            "run_outcomes": self.deciding.get("run_outcomes", {}),
-            "remark": self.deciding.get("remark", ""),
-            "text": "",
-        }
+def pair_variants(names: Iterable[tuple[str, str]], split: str, counted: Counted) -> Paired:
+    """Pair the runs of each (variant, reference) that is comparable. Variants may have different lengths."""
+    paired = {pair: pair_runs(counted, *pair) for pair in names}
+    return {pair: runs for pair, runs in paired.items() if comparable(list(chain(*runs)), split)}
 
 
-def change_of(comparison: Comparison) -> Change:
+def compare_paired(paired: Paired, split: str, deciding: str, only: Sequence[str] = ()) -> list[Comparison]:
+    """Judge the variants in all metrics, or `only` in some. The tests are corrected together."""
+    effects = (compare_variant(*names, split, pairs, only) for names, pairs in paired.items())
+    return judged(list(chain(*effects)), deciding)
+
+
+def compare_jointly(paired: Paired, split: str, deciding: str) -> list[JointComparison]:
+    """Judge the variants in the metrics of the answer."""
+    return join_comparisons(compare_paired(paired, split, deciding, answer_metrics(deciding)), deciding)
+
+
+def _change_of(comparison: Comparison) -> Change:
     """Return the difference and the verdict of a comparison, without its other statistics."""
     return Change(
         metric=comparison["metric"],
@@ -104,11 +49,11 @@ def change_of(comparison: Comparison) -> Change:
     )
 
 
-def describe_decided(changes: Sequence[Change], reference: str = "", names_region: bool = False) -> str:
+def describe_decided(changes: Sequence[Change], reference: str = "") -> str:
     """Describe the significant changes, as in "better on car pixels". With a reference, add their sizes."""
     phrases: dict[str, list[str]] = {"better": [], "worse": [], "undecided": []}
     for change in changes:
-        place = f" {_place(change['metric'], changes)}" if names_region or len(changes) > 1 else ""
+        place = f" {name_place(change['metric'], changes)}" if len(changes) > 1 else ""
         size = format_change(change, abs(change["difference"])).removeprefix("+")
         phrases[change["state"]].append(f"{place} by {size}" if reference else place)
     gains, losses = (" and".join(phrases[state]) for state in ("better", "worse"))
@@ -117,11 +62,11 @@ def describe_decided(changes: Sequence[Change], reference: str = "", names_regio
     if phrases["better"] and phrases["worse"]:
         text += f" but worse{losses}"
     if changes[0]["state"] == "undecided":
-        text += f", with no clear change {_place(changes[0]['metric'], changes)}"
+        text += f", with no clear change {name_place(changes[0]['metric'], changes)}"
     return text
 
 
-def _place(metric: str, changes: Sequence[Change]) -> str:
+def name_place(metric: str, changes: Sequence[Change]) -> str:
     """Name a metric by its region, or in full if the changes do not all measure the same."""
     has_one_measure = len({split_metric_name(change["metric"])[0] for change in changes}) == 1
     return region_phrase(metric) if has_one_measure else f"in {metric_label(metric)}"
@@ -132,28 +77,35 @@ def answer_metrics(deciding: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*tested_together(deciding), *tested_together(METRIC))))
 
 
-def find_joint_tests(
-    comparisons: Iterable[Comparison], deciding: str, weighted: Sequence[str] = ()
-) -> list[JointTest]:
-    """Return a test for each validation set and variant, given comparisons that were `judged`.
-
-    The overall EPE decides on a validation set that lacks the deciding metric. `weighted` has the metrics of
-    the classes that `class-weight` names.
-    """
+def join_comparisons(comparisons: Iterable[Comparison], deciding: str) -> list[JointComparison]:
+    """Join those of each validation set and variant. The overall EPE decides where `deciding` is missing."""
     groups: dict[tuple[str, str, str], dict[str, Comparison]] = {}
     for entry in comparisons:
         groups.setdefault((entry["variant"], entry["against"], entry["split"]), {})[entry["metric"]] = entry
-    tests = []
-    for key, by_metric in groups.items():
-        if deciding not in by_metric and METRIC not in by_metric:
-            continue
-        changes = _stated_changes(by_metric, deciding if deciding in by_metric else METRIC)
-        regions = {split_metric_name(change["metric"])[1] for change in changes}
-        further = [
-            name for name in weighted if name in by_metric and split_metric_name(name)[1] not in regions
-        ]
-        tests.append(JointTest(*key, changes, tuple(by_metric[name] for name in further)))
-    return tests
+    return [
+        _join(_stated_changes(by_metric, deciding if deciding in by_metric else METRIC))
+        for by_metric in groups.values()
+        if deciding in by_metric or METRIC in by_metric
+    ]
+
+
+def _join(changes: Sequence[Comparison]) -> JointComparison:
+    deciding = changes[0]
+    states = {change["metric"]: change["state"] for change in changes}
+    is_uniform = len(set(states.values())) == 1
+    is_of_heads = split_metric_name(deciding["metric"])[0] in (*OF_HEADS, "iou_pct")
+    expected = () if is_of_heads else tested_together(deciding["metric"])
+    return {
+        **deciding,
+        "state": "trade" if _is_trade(changes) else deciding["state"],
+        "reason": None if _is_trade(changes) else deciding["reason"],
+        "outcome": verdict_of(deciding) if is_uniform else describe_decided(changes),
+        "better_in": [metric for metric in states if states[metric] == "better"],
+        "worse_in": [metric for metric in states if states[metric] == "worse"],
+        "not_measured": [metric for metric in expected if metric not in states],
+        "changes": list(map(_change_of, changes)),
+        "text": "",
+    }
 
 
 def _stated_changes(by_metric: Mapping[str, Comparison], deciding: str) -> tuple[Comparison, ...]:

@@ -1,32 +1,21 @@
 """Compare each variant with its control, and state what that shows about labels."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import Any, Literal, NamedTuple
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import METRIC
+from semraft.results.analysis.conclusion import METRIC, list_words
 from semraft.results.analysis.controls import changes_labels, find_control
-from semraft.results.analysis.further_tests import compare_pairs
 from semraft.results.analysis.initial import from_start
-from semraft.results.analysis.joint_tests import JointTest
-from semraft.results.analysis.records import Claim, ControlResult, Reason
+from semraft.results.analysis.joint_tests import compare_jointly, name_place, pair_variants
+from semraft.results.analysis.records import Claim, ControlResult, JointComparison
 from semraft.results.analysis.run_outcomes import find_worsened
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import Counted, definition, quoted
-from semraft.results.analysis.wording import describe_control, describe_difference, terms_of
+from semraft.results.analysis.wording import describe_difference, terms_of
 from semraft.runs.course import stays_high
-
-Obstacle = Reason | Literal["no-base", "flawed-runs", "risen-error"]
-"""What keeps the test against a control from showing anything about the labels."""
-
-NO_CREDIT: dict[Obstacle | None, str] = {
-    "flawed-runs": "because some runs are not sound or are missing",
-    "risen-error": "because the error of some runs has risen and stayed high",
-    "no-base": "without a comparison with its reference and the base",
-}
-"""The words for the obstacles that need not lie in the control."""
 
 
 class Pairing(NamedTuple):
@@ -45,85 +34,14 @@ class Pairing(NamedTuple):
     reference: str
 
 
-@dataclass(frozen=True, slots=True)
-class ControlTest:
-    """A variant's outcomes against its control, its reference and the base, on one validation set."""
+class ControlTest(NamedTuple):
+    """A variant's comparison with its control on one validation set."""
 
-    against_others: tuple[JointTest, ...]
-    against_control: JointTest
-    control_does: str
-    lacks_base: bool
-    """Whether `against_others` lacks the reference or the base."""
-    has_risen_error: bool
-    """Whether a run of any of these variants ends above a rise."""
-
-    @property
-    def gains(self) -> list[str]:
-        """The metrics in which the variant beats all of them. A control that does harm is easy to beat."""
-        return [
-            metric
-            for metric in self.against_control.metrics("better")
-            if all(metric in other.metrics("better") for other in self.against_others)
-        ]
-
-    @property
-    def obstacle(self) -> Obstacle | None:
-        """The gate before every claim. A harmed run is easy to beat, and the seeds that survive look good."""
-        test = self.against_control
-        if test.idle_terms:
-            return "idle-loss"
-        if not test.has_interval:
-            return test.deciding["reason"]
-        if not all(each.has_all_runs for each in (test, *self.against_others)):
-            return "flawed-runs"
-        if self.has_risen_error:
-            return "risen-error"
-        return "no-base" if self.lacks_base else None
-
-    @property
-    def is_conclusive(self) -> bool:
-        """Whether there is no `obstacle`."""
-        return self.obstacle is None
-
-    @property
-    def claim(self) -> Claim:
-        """What the test shows. The labels help without reservation only if every metric gains."""
-        test = self.against_control
-        if not self.is_conclusive:
-            return "undecided"
-        if test.state == "trade":
-            return "trade"
-        if not test.metrics("better"):
-            return "worse" if test.metrics("worse") else "undecided"
-        if not self.gains:
-            return "no gain"
-        if any(other.metrics("worse") for other in self.against_others):
-            return "trade"
-        return "better" if len(self.gains) == len(test.changes) else "partly better"
-
-    def describe_claim(self) -> str:
-        """State the claim as the last clause of its row."""
-        test = self.against_control
-        match self.claim:
-            case "better":
-                return "so the labels help"
-            case "partly better":
-                return f"so the labels help {test.places(self.gains)}"
-            case "trade" if self.gains:
-                return f"so the gain {test.places(self.gains)} comes from the labels"
-            case "trade":
-                return "so the labels trade one error for another"
-            case "no gain":
-                return "but that alone earns the labels no credit"
-            case "worse":
-                return "so the labels do harm"
-            case "undecided":
-                return "so no effect of the labels is shown"
-
-    def to_json(self) -> ControlResult:
-        """Return the test's entry in the summary: the comparison in the deciding metric, and the outcome."""
-        test = self.against_control
-        return {**test.deciding, **test.to_json(), "claim": self.claim, "control_does": self.control_does}
+    result: ControlResult
+    obstacle: str
+    """The words for what keeps the test from showing anything about the labels, if anything does."""
+    conclusion: str
+    """The claim, as the last clause of its row."""
 
 
 def pair_with_controls(
@@ -157,20 +75,19 @@ def pair_with_controls(
             untested_control=find_control(run, None, unfinished) if has_labels and not control else None,
             needs_test=control not in (None, base) and not is_plain_base,
             partial_control=None if nearest in (control, reference) else nearest,
-            control_does=describe_control(runs[control], run) if control else "",
+            control_does=describe_difference(runs[control], run) if control else "",
             reference=reference,
         )
     return pairings
 
 
 def compare_with_controls(
-    outcomes: Sequence[JointTest],
+    outcomes: Sequence[JointComparison],
     pairings: Mapping[str, Pairing],
     counted: Counted,
     split: str,
     base: str,
     metric: str,
-    weighted: Sequence[str],
     scored: Sequence[Run],
 ) -> Iterator[ControlTest]:
     """Yield the tests against the controls. A comparison that is among `outcomes` keeps its verdict.
@@ -179,20 +96,66 @@ def compare_with_controls(
         scored: The runs that have only scored the initial weights.
     """
     pairs = [(name, str(pairing.control)) for name, pairing in pairings.items() if pairing.needs_test]
-    known = {(outcome.variant, outcome.against): outcome for outcome in outcomes if outcome.split == split}
-    new_outcomes = compare_pairs(
-        [pair for pair in pairs if pair not in known], split, counted, metric, weighted
-    )
-    for test in (*(known[pair] for pair in pairs if pair in known), *new_outcomes):
-        pairing = pairings[test.variant]
-        others = tuple(outcome for outcome in known.values() if outcome.variant == test.variant)
-        lacks_base = any((test.variant, name) not in known for name in (pairing.reference, base))
-        names = {test.variant, test.against, *(other.against for other in others)}
-        metrics = {METRIC, *(change["metric"] for change in test.changes)}
-        has_risen_error = any(
-            _ends_above_rise(run, split, metrics, scored) for name in names for run in counted[name].values()
+    known = {(test["variant"], test["against"]): test for test in outcomes if test["split"] == split}
+    untested = pair_variants([pair for pair in pairs if pair not in known], split, counted)
+    for test in (
+        *(known[pair] for pair in pairs if pair in known),
+        *compare_jointly(untested, split, metric),
+    ):
+        variant = test["variant"]
+        others = {other: outcome for (name, other), outcome in known.items() if name == variant}
+        runs = [run for name in {variant, test["against"], *others} for run in counted[name].values()]
+        metrics = {METRIC, *(change["metric"] for change in test["changes"])}
+        # A harmed run is easy to beat, and the seeds that survive look good.
+        obstacle = ""
+        if test["idle_terms"] or not any(change["interval"] for change in test["changes"]):
+            obstacle = _describe_untested(test["against"])
+        elif not all(map(_has_all_runs, (test, *others.values()))):
+            obstacle = "because some runs are not sound or are missing"
+        elif any(_ends_above_rise(run, split, metrics, scored) for run in runs):
+            obstacle = "because the error of some runs has risen and stayed high"
+        elif not {pairings[variant].reference, base} <= others.keys():
+            obstacle = "without a comparison with its reference and the base"
+        claim: Claim
+        claim, conclusion = ("undecided", "") if obstacle else _find_claim(test, others.values())
+        yield ControlTest(
+            {**test, "claim": claim, "control_does": pairings[variant].control_does}, obstacle, conclusion
         )
-        yield ControlTest(others, test, pairing.control_does, lacks_base, has_risen_error)
+
+
+def _describe_untested(control: str | None) -> str:
+    return (
+        f"without a test against its control {quoted(control)}"
+        if control
+        else "without a control without labels"
+    )
+
+
+def _has_all_runs(test: JointComparison) -> bool:
+    """Return whether every planned run is compared, and none is broken or doubtful on this validation set."""
+    return not test["remark"] and all(len(kinds) == test["seeds"] for kinds in test["run_outcomes"].values())
+
+
+def _find_claim(test: JointComparison, others: Collection[JointComparison]) -> tuple[Claim, str]:
+    """Return what a test shows, and its words. The labels help without reservation only if all metrics gain.
+
+    A gain must also hold against the `others`, because a control that does harm is easy to beat.
+    """
+    if not test["better_in"]:
+        if test["worse_in"]:
+            return "worse", "so the labels do harm"
+        return "undecided", "so no effect of the labels is shown"
+    gains = [metric for metric in test["better_in"] if all(metric in other["better_in"] for other in others)]
+    if not gains:
+        if test["worse_in"]:
+            return "trade", "so the labels trade one error for another"
+        return "no gain", "but that alone earns the labels no credit"
+    places = list_words([name_place(metric, test["changes"]) for metric in gains])
+    if any(each["worse_in"] for each in (test, *others)):
+        return "trade", f"so the gain {places} comes from the labels"
+    if len(gains) < len(test["changes"]):
+        return "partly better", f"so the labels help {places}"
+    return "better", "so the labels help"
 
 
 def _ends_above_rise(run: Run, split: str, metrics: Collection[str], scored: Sequence[Run]) -> bool:
@@ -215,24 +178,22 @@ def _ends_above_rise(run: Run, split: str, metrics: Collection[str], scored: Seq
 
 
 def describe_labels(
-    results: Sequence[JointTest], pairings: Mapping[str, Pairing], tests: Sequence[ControlTest]
+    results: Sequence[JointComparison], pairings: Mapping[str, Pairing], tests: Sequence[ControlTest]
 ) -> dict[tuple[str, str, str], str]:
     """Return the clause on labels with which a row ends, by its variant, its reference and its set."""
-    by_variant = {(test.against_control.variant, test.against_control.split): test for test in tests}
+    obstacles = {(test.result["variant"], test.result["split"]): test.obstacle for test in tests}
     endings = {}
     for result in results:
-        pairing, test = pairings[result.variant], by_variant.get((result.variant, result.split))
+        variant, split = result["variant"], result["split"]
+        pairing = pairings[variant]
         needs_control = pairing.needs_test or (pairing.changes_labels and pairing.control is None)
-        if needs_control and result.metrics("better") and not (test and test.is_conclusive):
-            control = pairing.control or pairing.untested_control
-            untested = (
-                f"a test against its control {quoted(control)}" if control else "a control without labels"
-            )
-            cause = NO_CREDIT.get(test.obstacle if test else None, f"without {untested}")
-            endings[result.variant, result.against, result.split] = (
-                f"but the gain cannot be credited to the labels {cause}"
-            )
-    for (variant, split), test in by_variant.items():
-        if test.is_conclusive:
-            endings[variant, test.against_control.against, split] = test.describe_claim()
+        obstacle = obstacles.get(
+            (variant, split), _describe_untested(pairing.control or pairing.untested_control)
+        )
+        if needs_control and result["better_in"] and obstacle:
+            ending = f"but the gain cannot be credited to the labels {obstacle}"
+            endings[variant, result["against"], split] = ending
+    for result, obstacle, conclusion in tests:
+        if not obstacle:
+            endings[result["variant"], result["against"], result["split"]] = conclusion
     return endings

@@ -1,18 +1,14 @@
 """Names of metrics in plain English, and the check of a study's deciding metric."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
-from semraft.config.class_names import ALL_THINGS, find_written_name, parse_class_weights
 from semraft.metrics import (
     ALL,
     COVERED_F1,
     METRICS,
     MIOU,
     NATIVE_PREFIX,
-    OBJECTS,
     display_name,
-    is_reserved,
-    metric_name,
     split_metric_name,
 )
 from semraft.results.analysis.variants import is_compared
@@ -102,30 +98,6 @@ def region_phrase(metric: str) -> str:
     if region.startswith(NATIVE_PREFIX):
         return f"on the dataset's class {region.removeprefix(NATIVE_PREFIX)}"
     return _REGION_LABELS.get(region) or f"on {region.replace('_', ' ')} pixels"
-
-
-def weighted_metrics(classes: str, available: Iterable[str]) -> list[str]:
-    """Return the available EPE metrics of the classes to which the option `classes` gives a weight.
-
-    A name that is both a common class and another class of the dataset weights both, and gives both.
-
-    Examples:
-        >>> weighted_metrics("Forklift+cone:0+things", ["epe", "epe_objects", "epe_forklift", "epe_cone"])
-        ['epe_forklift', 'epe_objects']
-    """
-    strata = [metric.removeprefix("epe_") for metric in available if metric.startswith("epe_")]
-    plain = [stratum for stratum in strata if not is_reserved(stratum)]
-    prefixed = [stratum for stratum in strata if stratum.startswith(NATIVE_PREFIX)]
-    chosen = []
-    for name, weight in parse_class_weights(classes).items():
-        if not weight:
-            continue
-        if name == ALL_THINGS and OBJECTS in strata:
-            chosen.append(OBJECTS)
-        for candidates, wanted in ((plain, name), (prefixed, NATIVE_PREFIX + name)):
-            if (index := find_written_name(candidates, wanted)) is not None:
-                chosen.append(candidates[index])
-    return [metric_name("epe", stratum) for stratum in dict.fromkeys(chosen)]
 
 
 def explain_metrics(metrics: Sequence[str]) -> str:

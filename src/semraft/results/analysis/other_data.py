@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 
 from semraft.config.json_files import read_settings
 from semraft.results.analysis.answer import describe_runs
-from semraft.results.analysis.breakdown import Breakdown
 from semraft.results.analysis.caveats import Caveat
 from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.records import RunOutcome, Summary
@@ -19,7 +18,7 @@ from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import PairTables, Run, add_conditions
 from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.study_runs import protocol_of
-from semraft.results.analysis.study_selection import select_folders, select_runs
+from semraft.results.analysis.study_selection import Selection, select_folders, select_runs
 from semraft.results.analysis.summary import compare, conclude
 from semraft.results.analysis.variants import variants
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
@@ -34,22 +33,14 @@ MAX_NAMED = 10
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ChosenRuns:
-    """The runs whose weights are scored, and how they are compared."""
+class ChosenRuns(Selection):
+    """The runs whose weights are scored. Their outcomes come from the training, and hold for any data."""
 
-    runs: list[Run]
+    base: str
     checkpoints: dict[Path, Path]
     """The weights of each run's result, by the run's folder."""
-    base: str
-    against: dict[str, str]
-    metric: str
-    step: int | None
-    """The earlier step that a report shows because too few runs have finished, or else None."""
-    unfinished: list[str]
     without_checkpoint: list[str]
     """The finished runs that are left out, because their weights have been removed."""
-    breakdown: Breakdown
-    """The outcomes of all runs. Only the training shows whether a run broke, and that holds for any data."""
 
 
 class NewScores(NamedTuple):
@@ -99,9 +90,9 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
         against=selection.against,
         metric=selection.metric,
         step=selection.step,
-        unfinished=selection.missing,
+        missing=selection.missing,
         without_checkpoint=without_checkpoint,
-        breakdown=replace(selection.breakdown, step=None, tests=(), worse_validations=[]),
+        breakdown=replace(selection.breakdown, before=None, worse_validations=[]),
     )
 
 
@@ -140,7 +131,7 @@ def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores])
     rescored = {run.path: _with_doubt(chosen.breakdown.run_outcomes[run.path], run, split) for run in runs}
     breakdown = replace(chosen.breakdown, run_outcomes=chosen.breakdown.run_outcomes | rescored)
     numbers = compare(runs, {}, base, against, chosen.metric, step=chosen.step, breakdown=breakdown)
-    numbers["missing"] = list(chosen.unfinished)
+    numbers["missing"] = list(chosen.missing)
     numbers["initial"]["missing"] = []  # The initial weights were not asked for.
     removed = [Caveat("warning", describe_removed(chosen))] if chosen.without_checkpoint else []
     conclude(runs, numbers, *removed)

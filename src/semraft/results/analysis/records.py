@@ -83,14 +83,6 @@ class OverScenes(TypedDict):
     without_best_scene: WithoutScene | None
 
 
-class Subject(TypedDict):
-    """A variant, its reference and the validation set on which they are compared."""
-
-    variant: str
-    against: str
-    split: str
-
-
 class Difference(TypedDict):
     """The means of the reference and the variant in one metric, and their difference."""
 
@@ -99,9 +91,12 @@ class Difference(TypedDict):
     difference: float
 
 
-class Effect(Subject, Difference, Ends, OverScenes, Backing):
-    """All statistics of a difference. `low`, `high` and the fields below cover only the seeds."""
+class Effect(Difference, Ends, OverScenes, Backing):
+    """All statistics of a variant's difference. `low`, `high` and the fields below cover only the seeds."""
 
+    variant: str
+    against: str
+    split: str
     seeds: int
     by_seed: dict[str, float]
     relative_pct: list[float | None]
@@ -110,9 +105,9 @@ class Effect(Subject, Difference, Ends, OverScenes, Backing):
     p: float | None
     seeds_for_pct: dict[str, int | None]
     """The number of seeds that would detect a change, by its size in percent."""
-    idle_terms: NotRequired[list[str]]
+    idle_terms: list[str]
     """The loss terms that set the variant apart from its reference, but that never acted."""
-    broken_runs: NotRequired[list[str]]
+    broken_runs: list[str]
     """The runs of both variants that had broken by this validation, including those that are left out."""
 
 
@@ -125,16 +120,11 @@ class DecidingInterval(TypedDict):
     basis: Basis
 
 
-class Decision(TypedDict):
-    """The result of a test, and the reason if it is undecided."""
+class Change(Difference):
+    """A difference with its verdict, and the reason if it is undecided."""
 
     state: State
     reason: Reason | None
-
-
-class Change(Difference, Decision):
-    """A difference with its verdict."""
-
     interval: DecidingInterval | None
 
 
@@ -144,8 +134,8 @@ class Comparison(Effect, Change):
     p_holm: float | None
 
 
-class JointDecision(Decision, Backing):
-    """The decision on the deciding metric, and on the same measure on all pixels and on people and vehicles.
+class JointComparison(Comparison):
+    """The comparison in the deciding metric, joined with the same measure on all pixels and on objects.
 
     The state is `trade` if one of them is better and another is worse. Otherwise it is the state of the
     deciding metric.
@@ -158,17 +148,13 @@ class JointDecision(Decision, Backing):
     not_measured: list[str]
     changes: list[Change]
     """The change in each of these metrics, with the deciding metric first."""
-    weighted: NotRequired[list[Change]]
-    """The changes on further classes that `class-weight` names. They do not affect the state."""
     text: str
     """The sentence of this row in the answer."""
 
 
-class Result(Subject, JointDecision):
+class Result(JointComparison):
     """The verdict on one variant and validation set."""
 
-    metric: str
-    difference: float
     differs: str
     """How the variant differs from its reference."""
     control: str | None
@@ -178,33 +164,18 @@ class Result(Subject, JointDecision):
     from_initial: Direction | None
 
 
-class JointComparison(Comparison, JointDecision):
-    """The comparison in the deciding metric, with the state of the joint decision."""
-
-
 class ControlResult(JointComparison):
     """The comparison of a variant with its control."""
 
     claim: Claim
-    control_does: NotRequired[str]
+    control_does: str
     """How the control differs from the variant."""
 
 
-class StepResult(Subject, Change, JointDecision):
+class StepResult(JointComparison):
     """The verdict at one validation."""
 
     step: int
-
-
-class BrokenRun(TypedDict):
-    """A finished or unfinished run that broke during its training."""
-
-    variant: str
-    seed: int
-    kind: Kind
-    first_step: int
-    splits: list[str]
-    """The validation sets that show the harm, if only some of them do."""
 
 
 class CurveResult(TypedDict):
@@ -225,7 +196,7 @@ class CurveResult(TypedDict):
 
 
 class RunOutcome(TypedDict):
-    """The outcome of a planned run. `first_step` and `splits` come from its `BrokenRun`, if it has one."""
+    """The outcome of a planned run."""
 
     run: str
     variant: str
@@ -233,6 +204,7 @@ class RunOutcome(TypedDict):
     kind: RunKind
     first_step: int | None
     splits: list[str]
+    """The validation sets that show the harm, if only some of them do."""
     finished: bool
     counted: bool
     """Whether the run's scores are in the means."""
@@ -248,13 +220,6 @@ class RunOutcome(TypedDict):
     """The symptoms, each term's share of the loss, and the conclusion of experiments that show no cause."""
     awaits_experiments: bool
     """Whether `semraft diagnose --experiments` has experiments left to run."""
-
-
-class StoredCaveat(TypedDict):
-    """A sentence about a limit of a comparison. The level `stop` means that it is not a valid test."""
-
-    level: Literal["stop", "warning", "note"]
-    text: str
 
 
 class WorseValidation(TypedDict):
@@ -273,8 +238,7 @@ class BeforeBreak(TypedDict):
     """The comparisons at the last validation before any run broke or got worse."""
 
     step: int
-    chosen_afterwards: bool
-    """This is always true: the outcome has determined the step, so its tests are not fair."""
+    """The outcome has determined this step, so its tests are not fair."""
     results: list[JointComparison]
 
 
@@ -336,8 +300,6 @@ class Summary(TypedDict):
     comparisons: list[Comparison]
     """An entry per variant, validation set and metric."""
     initial: InitialScores
-    pairs: list[dict[str, Any]]
-    """Each pair's mean EPE by variant, and the differences. `deciding` has both in the deciding metric."""
     duplicate_seeds: list[dict[str, Any]]
     unpaired_runs: list[dict[str, Any]]
     without_fingerprints: list[str]
@@ -358,10 +320,10 @@ class Summary(TypedDict):
     """Which runs of a study had trained with other code at its last command. It then has no answer."""
     dead_terms: list[str]
     """A line for each run and each of its loss terms that trains nothing."""
-    broken: list[BrokenRun]
-    recovered: list[BrokenRun]
+    broken: list[dict[str, Any]]
+    """The main fields of the `run_outcomes` that broke."""
     worse_validations: list[WorseValidation]
     before_break: BeforeBreak | None
     run_outcomes: list[RunOutcome]
-    warnings: NotRequired[list[StoredCaveat]]
-    """The limits of the comparison, with the most severe first."""
+    warnings: NotRequired[list[dict[str, str]]]
+    """The `level` and the `text` of each limit of the comparison. The level `stop` means an invalid test."""

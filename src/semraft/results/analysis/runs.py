@@ -32,7 +32,6 @@ from semraft.runs.schema import (
     condition_of,
 )
 from semraft.storage.npz import read_npz
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
 from semraft.storage.table_rows import read_table
 
@@ -43,7 +42,6 @@ METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """The metrics that are also pooled by scene condition, such as night, fog or rain."""
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Run:
     """The contents of a run directory. For an interrupted run, this is what was written before it stopped.

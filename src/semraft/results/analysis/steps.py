@@ -1,12 +1,11 @@
 """Compare runs at earlier validations than their last one."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
 
-from semraft.results.analysis.conclusion import MIN_SEEDS, judged
-from semraft.results.analysis.joint_tests import answer_metrics, change_of, find_joint_tests
-from semraft.results.analysis.paired_effects import compare_variant
+from semraft.results.analysis.conclusion import MIN_SEEDS
+from semraft.results.analysis.joint_tests import Paired, compare_jointly
 from semraft.results.analysis.records import Basis, Comparison, DecidingInterval, StepResult
 from semraft.results.analysis.runs import Run, add_conditions, load_step_scores
 from semraft.results.analysis.statistics import CONFIDENCE
@@ -53,12 +52,7 @@ def at_step(run: Run, step: int) -> Run:
     return replace(run, logged=logged, per_sample=per_sample, scenes=scenes, pair_files={}, result_step=step)
 
 
-def compare_each_step(
-    paired: Mapping[str, Sequence[tuple[Run, Run]]],
-    references: Mapping[str, str],
-    splits: Sequence[str],
-    metric: str,
-) -> Iterator[StepResult]:
+def compare_each_step(paired: Paired, splits: Sequence[str], metric: str) -> Iterator[StepResult]:
     """Yield each variant's outcome at every step that all its seeds have reached.
 
     Each step is tested like the last one, without a correction for the number of steps.
@@ -68,26 +62,13 @@ def compare_each_step(
     for step in sorted(set(chain(*validated.values()))):
         runs_at_step = {path: at_step(run, step) for path, run in runs.items() if step in validated[path]}
         complete = {
-            name: [(runs_at_step[run.path], runs_at_step[other.path]) for run, other in pairs]
-            for name, pairs in paired.items()
+            names: [(runs_at_step[run.path], runs_at_step[other.path]) for run, other in pairs]
+            for names, pairs in paired.items()
             if all(run.path in runs_at_step for run in chain(*pairs))
         }
         for split in splits:
-            effects = [
-                compare_variant(name, references[name], split, pairs, answer_metrics(metric))
-                for name, pairs in complete.items()
-            ]
-            for outcome in find_joint_tests(judged(list(chain(*effects)), metric), metric):
-                change = change_of(outcome.deciding)
-                change["interval"] = change["interval"] or _over_only_seeds(outcome.deciding)
-                yield {
-                    "step": step,
-                    "variant": outcome.variant,
-                    "against": outcome.against,
-                    "split": split,
-                    **change,
-                    **outcome.to_json(),
-                }
+            for test in compare_jointly(complete, split, metric):
+                yield {**test, "step": step, "interval": test["interval"] or _over_only_seeds(test)}
 
 
 def _over_only_seeds(entry: Comparison) -> DecidingInterval | None:

@@ -57,8 +57,8 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
     plan = Plan(described["base"], _planned_runs(study), described["differences"])
     begun_base = _choose_base(begun, described) or described["base"]
     breakdown = find_breakdown(begun, begun_base, against, metric, plan)
-    if not _choose_base(runs, described) and breakdown.step and breakdown.tests:
-        step = breakdown.step
+    if not _choose_base(runs, described) and breakdown.before and breakdown.before["results"]:
+        step = breakdown.before["step"]
         _, runs = _select_step(begun, step)
     selected = {run.path for run in runs}
     return Selection(

@@ -6,9 +6,7 @@ describes its fields.
 
 import errno
 import json
-import math
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -24,13 +22,16 @@ from semraft.results.analysis.comparability import (
     require_one_protocol,
     without_fingerprints,
 )
-from semraft.results.analysis.conclusion import METRIC, judged
-from semraft.results.analysis.further_tests import compare_pairs
 from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.initial import compare_with_initial, direction
 from semraft.results.analysis.inputs import describe_versions, validation_difference
 from semraft.results.analysis.introduction import default_question, describe_setup, title_generated
-from semraft.results.analysis.joint_tests import JointTest, find_joint_tests
+from semraft.results.analysis.joint_tests import (
+    compare_jointly,
+    compare_paired,
+    join_comparisons,
+    pair_variants,
+)
 from semraft.results.analysis.label_claims import (
     Pairing,
     compare_with_controls,
@@ -38,16 +39,22 @@ from semraft.results.analysis.label_claims import (
     pair_with_controls,
 )
 from semraft.results.analysis.means import mark_best, mean_metrics
-from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
-from semraft.results.analysis.paired_effects import compare_variant
-from semraft.results.analysis.records import Comparison, InitialScores, Result, Summary, ValidationSet
+from semraft.results.analysis.metric_names import require_deciding_metric
+from semraft.results.analysis.records import (
+    Comparison,
+    InitialScores,
+    JointComparison,
+    Result,
+    Summary,
+    ValidationSet,
+)
+from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms
 from semraft.results.analysis.steps import compare_each_step
 from semraft.results.analysis.study_file import DEFAULT_METRIC, ON_GENERATED_FRAMES, read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection
-from semraft.results.analysis.variants import Counted, comparable, variants
-from semraft.results.analysis.wording import terms_of, weighted_classes
+from semraft.results.analysis.variants import comparable, variants
 from semraft.runs.code import describe_outdated, find_outdated
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.study_layout import STUDY, read_inputs, study_of
@@ -57,6 +64,7 @@ from semraft.storage.pages.places import hide_places
 from semraft.system.notices import warn
 
 SUMMARY = "summary.json"
+_BROKEN_KEYS = ("variant", "seed", "kind", "first_step", "splits")
 
 
 class NothingToCompare(ValueError):
@@ -87,7 +95,9 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
         selection.step,
         breakdown,
     )
-    earlier = {test.variant: test.against for test in breakdown.tests}
+    earlier = (
+        {test["variant"]: test["against"] for test in breakdown.before["results"]} if breakdown.before else {}
+    )
     numbers["question"] = described["question"] or default_question(
         described["about"], numbers["against"] or earlier
     )
@@ -124,14 +134,9 @@ def summarize_folders(folders: Sequence[Path], selection: Selection) -> Summary:
         )
         conclude(runs, numbers)
     elif selection.missing:
-        conclude(runs, numbers, describe_shorter(selection))
+        text = f"Runs without scores at step {selection.step} have only their curves"
+        conclude(runs, numbers, Caveat("warning", f"{text}: {', '.join(selection.missing)}."))
     return numbers
-
-
-def describe_shorter(selection: Selection) -> Caveat:
-    """Name the runs of other code that the scores leave out."""
-    names = ", ".join(selection.missing)
-    return Caveat("warning", f"Runs without scores at step {selection.step} have only their curves: {names}.")
 
 
 def _explain_lack(place: str, base: str, selection: Selection) -> NothingToCompare:
@@ -199,10 +204,8 @@ def compare(
     if base not in groups:
         raise ValueError(f"no run of {base!r} to compare with: the variants are {', '.join(groups)}")
     references = {name: (against or {}).get(name, base) for name in groups if name != base}
-    duplicate_seeds = list(find_duplicate_seeds(groups))
-    unpaired_runs = list(find_unpaired_runs(groups, references))
     counted = count_runs(groups)
-    paired = {name: pair_runs(counted, name, reference) for name, reference in references.items()}
+    paired = {names: pair_runs(counted, *names) for names in references.items()}
     splits: dict[str, ValidationSet] = {}
     comparisons: list[Comparison] = []
     tested_splits = []
@@ -210,18 +213,10 @@ def compare(
         sizes = {len(run.validation(split).get("ids", ())) for run in runs if split in run.splits} - {0}
         is_comparable = comparable(runs, split)
         splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
-        if is_comparable or (against is not None and _with_same_pairs(runs, [split])):
+        if is_comparable or (against is not None and not validation_difference(runs, split)):
             tested_splits.append(split)
-            # A study may give its variants different numbers of steps.
-            testable = {
-                name: pairs for name, pairs in paired.items() if comparable(list(chain(*pairs)), split)
-            }
-            effects = [
-                compare_variant(name, references[name], split, pairs) for name, pairs in testable.items()
-            ]
-            comparisons += judged(list(chain(*effects)), metric)
-    weighted = _weighted_metrics(runs, comparisons)
-    outcomes = find_joint_tests(comparisons, metric, weighted)
+            comparisons += compare_paired(pair_variants(paired, split, counted), split, metric)
+    outcomes = join_comparisons(comparisons, metric)
     pairings = pair_with_controls(references, counted, base, breakdown.planned_settings)
     others = [(name, base) for name, reference in references.items() if reference != base]
     others += [
@@ -230,20 +225,13 @@ def compare(
     further = [
         outcome
         for split in tested_splits
-        for outcome in compare_pairs(others, split, counted, metric, weighted)
+        for outcome in compare_jointly(pair_variants(others, split, counted), split, metric)
     ]
     tests = [
         test
         for split in tested_splits
         for test in compare_with_controls(
-            [*outcomes, *further],
-            pairings,
-            counted,
-            split,
-            breakdown.planned_base or base,
-            metric,
-            weighted,
-            scored,
+            [*outcomes, *further], pairings, counted, split, breakdown.planned_base or base, metric, scored
         )
     ]
     named = [(name, run) for name, group in groups.items() for run in group]
@@ -254,7 +242,7 @@ def compare(
         and all(len(group) == 1 for group in groups.values())
         and any(change["split"].endswith(TRAIN_SUFFIX) for change in initial["changes"])
     )
-    results = [_result(outcome, pairings[outcome.variant], initial) for outcome in outcomes]
+    results = [_result(outcome, pairings[outcome["variant"]], initial) for outcome in outcomes]
     titles = _find_titles(runs)
     run_outcomes = breakdown.count(groups)
     matched = {
@@ -262,6 +250,8 @@ def compare(
         for name, group in counted.items()
     }
     fewer = {name: group for name, group in matched.items() if len(group) < len(counted[name])}
+    with_same_pairs = [split for split in splits if not validation_difference(runs, split)]
+    broken: list[Mapping[str, Any]] = [entry for entry in run_outcomes.values() if is_broken(entry)]
     numbers: Summary = {
         "question": default_question("", references),
         "setup": describe_setup(groups, metric, outcomes, titles),
@@ -291,20 +281,18 @@ def compare(
         "matched_means": [mean for split in splits for mean in mean_metrics(split, fewer)],
         "comparisons": comparisons,
         "initial": initial,
-        "pairs": [entry for split in splits for entry in _pair_entries(split, counted, references, metric)],
-        "duplicate_seeds": [duplicate._asdict() for duplicate in duplicate_seeds],
-        "unpaired_runs": [unpaired._asdict() for unpaired in unpaired_runs],
+        "duplicate_seeds": [duplicate._asdict() for duplicate in find_duplicate_seeds(groups)],
+        "unpaired_runs": [unpaired._asdict() for unpaired in find_unpaired_runs(groups, references)],
         "without_fingerprints": without_fingerprints(runs),
         "step": step if any(run.steps != step for run in runs) else None,
-        "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
-        "controls": [test.to_json() for test in tests],
-        "further": [{**outcome.deciding, **outcome.to_json()} for outcome in further],
+        "by_step": list(compare_each_step(paired, with_same_pairs, metric)),
+        "controls": [test.result for test in tests],
+        "further": further,
         "versions": list(describe_versions(runs).values()),
         "dead_terms": [f"{run.name}: {text}" for run in runs for text in _describe_unused_terms(run)],
-        "broken": breakdown.broken,
-        "recovered": breakdown.recovered,
+        "broken": [{key: outcome[key] for key in _BROKEN_KEYS} for outcome in broken],
         "worse_validations": breakdown.worse_validations,
-        "before_break": breakdown.before_to_json(),
+        "before_break": breakdown.before,
         "run_outcomes": list(run_outcomes.values()),
     }
     for split in splits:
@@ -317,16 +305,11 @@ def compare(
     return summary
 
 
-def _result(test: JointTest, pairing: Pairing, initial: InitialScores) -> Result:
-    subject = test.variant, test.split
+def _result(test: JointComparison, pairing: Pairing, initial: InitialScores) -> Result:
+    subject = test["variant"], test["split"]
     change = next((e for e in initial["changes"] if (e["variant"], e["split"]) == subject), None)
     return {
-        "variant": test.variant,
-        "against": test.against,
-        "split": test.split,
-        "metric": test.deciding["metric"],
-        **test.to_json(),
-        "difference": test.deciding["difference"],
+        **test,
         "differs": pairing.differs,
         "control": pairing.control,
         "untested_control": pairing.untested_control,
@@ -336,39 +319,3 @@ def _result(test: JointTest, pairing: Pairing, initial: InitialScores) -> Result
 
 def _describe_unused_terms(run: Run) -> list[str]:
     return describe_dead_terms(run) + describe_idle_terms(warmups_of(run), run.result_step or run.last_step)
-
-
-def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) -> list[str]:
-    """Return the compared metrics of the classes that `class-weight` names in any of the runs."""
-    compared = list(dict.fromkeys(entry["metric"] for entry in comparisons))
-    terms = [term for run in runs if (term := terms_of(run).get("class-weight"))]
-    return list(
-        dict.fromkeys(name for term in terms for name in weighted_metrics(weighted_classes(term), compared))
-    )
-
-
-def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
-    """Return the validation sets that have the same pairs, data and ground truth in all runs."""
-    return [split for split in splits if not validation_difference(runs, split)]
-
-
-def _pair_entries(
-    split: str, counted: Counted, references: Mapping[str, str], deciding: str
-) -> Iterator[dict[str, Any]]:
-    """Yield for each pair the mean score of every variant and its difference from the reference."""
-    scored = {name: [run for run in runs.values() if split in run.splits] for name, runs in counted.items()}
-    scenes = next((runs[0].scenes for runs in scored.values() if runs), {})
-
-    def average(pair: tuple[str, str], metric: str) -> dict[str, dict[str, float]]:
-        mean = {}
-        for name, runs in scored.items():
-            values = [run.per_sample.get(pair, {}).get(metric, math.nan) for run in runs]
-            if values and all(map(math.isfinite, values)):
-                mean[name] = sum(values) / len(values)
-        known = [(name, other) for name, other in references.items() if name in mean and other in mean]
-        return {metric: mean, "difference": {name: mean[name] - mean[other] for name, other in known}}
-
-    for pair in [pair for pair in scenes if pair[0] == split]:
-        if (scores := average(pair, METRIC))[METRIC]:
-            entry = {"id": pair[1], "split": split, "scene": scenes[pair], **scores}
-            yield entry if deciding == METRIC else entry | {"deciding": average(pair, deciding)}

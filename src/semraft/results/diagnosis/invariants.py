@@ -16,7 +16,6 @@ from semraft.config.data import uses_compression
 from semraft.config.per_dataset import parse_mixture
 from semraft.results.diagnosis.record import Record, Values, lines_with_truth, with_truth
 from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, again, cumulative_sum_alarm, first
-from semraft.storage.pickles import accepts_old_pickles
 
 RATE_RATIO = 1.5
 WEIGHT_RATIO = 1.01
@@ -42,7 +41,6 @@ EMPTY_LINES, EMPTY_AT_FIRST = 20, 5
 """Number of consecutive log lines without ground truth that count as a fault, mid-run and at the start."""
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Check:
     """The result of checking an invariant: its values as text, and the first step that violates it."""

@@ -16,7 +16,6 @@ from semraft.runs.evidence import Rows, collect_evidence, find_fair_step
 from semraft.runs.outcome import Evidence, Halt
 from semraft.runs.schema import Environment, MetricsLine, StepLine
 from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, lines_of, read_json
 
 type Line = dict[str, Any]
@@ -62,7 +61,6 @@ class Series:
         return steps[is_finite], *(values[is_finite] for values in columns)
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Record:
     """The configuration and the statistics that a run has written so far."""

@@ -6,12 +6,11 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
-from jaxtyping import Float64
 from numpy.lib.stride_tricks import sliding_window_view
 from scipy.special import stdtr
 
 from semraft.config import RunConfig, TermConfig, flat, term_text
-from semraft.results.diagnosis.record import Record, Values
+from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.symptoms import FALSE_ALARM, first, relative_error
 
 NOT_COMPARED = ("recipe", "output", "device", "tracker", "saved_pairs")
@@ -64,7 +63,7 @@ def compare_records(record: Record, other: Record, name: str) -> Comparison:
         settings=settings(record.config, other.config),
         shared_lines=max(counts),
         other_batches_from=other_batches,
-        parted=parting(record, other, paired=other_batches is None),
+        parted=parting(record, other),
     )
 
 
@@ -80,12 +79,12 @@ def settings(own: RunConfig, other: RunConfig) -> dict[str, tuple[str, str]]:
     }
 
 
-def parting(record: Record, other: Record, paired: bool) -> Parting | None:
+def parting(record: Record, other: Record) -> Parting | None:
     """Find the first step from which the run's error stays above the other run's error.
 
     The log errors, relative to the motion, are compared in windows of MIN_LINES lines at the level
-    FALSE_ALARM. A paired t-test is used if both runs saw the same batches, and Welch's t-test otherwise. The
-    mean over all later steps must also be higher by PARTED_FRAC.
+    FALSE_ALARM. The t-test on their differences is valid for any batches, and most sensitive for the same
+    ones. The mean over all later steps must also be higher by PARTED_FRAC.
     """
     steps, *errors = _shared(relative_error(record), relative_error(other))
     if len(steps) < MIN_LINES:
@@ -94,11 +93,8 @@ def parting(record: Record, other: Record, paired: bool) -> Parting | None:
     rises = both[0] - both[1]
     windows = sliding_window_view(rises, MIN_LINES)
     means = windows.mean(axis=1)
-    if paired:
-        p = student_p(windows)
-    else:
-        variances = sliding_window_view(both, MIN_LINES, axis=1).var(axis=2, ddof=1)
-        p = welch_p(means, variances, MIN_LINES)
+    errors_of_means = np.maximum(windows.std(axis=1, ddof=1) / MIN_LINES**0.5, 1e-12)
+    p = stdtr(MIN_LINES - 1, -means / errors_of_means)
     lasting = np.array([rises[place:].mean() for place in range(len(windows))])
     place = first((p < FALSE_ALARM) & (np.minimum(means, lasting) > np.log1p(PARTED_FRAC)))
     if place is None:
@@ -106,23 +102,6 @@ def parting(record: Record, other: Record, paired: bool) -> Parting | None:
     # The start of the window may contain lines from before the divergence.
     since = place + int((windows[place] > means[place] / 2).argmax())
     return Parting(step=int(steps[since]), p=float(p[place]), rise_frac=float(np.expm1(rises[since:].mean())))
-
-
-def welch_p(rise: Values, variances: np.ndarray, counts: np.ndarray | int) -> Values:
-    """Compute the one-sided p-value of Welch's t-test for two means that differ by `rise`.
-
-    `variances` and `counts` describe both samples for each of the N differences, and have the shape (2, N).
-    """
-    errors = np.maximum(variances / counts, 1e-18)
-    freedom = errors.sum(axis=0) ** 2 / (errors**2 / (counts - 1)).sum(axis=0)
-    return np.asarray(stdtr(freedom, -rise / np.sqrt(errors.sum(axis=0))))
-
-
-def student_p(windows: Float64[np.ndarray, "N W"]) -> Values:
-    """Compute the one-sided p-value of Student's t-test that each window's mean is above 0."""
-    count = windows.shape[1]
-    error = np.maximum(windows.std(axis=1, ddof=1) / count**0.5, 1e-12)
-    return np.asarray(stdtr(count - 1, -windows.mean(axis=1) / error))
 
 
 def _shared(

@@ -12,7 +12,6 @@ from jaxtyping import Bool
 from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.results.diagnosis.record import Record, Values, with_truth
-from semraft.storage.pickles import accepts_old_pickles
 
 FALSE_ALARM = 1e-5
 """False-positive rate of a statistical test on the noise of a sound run, per tested position."""
@@ -20,7 +19,6 @@ AGAIN = 3
 """Number of five consecutive log lines that must show a value, so that a single outlier is ignored."""
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Finding:
     """A symptom or a violated invariant, with the step at which it first appears."""

@@ -22,7 +22,6 @@ from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import Evidence, Halt, Outcome, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, Environment
 from semraft.storage.atomic import write_text
-from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
@@ -34,7 +33,6 @@ OVERFLOWS = ("half-overflow", "skipped-steps")
 """The invariants that oversized updates violate as a consequence."""
 
 
-@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Verdict:
     """The state of a run, its symptoms, and the invariants that it violates."""

@@ -1,13 +1,14 @@
 """Tabulate each variant's change on all pixels beside its change on people and vehicles."""
 
 from collections.abc import Iterator
-from typing import NamedTuple, cast
+from operator import itemgetter
+from typing import NamedTuple
 
-from semraft.results.analysis.answer import Entry, table_rows
+from semraft.results.analysis.answer import table_rows
 from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, describe_change
 from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.metric_names import metric_label
-from semraft.results.analysis.records import Change, Comparison, JointDecision, Result, Summary
+from semraft.results.analysis.records import Change, Comparison, JointComparison, Summary
 from semraft.results.analysis.variants import quoted
 from semraft.system.notices import option
 
@@ -17,33 +18,19 @@ class ChangeTable(NamedTuple):
 
     split: str
     metrics: list[str]
-    rows: list[tuple[Entry, list[str]]]
+    rows: list[tuple[JointComparison, list[str]]]
 
 
-def shown_results(numbers: Summary) -> list[Result]:
-    """Return the verdicts on the variants, or none if the study only checks that they fit their data."""
-    return [] if numbers["verdict"]["checks_fit"] else list(numbers["verdict"]["results"])
-
-
-def stated_changes(entry: JointDecision) -> list[Change]:
-    """Return the changes behind a verdict, followed by those on the classes that `class-weight` names."""
-    return [*entry["changes"], *entry.get("weighted", ())]
-
-
-def tested_changes(numbers: Summary, entry: Entry) -> list[Change]:
-    """Return the `stated_changes` of an entry, and those in the answer's other metrics if it has them."""
+def tested_changes(numbers: Summary, entry: JointComparison) -> list[Change]:
+    """Return the changes behind a verdict, and those in the answer's other metrics if it has them."""
+    subject = itemgetter("variant", "against", "split")
+    metrics = answer_metrics(entry["metric"])
     beside = [
-        comparison
-        for comparison in _comparisons_behind(numbers, entry)
-        if comparison["metric"] in answer_metrics(entry["metric"])
+        each
+        for each in numbers["comparisons"]
+        if subject(each) == subject(entry) and each["metric"] in metrics
     ]
-    return list({change["metric"]: change for change in (*stated_changes(entry), *beside)}.values())
-
-
-def deciding_comparison(numbers: Summary, entry: Entry) -> Comparison:
-    """Return all statistics of an entry's deciding metric. Only a `Result` does not have them itself."""
-    behind = (each for each in _comparisons_behind(numbers, entry) if each["metric"] == entry["metric"])
-    return cast(Comparison, entry) if "seeds" in entry else next(behind)
+    return list({change["metric"]: change for change in (*entry["changes"], *beside)}.values())
 
 
 def describe_sample(comparison: Comparison) -> str:
@@ -58,23 +45,15 @@ def describe_evidence(numbers: Summary) -> dict[str, str]:
     evidence = {}
     for entry in (*table_rows(numbers), *(before["results"] if before else ())):
         change = f"{capitalize(metric_label(entry['metric']))}: {describe_change(entry['changes'][0])}"
-        evidence[entry["text"]] = f"{change}, over {describe_sample(deciding_comparison(numbers, entry))}."
+        evidence[entry["text"]] = f"{change}, over {describe_sample(entry)}."
     return evidence
-
-
-def _comparisons_behind(numbers: Summary, entry: Entry) -> list[Comparison]:
-    subject = entry["variant"], entry["against"], entry["split"]
-    return [
-        comparison
-        for comparison in numbers["comparisons"]
-        if (comparison["variant"], comparison["against"], comparison["split"]) == subject
-    ]
 
 
 def describe_controls(numbers: Summary) -> list[str]:
     """Return a sentence for each of the first controls that states how to run it, or what it does."""
-    described = [test for test in numbers["controls"] if "control_does" in test]
-    sentences = [f"The control {quoted(test['against'])} {test['control_does']}." for test in described]
+    sentences = [
+        f"The control {quoted(test['against'])} {test['control_does']}." for test in numbers["controls"]
+    ]
     untested = [
         f"To train the control {quoted(control)}, run the study again with {option('only', control)}."
         for result in numbers["verdict"]["results"]
@@ -90,16 +69,16 @@ def change_tables(numbers: Summary) -> Iterator[ChangeTable]:
         entries = [entry for entry in every if entry["split"] == split]
         if not entries:
             continue
-        measured = [change["metric"] for entry in entries for change in stated_changes(entry)]
+        measured = [change["metric"] for entry in entries for change in entry["changes"]]
         missing = [metric for entry in entries for metric in entry["not_measured"]]
         metrics = list(dict.fromkeys(measured + missing))
         rows = [(entry, [_describe(entry, metric) for metric in metrics]) for entry in entries]
         yield ChangeTable(split, metrics, rows)
 
 
-def _describe(entry: JointDecision, metric: str) -> str:
+def _describe(entry: JointComparison, metric: str) -> str:
     """Format one change. A metric that only another row's verdict needs gets a dash."""
-    for change in stated_changes(entry):
+    for change in entry["changes"]:
         if change["metric"] == metric:
             return describe_change(change)
     return "not measured" if metric in entry["not_measured"] else "-"

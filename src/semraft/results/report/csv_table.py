@@ -3,13 +3,12 @@
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
 
-from semraft.results.analysis.answer import Entry
 from semraft.results.analysis.caveats import warning_texts
+from semraft.results.analysis.conclusion import verdict_of
 from semraft.results.analysis.joint_tests import answer_metrics
-from semraft.results.analysis.records import Change, Summary
+from semraft.results.analysis.records import Change, JointComparison, Summary
 from semraft.results.analysis.variants import format_value
-from semraft.results.report.changes import deciding_comparison, tested_changes
-from semraft.results.report.score_grids import verdict_of
+from semraft.results.report.changes import tested_changes
 from semraft.results.report.tables import Row, Table
 from semraft.storage.spreadsheet import Cell, format_csv
 
@@ -70,7 +69,7 @@ def _comparison_cells(numbers: Summary, split: str, variant: str) -> dict[str, C
         if (entry["variant"], entry["split"]) != (variant, split):
             continue
         if role:
-            cells |= {role: entry["against"], f"{role}_seeds": deciding_comparison(numbers, entry)["seeds"]}
+            cells |= {role: entry["against"], f"{role}_seeds": entry["seeds"]}
             cells[f"{role}_remark"] = entry.get("remark", "")
         for change in tested_changes(numbers, entry):
             cells |= _test_cells(change, f"{change['metric']}_{role}" if role else change["metric"])
@@ -80,7 +79,7 @@ def _comparison_cells(numbers: Summary, split: str, variant: str) -> dict[str, C
     return cells
 
 
-def _roles(numbers: Summary) -> Iterator[tuple[str, Entry]]:
+def _roles(numbers: Summary) -> Iterator[tuple[str, JointComparison]]:
     """Yield each comparison with the word for its columns. The comparison with the reference has none."""
     yield from (("", result) for result in numbers["verdict"]["results"])
     for entry in numbers.get("further", ()):

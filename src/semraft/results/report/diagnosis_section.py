@@ -17,6 +17,8 @@ from semraft.results.diagnosis.head_symptoms import describe_head_scores
 from semraft.results.diagnosis.record import Record, Series, lines_with_truth, read_whole_lines
 from semraft.results.diagnosis.run_diff import MIN_LINES, Comparison
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
+from semraft.results.diagnosis.upsampling import TOP_LOGIT
+from semraft.results.diagnosis.upsampling_checks import may_round
 from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.results.report.figures import iteration_charts, losses_by_iteration, make_chart
 from semraft.results.report.text_layout import align, wrap
@@ -52,9 +54,6 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
     if diagnosis.against:
         title, *lines = beside(diagnosis.against)
         blocks.append(format_block(title, lines))
-    if losses := _losses(diagnosis):
-        lines = [f"{loss}: {_first_and_last(curves)}" for loss, curves in losses.items()]
-        blocks.append(format_block("Losses from the first to the last iteration (the page plots all)", lines))
     if checks:
         blocks.append(format_block("Checks", [f"{name}: {text}" for name, text in _checks(diagnosis)]))
     blocks += _experiment_blocks(diagnosis)
@@ -101,12 +100,6 @@ def _experiment_table(experiments: Experiments, record: Record) -> tuple[str, li
         shown = f"{result.error:.2f}" if result.error < math.inf else "not finite"
         rows.append((result.change.text, shown, "yes" if result.cures else "no"))
     return title, rows
-
-
-def _first_and_last(curves: Sequence[Curve]) -> str:
-    first, last = curves[0], curves[-1]
-    ends = sorted({0, len(first.x) - 1})
-    return "; ".join(f"{first.y[at]:.3g} to {last.y[at]:.3g} at step {first.x[at]}" for at in ends)
 
 
 def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
@@ -219,10 +212,12 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     pulses = [run_record.pulse for run_record in records]
     fixed_pairs = [run_record.fixed_pairs for run_record in records]
     verdict = diagnosis.verdict
-    quantity = next((CAUSES[cause.name].quantity.format(term=cause.term) for cause in verdict.causes), "")
+    quantities = [CAUSES[cause.name].quantity.format(term=cause.term) for cause in verdict.causes[:1]]
+    if may_round(record) and TOP_LOGIT not in quantities:
+        quantities.append(TOP_LOGIT)
     supervised = [lines_with_truth(part) for part in pulses]
     wanted = [
-        (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
+        *((name.replace("_", " "), "", "", _by_run(names, pulses, name)) for name in quantities),
         ("error on the fixed training pairs", "epe", "", _by_run(names, fixed_pairs, EPE)),
         ("training error", "epe", "", _by_run(names, supervised, "epe_px")),
         ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, pulses, *LENGTHS)),
@@ -250,13 +245,9 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     for title, metric, unit, curves in wanted:
         if chart := make_chart(title, "step", metric, [curve for curve in curves if curve.x.size], marks):
             yield chart._replace(unit=unit or chart.unit)
-    yield from iteration_charts(_losses(diagnosis), marks)
-
-
-def _losses(diagnosis: Diagnosis) -> dict[str, list[Curve]]:
-    """Return the curves of each training loss, one per iteration."""
     lines = read_whole_lines(diagnosis.run / METRICS, MetricsLine)
-    return losses_by_iteration([{line["step"]: line for line in lines if line["split"] == "train"}], OWN)
+    training = {line["step"]: line for line in lines if line["split"] == "train"}
+    yield from iteration_charts(losses_by_iteration([training], OWN), marks)
 
 
 def _by_run(names: Sequence[str], series: Sequence[Series], over: str, under: str = "") -> list[Curve]:

@@ -2,8 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-import numpy as np
-
 from semraft.results.analysis.conclusion import MAX_LISTED, list_words, with_unit
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import quoted
@@ -41,16 +39,9 @@ def errors_by_iteration(tables: Sequence[Table]) -> Iterator[tuple[str, Chart]]:
             yield f"{text} The last iteration has the lowest error for every variant.", chart
 
 
-def losses_at_iterations(groups: Mapping[str, Sequence[Run]]) -> Iterator[tuple[str, str, list[Chart]]]:
-    """Yield each variant with a description and the charts of its training losses at each iteration."""
+def losses_at_iterations(groups: Mapping[str, Sequence[Run]]) -> Iterator[tuple[str, list[Chart]]]:
+    """Yield each variant with the charts of its training losses at each iteration."""
     for color, (variant, runs) in enumerate(groups.items()):
         losses = losses_by_iteration([run.logged.get("train", {}) for run in runs], color)
-        if not (charts := list(iteration_charts(losses))):
-            continue
-        changes = [
-            f"{loss} goes from {curves[0].y[-1]:.3g} to {curves[-1].y[-1]:.3g}"
-            for loss, curves in losses.items()
-            if np.isfinite([curves[0].y[-1], curves[-1].y[-1]]).all()
-        ]
-        trend = list_words(changes) if changes else "the losses are not finite"
-        yield variant, f"Between the first and the last iteration at the end of training, {trend}.", charts
+        if charts := list(iteration_charts(losses)):
+            yield variant, charts

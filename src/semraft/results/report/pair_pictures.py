@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 import cv2
 import numpy as np
@@ -24,7 +24,6 @@ from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, SavedPair, load_pair
 from semraft.results.analysis.variants import lower_is_better, variants
 from semraft.results.report.figures import INITIAL_COLOR
-from semraft.results.report.hover_data import HoverData, make_hover_data
 
 MAX_PAIRS = 12
 """The maximum number of pairs that are shown per validation set."""
@@ -69,7 +68,6 @@ class PairPictures(NamedTuple):
 
     Attributes:
         is_compared: Whether any run has an image of its change in error.
-        scores: The pair's entry in the summary, or None if the runs did not score the pair.
         ranking: The two runs whose difference sorts the pairs, in words, or "" if the pairs are not sorted.
         gain: By how much the variant is better on this pair, or None if the pair has no such score.
         gain_text: The gain or loss in words, with its metric.
@@ -84,8 +82,6 @@ class PairPictures(NamedTuple):
     runs: list[RunPictures]
     is_compared: bool
     classes: list[tuple[str, str]]
-    hover: HoverData
-    scores: dict[str, Any] | None
     ranking: str = ""
     gain: float | None = None
     gain_text: str = ""
@@ -108,7 +104,6 @@ def pair_pictures(
     If a validation set has more than MAX_PAIRS saved pairs, only the largest gains and losses are yielded.
     """
     shown = shown_runs(runs)
-    scores = {(entry["split"], entry["id"]): entry for entry in numbers["pairs"]}
     compared, metric = _choose_ranking(shown, numbers)
     labels = [f"{variant} seed {run.seed}" for run, _, variant in compared]
     gains = _measure_gains(*(run for run, _, _ in compared), metric=metric) if compared else {}
@@ -127,7 +122,7 @@ def pair_pictures(
     for pair in sorted(chosen, key=lambda pair: -gains.get(pair, -math.inf)):
         loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in chosen[pair]]
         alike = [entry for entry in loaded if entry[-1].shows_same(loaded[0][-1])]
-        drawn = _pair_pictures(pair[0], alike, numbers["against"], scores.get(pair), metric)
+        drawn = _pair_pictures(pair[0], alike, numbers["against"], metric)
         drawn_labels = {run.label for run in drawn.runs} if drawn.has_truth else set()
         yield drawn._replace(
             ranking=" against ".join(reversed(labels)) if gains else "",
@@ -263,9 +258,7 @@ def change_colors(fraction: Float32[np.ndarray, "H W"]) -> UInt8[np.ndarray, "H 
     return np.asarray(mixed.round(), dtype=np.uint8)
 
 
-def _pair_pictures(
-    split: str, saved: Sequence[Shown], against: dict[str, str], scores: dict[str, Any] | None, metric: str
-) -> PairPictures:
+def _pair_pictures(split: str, saved: Sequence[Shown], against: dict[str, str], metric: str) -> PairPictures:
     first, _, _, shown = saved[0]
     flow_px, error_px = flow_scale_px(shown), error_scale_px([pair for *_, pair in saved])
     flows = {variant: pair for _, _, variant, pair in saved}
@@ -298,9 +291,6 @@ def _pair_pictures(
             pictures.append(encode_photo(AGAINST, error_picture(pair, change_px, base), "blue is better"))
         pictures += mask_pictures(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
         runs.append(RunPictures(color, NAME if variant == NAME else f"{variant} seed {run.seed}", pictures))
-    flows_by_label = {
-        run_pictures.label: pair.flow for run_pictures, (*_, pair) in zip(runs, saved, strict=True)
-    }
     return PairPictures(
         id=shown.id,
         split=split,
@@ -310,8 +300,6 @@ def _pair_pictures(
         runs=runs,
         is_compared=any(picture.caption == AGAINST for run in runs for picture in run.pictures),
         classes=class_legend([(run, pair) for run, *_, pair in saved]),
-        hover=make_hover_data(shown.flow_gt, shown.valid, flows_by_label),
-        scores=scores,
         change_scale_px=change_px,
         has_truth=has_truth,
         is_still=shown.is_still,

@@ -42,7 +42,6 @@ from semraft.results.report.changes import change_tables, describe_controls, des
 from semraft.results.report.figures import INITIAL_COLOR, Plotted, make_chart, plot_runs, step_curves
 from semraft.results.report.health import health_rows, outcome_marks
 from semraft.results.report.highlight import choose_highlight
-from semraft.results.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.results.report.iteration_section import errors_by_iteration, losses_at_iterations
 from semraft.results.report.loss_floors import loss_floors
 from semraft.results.report.pair_pictures import (
@@ -58,7 +57,6 @@ from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.results.report.text_forms import TABLE_FORMATS, format_tables, full_text, short_summary
 from semraft.results.report.text_layout import mark_commands, unbroken
-from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.directory import scalar_name
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
@@ -189,9 +187,6 @@ def write_page(
     marks = list(outcome_marks(plotted, numbers))
     split_titles = {split: split for run in runs for split in run.pair_files}
     split_titles |= {split: split for split in numbers["splits"]} | numbers.get("split_titles", {})
-    main_charts = list(_main_charts(plotted, score_tables, marks, scored))[:MAIN_CHARTS]
-    if logits := logit_chart(plotted, marks):
-        main_charts[1:] = [logits]
     values: dict[str, Any] = {
         "title": runs[0].name if len(health) == 1 else ", ".join(groups),
         "setting": lambda value: hide_places(short_setting(value)),
@@ -211,7 +206,6 @@ def write_page(
         "max_columns": MAX_COLUMNS,
         "forest": forest,
         "fingerprints": FINGERPRINTS,
-        "coding": {"steps_per_px": STEPS_PER_PX, "unknown": UNKNOWN},
         "max_pairs": MAX_PAIRS,
         "short": _short,
         "metrics": METRICS,
@@ -222,20 +216,12 @@ def write_page(
         "numbers": numbers,
         "tables": score_tables,
         "split_titles": split_titles,
-        "forests": {split: forest.forests(numbers, split) for split in numbers["splits"]},
-        "maps": [
-            (split, metric, strata)
-            for split in numbers["splits"]
-            for metric in forest.MAP_METRICS
-            if (strata := forest.map_groups(numbers, split, metric))
-        ],
-        "map_remarks": {(e["split"], e["variant"]): e.get("remark") for e in numbers["comparisons"]},
         "caveats": numbers["warnings"],
         "training": list(_training_charts(plotted, marks)),
         "validation": [
             (table.title, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
         ],
-        "main_charts": main_charts,
+        "main_charts": list(_main_charts(plotted, score_tables, marks, scored))[:MAIN_CHARTS],
         "head_scores": list(describe_heads(score_tables)),
         "floors": list(loss_floors(groups)),
         "histories": list(step_histories(numbers, marks)),

@@ -5,12 +5,18 @@ import re
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
-from semraft.results.analysis.answer import Entry, table_rows
-from semraft.results.analysis.conclusion import OUTCOMES, counted, format_change, format_interval, list_words
+from semraft.results.analysis.answer import table_rows
+from semraft.results.analysis.conclusion import (
+    counted,
+    format_change,
+    format_interval,
+    list_words,
+    verdict_of,
+)
 from semraft.results.analysis.metric_names import main_metric, metric_label, usual_epe
-from semraft.results.analysis.records import Change, Summary
+from semraft.results.analysis.records import Change, JointComparison, Summary
 from semraft.results.analysis.variants import definition, format_value
-from semraft.results.report.changes import deciding_comparison, stated_changes, tested_changes
+from semraft.results.report.changes import tested_changes
 from semraft.results.report.grid import BEST, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
@@ -154,12 +160,12 @@ def _format_error(error: float | None) -> str:
     return format_value(EPE, math.nan if error is None else error)
 
 
-def change_grid(title: str, entries: Sequence[Entry], with_intervals: bool) -> Grid:
+def change_grid(title: str, entries: Sequence[JointComparison], with_intervals: bool) -> Grid:
     """Return the relative changes on one validation set, each with its verdict."""
-    metrics = list(dict.fromkeys(change["metric"] for entry in entries for change in stated_changes(entry)))
+    metrics = list(dict.fromkeys(change["metric"] for entry in entries for change in entry["changes"]))
     rows = []
     for entry in entries:
-        texts = {change["metric"]: _relative(change, with_intervals) for change in stated_changes(entry)}
+        texts = {change["metric"]: _relative(change, with_intervals) for change in entry["changes"]}
         rows.append([entry["variant"], entry["against"], *(texts.get(name, "-") for name in metrics)])
     heading = [f"on {title}", "against", *map(metric_label, metrics)]
     return Grid("", heading, rows, 2, len(heading), [entry.get("remark", "") for entry in entries])
@@ -176,7 +182,7 @@ def _relative(change: Change, with_interval: bool) -> str:
 
 def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     """Yield for each metric of the answer the differences from the references, the base and the controls."""
-    by_metric: dict[str, list[tuple[Entry, Change]]] = {}
+    by_metric: dict[str, list[tuple[JointComparison, Change]]] = {}
     for entry in (entry for entry in table_rows(numbers) if entry["split"] == split):
         for change in tested_changes(numbers, entry):
             by_metric.setdefault(change["metric"], []).append((entry, change))
@@ -186,12 +192,7 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
             title=f"Paired differences on {numbers['split_titles'].get(split, split)} in {_heading(metric)}.",
             heading=heading,
             rows=[
-                [
-                    entry["variant"],
-                    entry["against"],
-                    str(deciding_comparison(numbers, entry)["seeds"]),
-                    *_describe(change),
-                ]
+                [entry["variant"], entry["against"], str(entry["seeds"]), *_describe(change)]
                 for entry, change in changes
             ],
             key_columns=len(heading),
@@ -213,8 +214,3 @@ def _describe(change: Change) -> list[str]:
         span += remarks.get(interval["basis"], "")
     relative = format_change(change, change["difference"]) if change["means"][0] else "-"
     return [format_value(metric, change["difference"], True), relative, span, verdict_of(change)]
-
-
-def verdict_of(change: Change) -> str:
-    """Return the verdict in one metric, as the page words it."""
-    return OUTCOMES[change["reason"] or change["state"]]

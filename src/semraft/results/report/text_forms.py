@@ -6,10 +6,10 @@ from operator import itemgetter
 from pathlib import Path
 
 from semraft.metrics import split_metric_name
-from semraft.results.analysis.answer import Entry, answer_lines, select_rows, table_rows
+from semraft.results.analysis.answer import answer_lines, select_rows, table_rows
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
-from semraft.results.analysis.records import Summary
+from semraft.results.analysis.records import JointComparison, Summary
 from semraft.results.analysis.variants import quoted
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import describe_controls
@@ -44,14 +44,16 @@ def short_summary(numbers: Summary) -> str:
     return "\n".join(filter(None, lines))
 
 
-def _change_grids(numbers: Summary, entries: Sequence[Entry], with_intervals: bool) -> list[Grid]:
+def _change_grids(numbers: Summary, entries: Sequence[JointComparison], with_intervals: bool) -> list[Grid]:
     return [
         change_grid(numbers["split_titles"].get(split, split), list(group), with_intervals)
         for split, group in groupby(entries, key=itemgetter("split"))
     ]
 
 
-def _explain_changes(numbers: Summary, shown: Sequence[Entry], with_intervals: bool) -> Iterator[str]:
+def _explain_changes(
+    numbers: Summary, shown: Sequence[JointComparison], with_intervals: bool
+) -> Iterator[str]:
     is_tested = any(change["interval"] for entry in shown for change in entry["changes"])
     yield f"The changes are relative{', with confidence intervals' if is_tested and with_intervals else ''}."
     if is_tested:

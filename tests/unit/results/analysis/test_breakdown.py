@@ -79,9 +79,8 @@ def test_v1_led_and_then_diverged(tmp_path):
 )
 def test_the_kind_and_the_step_of_a_break(errors, verdict, kind, first_step, before, tmp_path):
     summary = summarize(tmp_path, base=STABLE[:1], v1=[(errors, verdict), (LEADING, None)])
-    found = [
-        (one["variant"], one["kind"], one["first_step"]) for one in summary["broken"] + summary["recovered"]
-    ]
+    recovered = [one for one in summary["run_outcomes"] if one["kind"] == "recovered"]
+    found = [(one["variant"], one["kind"], one["first_step"]) for one in summary["broken"] + recovered]
     assert found == ([("v1", kind, first_step)] if kind else [])
     assert (summary["before_break"] or {}).get("step") == before
     assert summary["verdict"]["headline"].startswith("1 of 3") == bool(kind)
@@ -112,7 +111,7 @@ def test_a_lucky_seed_does_not_break_the_others(tmp_path):
         for name, of_seeds in ends.items()
     }
     summary = summarize(tmp_path, **runs)
-    assert summary["broken"] == summary["recovered"] == []
+    assert {one["kind"] for one in summary["run_outcomes"]} == {"sound"}
     assert [test["claim"] for test in summary["controls"]] == ["better"]
 
 

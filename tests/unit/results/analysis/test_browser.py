@@ -229,27 +229,6 @@ def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, repor
         assert "\N{MINUS SIGN}66.6" in texts
 
 
-def test_the_pointer_reads_flow_and_error(page: Any) -> None:
-    """`make_pair` gives the flow of both runs a known, constant error in u."""
-    pair = page.locator(".pair").first
-    assert pair.locator("summary").inner_text().startswith("s/007")  # The largest gain.
-    frame = pair.locator(".look").first
-    frame.scroll_into_view_if_needed()
-    box = frame.bounding_box()
-    for x, y in ((90, 60), (17, 33)):
-        page.mouse.move(box["x"] + (x + 0.5) / 122 * box["width"], box["y"] + (y + 0.5) / 70 * box["height"])
-        expect(pair.locator(".place")).to_have_text(f"x {x}, y {y}")
-        rows = [row.split("\t") for row in pair.locator(".values tbody tr").all_inner_texts()]
-        u, v = x / 8 - 2, y / 16
-        for row, expected in zip(rows, ((u, v, None), (u + 2.0, v, 2.0), (u + 0.5, v, 0.5)), strict=True):
-            found = [None if text == "-" else float(text.replace("\N{MINUS SIGN}", "-")) for text in row[1:]]
-            for value, wanted in zip(found, expected, strict=True):
-                assert value == (None if wanted is None else pytest.approx(wanted, abs=0.04))
-    above = box["y"] + 0.05 * box["height"]
-    page.mouse.move(box["x"] + 0.5 * box["width"], above)
-    expect(pair.locator(".values tbody td").first).to_have_text("-")  # This pixel has no ground truth.
-
-
 def test_the_slider_and_the_flicker(page: Any) -> None:
     viewer = page.locator(".viewer").first
     slide = viewer.locator(".slide")
@@ -371,7 +350,7 @@ def test_curves_are_read_and_looked_at_closely(page: Any) -> None:
     assert chart.locator(".tip").is_hidden()
 
 
-def test_the_keyboard_reaches_charts_cells_and_pictures(page: Any) -> None:
+def test_the_keyboard_reaches_charts_and_cells(page: Any) -> None:
     chart = page.locator(".chart").first
     chart.focus()
     page.keyboard.press("ArrowRight")
@@ -379,12 +358,9 @@ def test_the_keyboard_reaches_charts_cells_and_pictures(page: Any) -> None:
     assert "step 200" in chart.locator(".tip").inner_text()
     page.keyboard.press("+")
     page.keyboard.press("Escape")
-    cell = page.locator(".map td[data-tip]").first
+    cell = page.locator(".strata td[data-tip]").first
     cell.focus()
     assert "over 3 seeds" in page.locator(".bubble").inner_text()
-    page.locator(".stage").first.focus()
-    page.keyboard.press("ArrowDown")
-    expect(page.locator(".place").first).to_have_text("x 61, y 36")
 
 
 def test_smoothing_and_picking_out_a_variant(page: Any) -> None:

@@ -8,12 +8,11 @@ import shutil
 import pytest
 
 from semraft.config import changed, with_terms
-from semraft.config.run import HEADS
 from semraft.config.term import LABEL_TERMS
 from semraft.losses.terms import TERMS
 from semraft.results.analysis.controls import find_control
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.wording import HEAD_WORDS, TERM_WORDS, describe_difference
+from semraft.results.analysis.wording import TERM_WORDS, describe_difference
 from semraft.results.report.report import write_report
 from semraft.runs.find import find_runs
 from semraft.studies.built_in.catalog import STUDIES
@@ -101,7 +100,7 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
     }
     assert find_control(both, base, others) is None
     assert find_control(both, base, others | {"census": run("census", "census:1")}) == "census"
-    assert "number of steps from 400 to 800" in describe_difference(others["longer"], base)
+    assert "optim.steps from 400 to 800" in describe_difference(others["longer"], base)
 
 
 @pytest.mark.extended
@@ -173,18 +172,16 @@ def test_pixels_without_ground_truth_are_a_control_only_if_they_are_all_pixels(t
 
 
 @pytest.mark.parametrize("study", ["viper-demo", "viper-next"])
-def test_each_card_has_its_own_words_and_no_name_of_a_setting(tmp_path, study):
+def test_each_card_has_its_own_words(tmp_path, study):
     base, *others = (
         load_run(make_run(tmp_path / name, config=config)) for name, config in STUDIES[study].variants.items()
     )
     cards = {describe_difference(run, base) for run in others}
     assert len(cards) == len(others)
-    assert not re.search(r"[-_.=:]|muon", " ".join(cards))
 
 
-def test_every_term_and_head_has_words():
+def test_every_term_has_words():
     assert TERM_WORDS.keys() == TERMS.keys()
-    assert HEAD_WORDS.keys() == set(HEADS)
 
 
 def test_the_list_of_label_terms_matches_the_terms():

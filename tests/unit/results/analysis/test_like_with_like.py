@@ -7,12 +7,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from semraft.config import changed, with_terms
+from semraft.config import changed
 from semraft.results.analysis.caveats import caveats
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare
-from semraft.results.analysis.wording import describe_difference
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.pair_pictures import pair_pictures
 from semraft.results.report.report import write_page
@@ -83,16 +82,6 @@ def test_the_runs_of_two_studies_keep_their_own_starts(tmp_path):
     initial = compare([runs[0], moved], {}, "one", scored=scored)["initial"]
     assert [change["means"][0] for change in initial["changes"]] == [1, 3]
     assert [mean["metrics"]["epe"] for mean in initial["means"]] == [1, 3]
-
-
-@pytest.mark.parametrize(
-    ("classes", "words"),
-    [("person+rider:0", "person except rider"), ("Things+cone:3", "people and vehicles and cone (3 times)")],
-)
-def test_the_weighted_classes_are_described_as_the_loss_reads_them(classes, words, two_runs, tmp_path):
-    config = with_terms(make_config(), f"class-weight:0.2,classes={classes}")
-    run = load_run(make_run(tmp_path / "run", config=config))
-    assert describe_difference(run, two_runs[0]).endswith(f"on {words}")
 
 
 @pytest.fixture

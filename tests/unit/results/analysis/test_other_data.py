@@ -60,7 +60,7 @@ def test_unfinished_runs_are_named_and_left_out(tmp_path, part):
     make_run(study / "runs/other-seed1", "other", seed=1, steps=(200,), validated=(200,))
     chosen = choose_runs([add_checkpoints(study, "last.pt") / part])
     assert [run.name for run in chosen.runs] == ["base-seed0", "base-seed1", "other-seed0"]
-    assert (chosen.base, chosen.unfinished) == ("base", ["other-seed1"])
+    assert (chosen.base, chosen.missing) == ("base", ["other-seed1"])
 
 
 def test_variants_keep_their_means_without_a_run_of_the_base(tmp_path):

@@ -133,8 +133,6 @@ def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> Non
     assert numbers["against"] == {"other": "base", "other-v1": "other"}
     assert comparison(numbers, "other-v1")["difference"] == pytest.approx(-0.3)
     assert comparison(numbers, "other")["difference"] == pytest.approx(0.5)
-    pair = numbers["pairs"][0]
-    assert pair["difference"]["other-v1"] == pytest.approx(pair["epe"]["other-v1"] - pair["epe"]["other"])
     results = [(said["against"], said["state"]) for said in numbers["verdict"]["results"]]
     assert results == [("base", "worse"), ("other", "better")]
     write_report([study], tmp_path / "report.html")

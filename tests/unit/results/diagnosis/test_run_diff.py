@@ -34,7 +34,7 @@ def test_healthy_runs_do_not_part(tmp_path: Path) -> None:
         assert compare_records(other, good, "good").parted is None
 
 
-def test_other_batches_are_noticed_and_not_compared_in_pairs(tmp_path: Path) -> None:
+def test_other_batches_are_noticed(tmp_path: Path) -> None:
     good = record_of(tmp_path / "good", pulses=pulse(noise=1), healths=health())
     shuffled = np.random.default_rng(0).permutation(np.array([line["true_length_px"] for line in pulse()]))
     lines = [
@@ -66,7 +66,6 @@ def test_the_place_is_the_first_line_that_parted(tmp_path: Path) -> None:
 
 
 def test_errors_on_other_batches_part_too(tmp_path: Path) -> None:
-    """Runs on different batches are compared with Welch's t test."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1))
     for name, factor, parts in (("bad", 2.2, True), ("well", 1.0, False)):
         lines = times(pulse({"epe_px": factor}, noise=2), 1.01, "epe_px", "true_length_px")

@@ -12,9 +12,7 @@ from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.record import until_step
 from semraft.results.diagnosis.rollback import acted_on
 from semraft.results.diagnosis.verdict import judge
-from semraft.results.report.report import write_report
-from tests.unit.results.analysis.fake_runs import make_run
-from tests.unit.results.analysis.page import Page
+from semraft.results.report.diagnosis_section import charts
 from tests.unit.results.diagnosis.made_runs import (
     CONFIG,
     ONSET,
@@ -168,18 +166,8 @@ def test_a_run_without_the_record_is_not_cleared():
     assert CAUSES[NAME].check(record) is None
 
 
-@pytest.mark.parametrize("is_named", [False, True])
-def test_the_report_draws_the_logits_below_the_error_if_they_ran_away(tmp_path, is_named):
-    run = make_run(tmp_path / "run", "world-base", 0, 2.0)
-    lines = with_logits(pulse(), runaway, ONSET)
-    (run / "pulse.jsonl").write_text("".join(f"{json.dumps(line)}\n" for line in lines), "utf-8")
-    if is_named:
-        (run / "verdict.json").write_text(json.dumps(judge(made(lines, config=WITH_V1)).to_json()), "utf-8")
-    write_report([run], tmp_path / "report.html")
-    tags = Page((tmp_path / "report.html").read_text("utf-8")).tags
-    error, second, *_ = (tag for _, tag in tags if "data-chart" in tag)
-    assert error["aria-label"].startswith("Endpoint error")
-    assert second["aria-label"].startswith("Top logit") == is_named
-    if is_named:
-        (curve,) = json.loads(second["data-chart"])["lines"]
-        assert curve["y"] == pytest.approx([runaway(step) + 2 for step in curve["x"]], rel=1e-4)
+def test_the_diagnosis_draws_the_logits_of_a_rounded_softmax(tmp_path):
+    run = write_run(tmp_path / "run", pulses=with_logits(pulse(), runaway, ONSET), config=WITH_V1)
+    (chart,) = (chart for chart in charts(diagnose(run)) if chart.title == "upsampling top logit")
+    (curve,) = chart.curves
+    assert curve.y == pytest.approx([runaway(step) + 2 for step in curve.x], rel=1e-4)

@@ -7,13 +7,11 @@ import pytest
 
 from semraft.config import with_terms
 from semraft.results.analysis import records
-from semraft.results.analysis.answer import answer_lines, table_rows
+from semraft.results.analysis.answer import table_rows
 from semraft.results.analysis.summary import compare
-from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import short_summary
 from semraft.results.report.text_layout import WIDTH
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
-from tests.unit.results.analysis.page import Page
 from tests.unit.results.summaries import finished_runs
 
 TERMS = {
@@ -54,19 +52,6 @@ def test_any_result_gives_plain_sentences_and_a_short_table(equal_runs, seed):
     assert answer in " ".join(text.split())
     assert max(map(len, text.splitlines())) <= WIDTH
     assert "! Every run: not validated on kitti" in text
-
-
-@pytest.mark.extended
-def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equal_runs, tmp_path):
-    runs = planted(equal_runs, SPLIT, {"cars": {"epe_car": 0.8}})
-    numbers = compare(runs, {}, "base", metric="fl")
-    assert 'finds it better than "base" on car pixels by 20.0 %' in numbers["verdict"]["headline"]
-    for reference in ("base", "cars-no-labels"):
-        assert re.search(rf"\ncars +{reference} .*20\.0 % \(.*\) better\n", short_summary(numbers))
-    write_page(runs, numbers, tmp_path / "report.html")
-    page = Page((tmp_path / "report.html").read_text("utf-8"))
-    assert page.text.count("EPE on car pixels5.025 → 4.020 px") == 2
-    assert all(line in " ".join(page.text.split()) for line in answer_lines(numbers))
 
 
 @pytest.mark.extended
