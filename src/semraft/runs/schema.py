@@ -229,6 +229,7 @@ class Environment(TypedDict, total=False):
     """The files whose later edits the user has accepted as harmless."""
     terms_without_gradient: list[str]
     """The terms that had a value, but no gradient, in the trial before the first step."""
+    threads: int
     video_encoders: list[VideoEncoder]
 
 

@@ -3,11 +3,16 @@
 import re
 import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.config.resumable import MICRO_BATCH
+from semraft.runs.directory import ENVIRONMENT, has_results
+from semraft.runs.schema import Environment
+from semraft.storage.records import read_json
+from semraft.studies.plan import jobs_of
 from semraft.studies.study import Study
 from semraft.system import linux_needed
 from semraft.system.engine.local import local_engine, share_cores, visible_gpus
@@ -24,13 +29,18 @@ RUNS_MEMORY_FRAC = 0.85
 """The fraction of the memory that the runs may fill. The system and the study's own process need the rest."""
 
 
-def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str]) -> Engine:
+def engine(
+    study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str], folder: Path | None = None
+) -> Engine:
     """Choose where the jobs of a study run: on this machine, or on the Ray cluster at the address `ray`.
 
     By default this machine runs one job per GPU or, without GPUs, as many jobs as it has cores and memory
     for. The number depends only on the study and the machine, not on how many jobs remain or on the memory
     that is free, because the number of threads affects rounding. With a launcher, the launcher assigns the
     resources.
+
+    Args:
+        folder: The study's folder. Its begun runs gain no threads if the memory leaves cores unused.
 
     Raises:
         ValueError: If `require_valid_options` refuses the options.
@@ -46,8 +56,8 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     if jobs or launcher or gpus or _uses_other_gpu(study):
         jobs = jobs or min(runs, len(gpus) or 1)
         return partial(local_engine, jobs, gpus, {} if launcher else share_cores(cores, jobs), launcher)
-    jobs = _fit_into_memory(study, min(runs, max(1, cores // processes)), cores)
-    return partial(local_engine, jobs, gpus, share_cores(cores, jobs), launcher)
+    jobs, threads = _fit_into_memory(study, min(runs, max(1, cores // processes)), cores, folder)
+    return partial(local_engine, jobs, gpus, threads, launcher)
 
 
 def require_valid_options(jobs: int | None, ray: str, launcher: Sequence[str]) -> None:
@@ -70,27 +80,47 @@ def _uses_other_gpu(study: Study) -> bool:
     return bool(devices - {"auto", "cpu"}) or ("auto" in devices and has_automatic_gpu())
 
 
-def _fit_into_memory(study: Study, by_cores: int, cores: int) -> int:
-    """Return how many of `by_cores` runs fit into the memory. A limit is announced."""
-    from semraft.studies import run_memory  # It imports torch.
+def _fit_into_memory(
+    study: Study, by_cores: int, cores: int, folder: Path | None
+) -> tuple[int, dict[str, str]]:
+    """Return how many of `by_cores` runs fit into the memory, and their threads. A limit is announced."""
+    from semraft.studies.run_memory import (
+        estimate_loader_bytes,  # It imports torch.
+        estimate_run_bytes,
+    )
 
     memory_bytes = usable_memory()
-    run_bytes = run_memory.estimate_run_bytes(study)
+    run_bytes = estimate_run_bytes(study)
     for jobs in range(by_cores, 0, -1):
-        job_bytes = run_bytes + run_memory.estimate_loader_bytes(study, cores // jobs)
+        job_bytes = run_bytes + estimate_loader_bytes(study, cores // jobs)
         if jobs * job_bytes <= RUNS_MEMORY_FRAC * memory_bytes:
             break
     sizes = f"a run needs about {job_bytes / 1e9:.1f} of the {memory_bytes / 1e9:.1f} GB of memory"
+    threads = share_cores(cores, jobs)
+    kept = ""
+    begun_threads = _begun_threads(study, folder) if folder and jobs < by_cores else 0
+    if 0 < begun_threads < int(threads["OMP_NUM_THREADS"]):
+        threads["OMP_NUM_THREADS"] = str(begun_threads)
+        kept = f", and the threads per run stay at {begun_threads} to keep the rounding"
     if job_bytes > memory_bytes:
         remedy = (
             f"if it runs out, lower {option(MICRO_BATCH)} or pass {option('model.recompute', 'everything')}"
         )
-        warn(f"training 1 run at a time, because {sizes}: {remedy}")
+        warn(f"training 1 run at a time, because {sizes}{kept}: {remedy}")
     elif jobs < by_cores:
         count = "1 run" if jobs == 1 else f"{jobs} runs"
         override = f"{option('jobs')} overrides this"
-        inform(f"training {count} at a time instead of {by_cores}, because {sizes}; {override}")
-    return jobs
+        inform(f"training {count} at a time instead of {by_cores}, because {sizes}{kept}; {override}")
+    return jobs, threads
+
+
+def _begun_threads(study: Study, folder: Path) -> int:
+    """Return the threads of the study's first run that has results, or 0 if it has none."""
+    for job in jobs_of(study, folder):
+        with suppress(OSError, ValueError):  # The checks of the study report a missing or corrupt record.
+            if has_results(job.run):
+                return read_json(job.run / ENVIRONMENT, Environment).get("threads", 0)
+    return 0
 
 
 def gpu_index(device: str) -> int | None:

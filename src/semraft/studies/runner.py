@@ -65,7 +65,9 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
     # The choice reads the data and may be announced, so it waits until a job needs it.
     choose_engine: Callable[[], Engine] = cache(
-        partial(engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
+        partial(
+            engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher, folder=folder
+        )
     )
     require_output_folder(folder)
     with collect_warnings() as announced, _reporting_changes(study, folder):

@@ -1,5 +1,6 @@
 """Without GPUs, a study starts as many runs as its cores and its memory allow."""
 
+import json
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -10,6 +11,7 @@ import torch
 from semraft.config import changed
 from semraft.studies import hardware, run_memory
 from semraft.studies.built_in.catalog import STUDIES
+from semraft.studies.plan import jobs_of
 from semraft.studies.run_memory import estimate_run_bytes
 from semraft.studies.study import override
 from semraft.system import limits
@@ -28,10 +30,10 @@ def choose(monkeypatch, caplog):
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     monkeypatch.setattr(hardware, "usable_cores", lambda: 8)
 
-    def choose(study, memory_gb=None, jobs=None):
+    def choose(study, memory_gb=None, jobs=None, folder=None):
         if memory_gb:
             monkeypatch.setattr(hardware, "usable_memory", lambda: memory_gb * 1e9)
-        engine = hardware.engine(study, jobs=jobs, ray="", launcher=())
+        engine = hardware.engine(study, jobs=jobs, ray="", launcher=(), folder=folder)
         return engine.args[0], int(engine.args[2]["OMP_NUM_THREADS"])
 
     return choose
@@ -69,6 +71,16 @@ def test_the_limit_of_a_container_counts(choose, tmp_path, monkeypatch):
     monkeypatch.setattr(limits, "MEMBERSHIPS", tmp_path / "cgroup")
     monkeypatch.setattr(limits, "GROUPS", tmp_path)
     assert choose(STUDIES["viper-demo"]) == (1, 8)
+
+
+def test_a_begun_study_keeps_its_threads_however_many_runs_remain(choose, tmp_path):
+    assert choose(VIPER, 32, folder=tmp_path) == (2, 4)
+    for job in jobs_of(VIPER, tmp_path)[:-1]:
+        job.last_checkpoint.parent.mkdir(parents=True)
+        job.last_checkpoint.touch()
+        (job.run / "environment.json").write_text(json.dumps({"threads": 1}), "utf-8")
+    assert choose(VIPER, 32, folder=tmp_path) == (2, 1)
+    assert choose(VIPER, 32, jobs=2, folder=tmp_path) == (2, 4)
 
 
 @pytest.mark.parametrize(("kind", "jobs"), [("cuda", 1), ("xpu", 1), ("mps", 8)])
