@@ -2,6 +2,7 @@
 
 import atexit
 import gc
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -28,7 +29,16 @@ def fast_imports() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
-        # At exit, Triton 3.9 would list its frozen objects as leaks. Collecting them takes seconds.
-        version = getattr(sys.modules.get("triton"), "__version__", "0")
-        if [int(number) for number in version.split(".")[:2]] >= [3, 9]:
-            atexit.register(gc.unfreeze)
+        if "triton" in sys.modules:
+            atexit.unregister(_discard_native_output)
+            atexit.register(_discard_native_output)
+
+
+def _discard_native_output() -> None:
+    """Leave the standard error to Python's own messages.
+
+    At the very end, Triton would list its frozen objects as leaks, and collecting them takes seconds.
+    """
+    sys.stderr.flush()
+    sys.stderr = open(os.dup(2), "w", encoding=sys.stderr.encoding, closefd=False)  # noqa: SIM115
+    os.dup2(os.open(os.devnull, os.O_WRONLY), 2)

@@ -1,4 +1,4 @@
-"""The imported modules stay frozen at exit, unless a recent Triton is among them."""
+"""The imported modules stay frozen at exit, and Triton does not report them as leaks."""
 
 import subprocess
 import sys
@@ -6,18 +6,23 @@ import sys
 import pytest
 
 PROGRAM = """
-import atexit, gc, sys, types
+import atexit, gc, os, sys, types
 from semraft.system.engine.imports import fast_imports
 
-atexit.register(lambda: print(gc.get_freeze_count() > 0))  # The first handler runs last.
-with fast_imports():
-    sys.modules["triton"] = types.SimpleNamespace(__version__=sys.argv[1])
+def leave():
+    os.write(2, b"native ")
+    print(gc.get_freeze_count() > 0, file=sys.stderr)
+
+atexit.register(leave)  # The first handler runs last.
+for _ in range(2):
+    with fast_imports():
+        sys.modules[sys.argv[1]] = types.SimpleNamespace()
 """
 
 
-@pytest.mark.parametrize(
-    ("version", "stays_frozen"), [("3.9.0", False), ("3.10.0+git", False), ("3.7.1", True)]
-)
-def test_triton_finds_no_frozen_objects_at_exit(version, stays_frozen):
-    printed = subprocess.check_output([sys.executable, "-c", PROGRAM, version], text=True)
-    assert printed.strip() == str(stays_frozen)
+@pytest.mark.parametrize(("module", "expected"), [("triton", "True"), ("other", "native True")])
+def test_only_native_output_is_discarded_at_exit_and_only_beside_triton(module, expected):
+    process = subprocess.run(
+        [sys.executable, "-c", PROGRAM, module], capture_output=True, text=True, check=True
+    )
+    assert process.stderr.strip() == expected
