@@ -144,8 +144,11 @@ class Pipeline:
         windows = _look_ahead(observed, MAX_INTERVAL_S if follows_traffic else 0)
         # The detector has its own thread, so that the other pairs move on while it sees a key frame.
         trackers = min(workers, 1) if isinstance(self.source, ModelSource) else 0
-        tasks = map_in_order(track, windows, trackers, self.network, WAITING_DETECTED_TASKS, torch_frac=0.5)
-        waiting = WAITING_CARRIED_TASKS if self.settings.fast else WAITING_TASKS
+        ahead = min(WAITING_DETECTED_TASKS, MAX_WAITING_PIXELS // (2 * math.prod(self.size)) + 1)
+        tasks = map_in_order(track, windows, trackers, self.network, ahead, torch_frac=0.5)
+        waiting = WAITING_TASKS
+        if self.settings.fast:
+            waiting = ahead if trackers else WAITING_CARRIED_TASKS
         with closing(tasks):
             yield from map_in_order(solve, enumerate(tasks), workers, self.network, waiting)
 

@@ -40,8 +40,8 @@ MIN_PAIRS_PER_JOB = 30
 WAITING_TASKS = 2
 WAITING_CARRIED_TASKS = 6
 """Carried pairs wait for the solved pair before them. Meanwhile, the next solved pair must be prepared."""
-WAITING_DETECTED_TASKS = 10
-"""The camera is followed through about this many pairs while the detector sees a key frame."""
+WAITING_DETECTED_TASKS = 18
+"""The pairs from one key frame to the next keep the other threads busy while the models see a key frame."""
 _DEFAULT_THREADS_LOCK = process_lock()
 
 
