@@ -14,7 +14,7 @@ from semraft.data.objects.detections import Detection
 from semraft.data.objects.own_vehicle import is_own_vehicle
 from semraft.inference.estimator.tracking.facts import Outlook
 from semraft.inference.estimator.tracking.tracker import Tracker
-from semraft.inference.objects import sources, traffic
+from semraft.inference.objects import outlines, sources, traffic
 from semraft.inference.objects.pretrained import box_masks
 from semraft.inference.objects.pretrained.fovea import place_fovea
 from semraft.inference.objects.pretrained.labeler import Labeler, without_overlaps
@@ -51,7 +51,7 @@ def follow(monkeypatch):
                 mask[top : top + 5, left : left + 5] = False
                 yield mask
 
-        monkeypatch.setattr(traffic, "masks_in_tiles", masks)
+        monkeypatch.setattr(outlines, "masks_in_tiles", masks)
         monkeypatch.setattr(sources, "shared_labeler", lambda *_: LABELER)
         source = open_objects("detect", None, in_drive=True)
         source.find_boxes = find_boxes

@@ -3,19 +3,30 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
-from typing import Any, NamedTuple
+from typing import Any
 
 import cv2
 import numpy as np
 
 from semraft.data.labels.synonyms import is_car
 from semraft.inference.estimator.body import Body
-from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
-from semraft.inference.estimator.tracking.kinds import kind_of
+from semraft.inference.estimator.tracking.mask_motion import (
+    coarse_flow,
+    fit_step,
+    follow_points,
+    move_points,
+)
+from semraft.inference.estimator.tracking.mask_track import (
+    MaskTrack,
+    boxes_of,
+    touches_border,
+    visible_points,
+    with_mask,
+)
 from semraft.sample import Flow, Image, Mask
-from semraft.sample.geometry.camera import Camera, to_homogeneous
+from semraft.sample.geometry.camera import Camera
 from semraft.sample.geometry.derived import to_gray
-from semraft.sample.geometry.sizes import read_at, reduced_size, resize_mask, scale_vectors, shrink
+from semraft.sample.geometry.sizes import read_at, resize_mask
 from semraft.sample.instances import (
     Instances,
     bound,
@@ -39,74 +50,12 @@ GOOD_OVERLAP = 0.6
 """The intersection over union from which a detection confirms a carried mask."""
 MAX_MISSES = 3
 """A track ends when it is missing from more than this many detected frames in a row."""
-FLOW_PIXELS = 240 * 135
-"""The tracker's own flow is computed at about this many pixels."""
 MAX_SMALL_FRAC = 0.06
 """An object up to this fraction of the frame's width needs no dense flow, because it moves little."""
-BORDER_FRAC = 0.01
-"""A label within this fraction of the width from the image's border may be cut by that border."""
 MIN_LEAVING_FRAC = 0.03
 """A carried object that leaves at the side ends at this fraction of the width, because its rest is hard to
 follow, and would stay behind on a wall."""
 _NO_POINTS = np.zeros((0, 2))
-_GRID = 12
-_MIN_POINTS = 6
-_MAX_CHANGE = 0.5
-_STRETCHES = np.eye(6).reshape(6, 2, 3)
-_ZOOM = np.stack([_STRETCHES[0] + _STRETCHES[4], _STRETCHES[2], _STRETCHES[5]])
-"""The affine maps of which a step is a weighted sum: any, or only a zoom and a shift."""
-_NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
-
-
-class _Track(NamedTuple):
-    number: int
-    name: str
-    score: float
-    misses: int
-    mask: np.ndarray = np.zeros((0, 0), bool)
-    """The mask within its box, as it was last detected. It is never resampled twice, so it does not erode."""
-    points: np.ndarray = np.zeros((0, 3))
-    """The x, y and 1 of a grid of points (N, 3) on `mask`."""
-    motion: np.ndarray = np.eye(2, 3)
-    """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
-    step: np.ndarray = np.zeros((0, 3))
-    """The affine map from the latest frame to the next. It is empty unless `Tracker.expect` has set it."""
-    is_region: bool = False
-    may_be_car: bool = False
-    """Whether the object has been called a car in any frame."""
-    foreseen: np.ndarray = np.zeros((0, 2, 3))
-    """The values of `motion` in the next frames, if `Tracker.foresee` has found them."""
-
-
-def find_cut_sides(window: Mask, left: int, frame_width: int) -> np.ndarray:
-    """Return whether the roof of a vehicle reaches the left and the right side, and so continues there."""
-    rim = round(BORDER_FRAC * frame_width) + 1
-    roof = left + np.flatnonzero(window[: 1 + len(window) // 8].any(axis=0))
-    return np.array([(roof < rim).any(), (roof >= frame_width - rim).any()])
-
-
-def _with_mask(track: _Track, window: Mask, corner: np.ndarray, frame_width: int) -> _Track:
-    """Give a track the mask within a box. A cut vehicle is extended, to cover what comes into view."""
-    height, width = window.shape
-    is_vehicle = kind_of(track.name, 2 * width < height).is_vehicle
-    before, after = 2 * height * is_vehicle * find_cut_sides(window, corner[0], frame_width)
-    mask = np.pad(window, ((0, 0), (before, after)), "edge")
-    motion = np.array([[1.0, 0, corner[0] - before], [0, 1, corner[1]]])
-    return track._replace(mask=mask, points=_choose_points(window) + np.array([before, 0, 0]), motion=motion)
-
-
-def touches_border(box: np.ndarray, width: int) -> bool:
-    """Return whether the left or right side of a frame may cut a box."""
-    return bool(min(box[0], width - box[2]) < BORDER_FRAC * width)
-
-
-def _boxes_of(tracks: Sequence[_Track]) -> np.ndarray:
-    """Return the left, top, right and bottom edge (N, 4) of each track's mask in the latest frame."""
-    motions = np.array([track.motion for track in tracks]).reshape(-1, 2, 3)
-    halves = np.array([track.mask.shape[::-1] for track in tracks]).reshape(-1, 2, 1) / 2
-    centers = motions[..., :2] @ (halves - 0.5) + motions[..., 2:] + 0.5
-    reaches = np.abs(motions[..., :2]) @ halves
-    return np.hstack([centers - reaches, centers + reaches])[..., 0]
 
 
 class Tracker:
@@ -125,7 +74,7 @@ class Tracker:
     def reset(self) -> None:
         """Forget the objects, as after a cut. Their ids are not used again."""
         self.gray: np.ndarray = np.zeros((0, 0), np.uint8)
-        self.tracks: list[_Track] = []
+        self.tracks: list[MaskTrack] = []
         self.carried = 0
         """The number of frames since the last detections."""
         self.outlined: set[int] = set()
@@ -159,7 +108,7 @@ class Tracker:
         self.outlined = set()
         if detections is not None:
             return self._assign(detections.select(), (), cars)
-        sides = _boxes_of(self.tracks)[:, ::2]
+        sides = boxes_of(self.tracks)[:, ::2]
         widths, visible = np.diff([sides, sides.clip(0, gray.shape[1])])[..., 0]
         has_left = visible < np.minimum(MIN_LEAVING_FRAC * gray.shape[1], 0.75 * widths)
         self.tracks = [
@@ -185,9 +134,9 @@ class Tracker:
     def expect(self, bodies: Mapping[int, Body], camera: Camera) -> None:
         """Carry the objects of these ids to the camera's next frame by a known motion, not by the flow."""
         for at, track in enumerate(self.tracks):
-            if track.number in bodies and len(starts := _sample(track, self.gray.shape)):
-                ends = _move_points(starts, bodies[track.number], camera)
-                self.tracks[at] = track._replace(step=_fit_step(track, starts, ends, self.gray.shape))
+            if track.number in bodies and len(starts := visible_points(track, self.gray.shape)):
+                ends = move_points(starts, bodies[track.number], camera)
+                self.tracks[at] = track._replace(step=fit_step(track, starts, ends, self.gray.shape))
 
     def reshape(self, masks: Mapping[int, Mask]) -> Instances:
         """Give the objects of these ids new masks of the latest frame, and return all objects."""
@@ -196,7 +145,7 @@ class Tracker:
                 rows, columns = bound(masks[track.number])
                 corner = np.array([columns.start, rows.start])
                 window = masks[track.number][rows, columns]
-                self.tracks[at] = _with_mask(track, window, corner, self.gray.shape[1])
+                self.tracks[at] = with_mask(track, window, corner, self.gray.shape[1])
         self.outlined = set(masks)
         return self._paint()
 
@@ -221,9 +170,7 @@ class Tracker:
             for track, path in zip(tracks, motions, strict=True)
         ]
         width = self.gray.shape[1]
-        boxes, present = (
-            _boxes_of(some).clip(0, self.gray.shape[::-1] * 2) for some in (tracks, self.tracks)
-        )
+        boxes, present = (boxes_of(some).clip(0, self.gray.shape[::-1] * 2) for some in (tracks, self.tracks))
         overlaps = box_overlaps(boxes, present) * [not track.misses for track in self.tracks]
         was_cut, is_cut = (
             [touches_border(box, width) for box in some] for some in (present, detections.boxes)
@@ -237,16 +184,16 @@ class Tracker:
     def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
         """Move the tracks to the next frame, and end those that have left it."""
         points = [
-            _NO_POINTS if track.step.size or track.foreseen.size else _sample(track, gray.shape)
+            _NO_POINTS if track.step.size or track.foreseen.size else visible_points(track, gray.shape)
             for track in self.tracks
         ]
         # A missing object is not drawn, so only its rough place matters.
         drawn = [starts for track, starts in zip(self.tracks, points, strict=True) if not track.misses]
         sides = [np.ptp(starts, axis=0).max() for starts in drawn if len(starts)]
         if flow is None and max(sides, default=0) > MAX_SMALL_FRAC * gray.shape[1]:
-            flow = _coarse_flow(self.gray, gray)
+            flow = coarse_flow(self.gray, gray)
         if flow is None:
-            matches = _follow_points(self.gray, gray, points)
+            matches = follow_points(self.gray, gray, points)
         else:
             matches = [
                 (starts, starts + read_at(flow, gray.shape, *starts.astype(int).T)) for starts in points
@@ -257,7 +204,7 @@ class Tracker:
             if track.foreseen.size:
                 motion = track.foreseen[0]
             elif track.step.size or len(starts):
-                step = track.step if track.step.size else _fit_step(track, starts, ends, gray.shape)
+                step = track.step if track.step.size else fit_step(track, starts, ends, gray.shape)
                 motion = step[:, :2] @ track.motion
                 motion[:, 2] += step[:, 2]
             else:
@@ -279,8 +226,8 @@ class Tracker:
         tracker = cls()
         tracker.gray, (tracker.next_id, tracker.carried, count) = state["gray"], state["counts"].tolist()
         for at in range(count):
-            values: list[Any] = [state[f"{field}_{at}"] for field in _Track._fields]
-            tracker.tracks.append(_Track(*(value if value.ndim else value.item() for value in values)))
+            values: list[Any] = [state[f"{field}_{at}"] for field in MaskTrack._fields]
+            tracker.tracks.append(MaskTrack(*(value if value.ndim else value.item() for value in values)))
         return tracker
 
     def assign(self, detections: Instances, carried: Collection[int] = ()) -> Instances:
@@ -296,7 +243,7 @@ class Tracker:
             if detections.track_ids is None
             else detections.track_ids.astype(np.int64)
         )
-        boxes = _boxes_of(self.tracks).clip(0, self.gray.shape[::-1] * 2)
+        boxes = boxes_of(self.tracks).clip(0, self.gray.shape[::-1] * 2)
         overlaps = box_overlaps(detections.boxes.astype(float), boxes)
         overlaps[numbers >= 0] = 0
         overlaps[:, np.isin([track.number for track in self.tracks], numbers)] = 0
@@ -319,10 +266,10 @@ class Tracker:
             score = np.nan if detections.scores is None else float(detections.scores[index])
             mask = detections.ids[top:bottom, left:right] == index + 1
             is_region = detections.is_region is not None and bool(detections.is_region[index])
-            track = _Track(
+            track = MaskTrack(
                 int(numbers[index]), name, score, 0, is_region=is_region, may_be_car=bool(may_be_car[index])
             )
-            self.tracks.append(_with_mask(track, mask, np.array([left, top]), self.gray.shape[1]))
+            self.tracks.append(with_mask(track, mask, np.array([left, top]), self.gray.shape[1]))
         self.carried = 0
         self.outlined = set(numbers.tolist()) - set(carried)
         return with_boxes(replace(detections, track_ids=numbers, may_be_car=may_be_car), detections.boxes)
@@ -330,7 +277,7 @@ class Tracker:
     def _paint(self) -> Instances:
         """Draw the objects of the last detections where they are now, from far to near."""
         tracks = [track for track in self.tracks if not track.misses]
-        boxes = _boxes_of(tracks)
+        boxes = boxes_of(tracks)
         order = np.argsort(boxes[:, 3], kind="stable")
         tracks = [tracks[at] for at in order]
         boxes = np.rint(boxes[order]).astype(int).clip(0, self.gray.shape[::-1] * 2)
@@ -366,71 +313,3 @@ def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     is_kept = (2 * unlabeled_sizes > sizes) & (unlabeled_sizes >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
     ids[box][moving[box]] = (np.cumsum(is_kept) * is_kept)[numbers]
     return with_boxes(Instances(ids), find_boxes(ids, box))
-
-
-def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> Flow:
-    """Return DIS flow at a reduced size, in the pixels of the full size."""
-    size = tuple(max(side, 32) for side in reduced_size(gray1.shape, FLOW_PIXELS))
-    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
-    dis.setFinestScale(0)
-    return scale_vectors(dis.calc(shrink(gray1, size), shrink(gray2, size), _NOTHING), gray1.shape)
-
-
-def _follow_points(
-    gray1: np.ndarray, gray2: np.ndarray, points: list[np.ndarray]
-) -> list[tuple[np.ndarray, np.ndarray]]:
-    """Match a few of each small object's points in one pass, and return their starts and ends."""
-    points = [starts[:: 1 + len(starts) // _GRID] for starts in points]
-    ends = np.concatenate(points, dtype=np.float32)
-    if len(ends):
-        size = reduced_size(gray1.shape, 8 * FLOW_PIXELS)
-        scale = np.float32(size[1] / gray1.shape[1])
-        smalls = shrink(gray1, size), shrink(gray2, size)
-        ends = cv2.calcOpticalFlowPyrLK(*smalls, ends * scale, _NOTHING, winSize=(11, 11))[0] / scale
-    return list(zip(points, np.split(ends, np.cumsum([len(starts) for starts in points[:-1]])), strict=True))
-
-
-def _choose_points(mask: Mask) -> np.ndarray:
-    """Return the value of `_Track.points`."""
-    steps = np.maximum(np.array(mask.shape) // _GRID, 1)
-    grid = mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
-    return to_homogeneous((np.argwhere(grid) * steps + steps // 2)[:, ::-1].astype(float))
-
-
-def _sample(track: _Track, shape: tuple[int, ...]) -> np.ndarray:
-    """Return the x and y of a track's points, as far as they lie in the frame."""
-    x, y = points = track.motion @ track.points.T
-    return np.asarray(points.T[(x >= 0) & (y >= 0) & (x <= shape[1] - 1) & (y <= shape[0] - 1)])
-
-
-def _move_points(starts: np.ndarray, body: Body, camera: Camera) -> np.ndarray:
-    """Return where a body's motion, which is given for the camera's pinhole, takes points of a frame."""
-    if camera.is_pinhole:
-        return body.targets(*starts.T).T
-    focal_px = body.intrinsics.diagonal()[:2]
-    center = body.intrinsics[:2, 2]
-    ends = body.targets(*(camera.to_rays(starts) * focal_px + center).T).T
-    return camera.to_pixels((ends - center) / focal_px)
-
-
-def _fit_step(track: _Track, starts: np.ndarray, ends: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
-    """Return the affine map (2, 3) that fits the motion of a track's points.
-
-    The side of a near vehicle stretches. Any other object only moves and grows, so it keeps its shape.
-    """
-    center = starts.mean(axis=0)
-    flows = ends - starts
-    shift = np.sort(flows, axis=0)[len(flows) // 2]
-    is_large = min(track.mask.shape) > shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
-    changes = _STRETCHES if is_large and kind_of(track.name, is_slender=False).is_vehicle else _ZOOM
-    rows = (changes @ to_homogeneous(starts - center).T).T
-    tolerance_px = 1 + 0.02 * max(track.mask.shape)
-    scales = tuple(tolerance_px * factor for factor in (4, 2, 1, 0.5, 0.5))
-    weights, _ = fit_robustly(
-        rows, flows - shift, np.zeros(len(changes)), scales, RobustLoss.GEMAN_MCCLURE, 0.01
-    )
-    change = changes.T.swapaxes(0, 1) @ weights
-    if len(starts) < _MIN_POINTS or np.abs(change[:, :2]).max() > _MAX_CHANGE:
-        change[:] = 0
-    change[:, 2] += shift - change[:, :2] @ center
-    return np.asarray(np.eye(2, 3) + change)

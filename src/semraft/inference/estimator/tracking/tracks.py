@@ -10,6 +10,7 @@ import numpy as np
 from semraft.inference.estimator.body import Body, Vector
 from semraft.inference.estimator.tracking.facts import CameraFacts
 from semraft.inference.estimator.tracking.kinds import Kind, kind_of
+from semraft.inference.estimator.tracking.mask_track import BORDER_FRAC
 from semraft.inference.estimator.tracking.reading import Reading, estimate_from_track
 from semraft.inference.estimator.tracking.shift import measure_shift, search_shift, shift_of_flow
 from semraft.inference.estimator.tracking.track_filter import (
@@ -20,7 +21,6 @@ from semraft.inference.estimator.tracking.track_filter import (
     continue_track,
     vote_on_kind,
 )
-from semraft.inference.estimator.tracking.tracker import BORDER_FRAC
 from semraft.sample import Flow, Image, Mask
 from semraft.sample.geometry.derived import once_per_frame, to_gray
 from semraft.sample.instances import Instances
