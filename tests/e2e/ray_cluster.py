@@ -28,9 +28,9 @@ def cluster(tmp_path, monkeypatch):
     assert not ray_constants.ENABLE_RAY_CLUSTER, "Ray was imported before the variables were set"
     # With TPUs, Ray would ask a metadata server for their type.
     node = {"node_ip_address": "127.0.0.1", "resources": {"TPU": 0}}
-    cluster = Cluster(
-        initialize_head=True, head_node_args={"num_cpus": 0, "include_dashboard": False, **node}
-    )
+    head = {"num_cpus": 0, "include_dashboard": False, **node}
+    # An exit handler would keep each node's client, whose destructor would crash later forked workers.
+    cluster = Cluster(initialize_head=True, head_node_args=head, shutdown_at_exit=False)
     try:
         for _ in range(2):
             cluster.add_node(num_cpus=1, **node)
