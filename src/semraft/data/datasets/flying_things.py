@@ -46,7 +46,8 @@ def index(
         if not images[rendering].is_dir():
             continue
         place, step = f"{sequence.parent.name}/{sequence.name}", STEPS[direction]
-        frames, flows = images[rendering] / place / "left", sequence / f"into_{direction}" / "left"
+        frames = images[rendering] / place / "left"
+        flows = sequence / f"into_{direction}" / "left"
         prefix, suffix = f"OpticalFlowInto{direction.capitalize()}_", "_L.pfm"
         numbers = frame_numbers(listing, frames, r"(\d{4})\.(?:png|webp)")
         suffixes = {Path(name).suffix for name in listing(frames)}

@@ -45,7 +45,8 @@ def index(root: Path, split: str) -> FlowDataset:
     for rendering, direction in product(RENDERINGS, STEPS):
         if not images[rendering].is_dir():
             continue
-        place, image_folder = f"left/into_{direction}", images[rendering] / "left"
+        place = f"left/into_{direction}"
+        image_folder = images[rendering] / "left"
         masks = folder / "flow_occlusions" / place
         has_masks = masks.is_dir()
         for frame in sorted(frames["left", direction]):

@@ -1,4 +1,4 @@
-"""The masks of detected objects: which carried ones are still good, and which the mask model makes anew."""
+"""The masks of detected objects, which are reused from earlier frames or predicted by the mask model."""
 
 from functools import partial
 from typing import NamedTuple

@@ -78,7 +78,7 @@ def answer_metrics(deciding: str) -> tuple[str, ...]:
 
 
 def join_comparisons(comparisons: Iterable[Comparison], deciding: str) -> list[JointComparison]:
-    """Join those of each validation set and variant. The overall EPE decides where `deciding` is missing."""
+    """Group comparisons by validation set and variant. The overall EPE replaces a missing `deciding`."""
     groups: dict[tuple[str, str, str], dict[str, Comparison]] = {}
     for entry in comparisons:
         groups.setdefault((entry["variant"], entry["against"], entry["split"]), {})[entry["metric"]] = entry

@@ -144,7 +144,8 @@ def _place_numbers(
 
 def _rate_column(digits: Sequence[str], sequence: FrameSequence) -> tuple[bool, bool, bool, int, int]:
     """Rate how much one of the numbers in the names looks like a frame's, unlike a date or an object's."""
-    distinct, last = set(digits), max(sequence.frames) + 1
+    distinct = set(digits)
+    last = max(sequence.frames) + 1
     is_named = 2 * len(distinct & sequence.digits) > len(distinct)
     is_in_range = 2 * sum(int(text) <= last for text in distinct) >= len(distinct)
     return is_named, len(distinct) > 1, is_in_range, min(map(len, distinct)), len(distinct)
