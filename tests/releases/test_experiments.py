@@ -1,4 +1,4 @@
-"""The experiments of release 0.21.0 open. Its lower rates also lowered the weight decay."""
+"""The experiments of earlier releases open. In 0.21.0, the lower rates also lowered the weight decay."""
 
 from semraft.results.diagnosis.diagnose import diagnose
 from tests.releases.archives import unpack
@@ -13,3 +13,11 @@ def test_only_the_repetitions_that_changed_one_thing_count(tmp_path):
     assert errors["unchanged"] == experiments.stretch.failed
     assert {"no-decay", "rate-0.1"} <= {change.name for change in experiments.pending}
     assert not experiments.cause
+
+
+def test_the_experiments_of_0_22_0_keep_their_cause(tmp_path):
+    unpack("0.22.0-experiments", tmp_path)
+    experiments = diagnose(tmp_path / "run").experiments
+    assert "no-decay" in {result.change.name for result in experiments.results}
+    assert not experiments.pending
+    assert "decay" in experiments.cause
