@@ -109,10 +109,11 @@ def test_a_growing_term_does_not_collapse_a_longer_run(tmp_path, wish):
     options = (
         "--model.arch small --weights small --data.crop 64 96 --data.world.size 64 128 --optim.batch 1 "
         "--num-updates 3 --validation-updates 3 --optim.steps 240 --optim.learning-rate 1e-4 "
-        "--loss.terms semantic-v1:150,ramp=600 --data.validation-pairs 24 --validate-every 60"
+        "--loss.terms semantic-v1:150,ramp=600 --data.validation-pairs 24 --validate-every 60 "
+        "--data.world.seed 5"
     )
     run = tmp_path / "run"
-    command = ["train", "world-divergence-v1", *options.split(), "--when-worse", wish, "--out", str(run)]
+    command = ["train", "world-base", *options.split(), "--when-worse", wish, "--out", str(run)]
     done = semraft(*command, check=False)
     errors_px = [line["epe"] for line in lines(run) if line["split"] == "world-val"]
     assert "semantic-v1" in done.stderr

@@ -4,7 +4,6 @@ A recipe is a complete `RunConfig`. A run's config.json records it together with
 """
 
 from dataclasses import dataclass, replace
-from typing import Any
 
 from semraft.config import (
     AugmentConfig,
@@ -79,16 +78,6 @@ WORLD = RunConfig(
 """The tiny network on the procedural driving world, which trains in minutes on a laptop."""
 
 
-def _and_v1(name: str, about: str, config: RunConfig, suffix: str = "semantic-v1") -> dict[str, Recipe]:
-    """Return a recipe, and the recipe that adds V1 to it. Its name has `suffix` in place of `base`."""
-    v1_name = f"{name.removesuffix('-base')}-{suffix}"
-    with_v1 = changed(config, loss={"terms": (*config.loss.terms, V1)})
-    return {
-        name: Recipe(about, config),
-        v1_name: Recipe(f"{name} with V1 at half its original strength", with_v1),
-    }
-
-
 def along_the_flow(signed_distance: float, census: float, options: str) -> tuple[str, str]:
     """Return the signed-distance and census terms with these gradient-norm ratios and shared options.
 
@@ -97,34 +86,11 @@ def along_the_flow(signed_distance: float, census: float, options: str) -> tuple
     return f"signed-distance:share={signed_distance},{options}", f"census:share={census},{options}"
 
 
-_CONTINUED = changed(
-    WORLD, optim={"steps": 250, "learning_rate": 8e-4}, validate_every=250, validation_updates=4
-)
-"""250 steps of fine-tuning from a checkpoint of `WORLD`, at a third of its learning rate."""
-
-
 def with_original_bugs(config: RunConfig) -> tuple[RunConfig, RunConfig]:
     """Return a run without and with V1, with the resizing, masks and means of the original study's code."""
     base = changed(config, altered=(*config.altered, "as-zero"), loss={"gamma": 0.85, "normalize": "all"})
     v1 = with_terms(base, "semantic-v1:1")
     return base, changed(v1, altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask"))
-
-
-def _divergence_recipes() -> dict[str, Recipe]:
-    """Build the recipes that test whether V1 makes training worse (docs/findings.md).
-
-    Like the original code, they have no matching term. World seed 4 is for choosing settings, and seed 5 is
-    for reporting results.
-    """
-    clean = changed(_CONTINUED, data={"world": {"seed": 5}}, loss={"terms": ()})
-    about = "fine-tune for 250 steps with only the flow loss; needs --model.weights"
-    base, v1 = with_original_bugs(changed(clean, altered=("fixed-draws",)))
-    remark = "with the bugs of the original study's code; --seed has no effect"
-    return {
-        **_and_v1("world-divergence-base", about, clean, suffix="v1"),
-        "world-as-it-was-base": Recipe(f"world-divergence-base {remark}", base),
-        "world-as-it-was": Recipe(f"world-divergence-v1 {remark}", v1),
-    }
 
 
 def _study_recipes() -> dict[str, Recipe]:
@@ -267,14 +233,12 @@ def assign_recipe_names(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
     }
 
 
-def _marked(recipes: dict[str, Recipe], **flags: Any) -> dict[str, Recipe]:
-    """Return the recipes with the flags `experiment` or `fine_tunes` set."""
-    return {name: replace(recipe, **flags) for name, recipe in recipes.items()}
-
-
 RECIPES = assign_recipe_names(
     {
-        **_and_v1("world-base", "train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
+        "world-base": Recipe("train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
+        "world-semantic-v1": Recipe(
+            "world-base with V1 at half its original strength", changed(WORLD, loss={"terms": (MATCHING, V1)})
+        ),
         "world-long": Recipe(
             "world-base for 4000 steps, which beats OpenCV's DIS in EPE",
             changed(
@@ -298,8 +262,10 @@ RECIPES = assign_recipe_names(
             fine_tunes=True,
         ),
         "kitti": Recipe("RAFT's last stage: fine-tune raft-large on KITTI 2015", KITTI, fine_tunes=True),
-        **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
-        **_marked(_study_recipes() | _head_recipes() | _files_recipes(), fine_tunes=True),
+        **{
+            name: replace(recipe, fine_tunes=True)
+            for name, recipe in (_study_recipes() | _head_recipes() | _files_recipes()).items()
+        },
         **{
             name: Recipe(pretraining.about(config), config, fine_tunes=stage > 0)
             for chain in pretraining.CHAINS.values()

@@ -53,7 +53,6 @@ def test_the_overview_leads_to_the_original_study(capsys):
     assert all(name in text for name in ("VIPER", "V1", "study run viper", "original-study.md"))
 
 
-@pytest.mark.parametrize(("name", "wanted"), [("answer", "streets"), ("divergence", "as-committed")])
-def test_a_study_with_a_misleading_name_points_to_the_right_one(name, wanted, capsys):
+def test_a_study_with_a_misleading_name_points_to_the_right_one(capsys):
     assert run(["study", "list", "--json"]) == 0
-    assert wanted in json.loads(capsys.readouterr().out)[name]["about"]
+    assert "streets" in json.loads(capsys.readouterr().out)["answer"]["about"]

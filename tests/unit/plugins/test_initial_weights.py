@@ -44,8 +44,6 @@ def test_the_start_of_a_recipe(recipe, options, expected):
     ("recipe", "options"),
     [
         ("things", ""),
-        ("world-divergence-v1", ""),
-        ("world-as-it-was", ""),
         ("pretrain-2", ""),
         ("pretrain-gpu-3", ""),
         ("viper-then-virtual-kitti-baseline", ""),
@@ -77,7 +75,7 @@ def test_the_variants_of_a_study_share_their_start(name, tmp_path):
 
 @pytest.mark.extended
 def test_a_run_from_random_weights_resumes_without_asking_again(tmp_path, capsys):
-    config = changed(CONFIG, recipe="world-divergence-base", optim={"steps": 2})
+    config = changed(CONFIG, recipe="things", model={"arch": "small"}, optim={"steps": 2})
     with pytest.raises(ValueError, match="random"):
         semraft.train(config, tmp_path)
     with pytest.raises(OutOfTime):

@@ -421,10 +421,11 @@ def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest
 
 
 def test_runs_begin_at_the_start_of_their_seed_or_at_the_only_one(tmp_path: Path) -> None:
-    for name, starts in (("divergence", STUDIES["divergence"].seeds), ("real", [100] * 5)):
+    for name, starts in (("viper-then-virtual-kitti", [0, 42, 1234]), ("real", [100] * 5)):
         found = {job.seed: job.start for job in runner.jobs_of(STUDIES[name], tmp_path)}
         assert list(found.values()) == [
-            tmp_path / f"start/runs/base-seed{seed}/checkpoints/last.pt" for seed in starts
+            tmp_path / f"start/runs/{STUDIES[name].start.base}-seed{seed}/checkpoints/last.pt"
+            for seed in starts
         ]
 
 

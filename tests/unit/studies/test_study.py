@@ -69,10 +69,10 @@ def test_the_protocol_is_what_the_variants_share() -> None:
 
 
 def test_per_seed_initial_weights_are_not_part_of_the_protocol() -> None:
-    contents = STUDIES["divergence"].to_json()
+    contents = STUDIES["viper-then-virtual-kitti"].to_json()
     assert "model.weights" not in contents["protocol"] | contents["differences"]["base"]
     assert contents["start"]["protocol"]["model.weights"] == ""
-    assert STUDIES["divergence"].job_config("base", 3).model.weights == "start"
+    assert STUDIES["viper-then-virtual-kitti"].job_config("base", 3).model.weights == "start"
 
 
 def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: Path) -> None:
@@ -161,10 +161,6 @@ def test_the_shipped_studies() -> None:
     assert viper.to_json()["protocol"]["optim.steps"] == 100_000
     smoke = STUDIES["smoke"]
     assert (len(smoke.variants), len(smoke.seeds)) == (2, 2)
-    divergence = STUDIES["divergence"]
-    assert len(divergence.seeds) == 3
-    assert divergence.start is not None
-    assert {config.optim.steps for config in divergence.variants.values()} == {250}
 
 
 @pytest.mark.parametrize("name", [name for name in RECIPES if name.startswith("world-")])

@@ -1,4 +1,4 @@
-"""The studies `answer`, `real` and `late`, which test whether labels help a trained network and V1 harms it.
+"""The studies `answer` and `real`, which test whether labels help a trained network.
 
 `answer` has five regimes, each with a separate base variant. The results are in
 benchmarks/results/side-studies.md.
@@ -125,36 +125,4 @@ REAL = Study(
         base="base",
         seeds=(100,),  # A seed that the study does not use, so that its runs see new batches.
     ),
-)
-
-_LATE = changed(
-    _BASE,
-    data={"crop": (64, 128), "validation": ("world",), "validation_pairs": 50, "world": {"size": (80, 256)}},
-    optim=OptimConfig(steps=6000, batch=2, learning_rate=1e-4, weight_decay=1e-5),
-    num_updates=4,
-    validation_updates=8,
-    validate_every=500,
-    validate_start=True,
-)
-"""A minimal run with the original study's learning rate and schedule, and twice the iterations in
-validation."""
-
-LATE = Study(
-    name="late",
-    about="fine-tune for 6000 steps without V1, with V1, and with V1 as the original code implemented it; "
-    "several hours",
-    question="Does semantic smoothness V1 make flow worse in a long fine-tuning run?",
-    experiment=True,
-    variants={
-        "base": _LATE,
-        "v1": with_terms(_LATE, *_V1["v1"]),
-        "as-it-was": changed(
-            with_terms(_LATE, "semantic-v1:1"),
-            loss={"gamma": 0.85, "normalize": "all"},
-            altered=("as-zero", "v1-mean-all", "v1-broadcast-mask"),
-        ),
-    },
-    base="base",
-    seeds=(0, 1, 2),
-    may_differ=("loss", "altered"),
 )

@@ -5,8 +5,8 @@ from typing import Any
 
 from semraft.config import RunConfig, changed
 from semraft.config.recipes import RECIPES
-from semraft.studies.built_in.answer import ANSWER, LATE, REAL
-from semraft.studies.built_in.divergence import DIVERGENCE, DIVERGENCE_SEEDS
+from semraft.studies.built_in.answer import ANSWER, REAL
+from semraft.studies.built_in.divergence import DIVERGENCE
 from semraft.studies.built_in.objects import OBJECTS, objects_and_control
 from semraft.studies.built_in.original import ORIGINAL_STUDIES
 from semraft.studies.built_in.real_drives import REAL_DRIVES
@@ -60,9 +60,7 @@ STUDIES = {
         REAL_DRIVES,
         ANSWER,
         REAL,
-        LATE,
         DIVERGENCE,
-        DIVERGENCE_SEEDS,
         _study(
             name="files",
             about="base against signed-distance and census losses on your own files, and optionally "

@@ -1,125 +1,54 @@
-"""The divergence studies, which test why training with V1 can get worse where the base loss does not.
+"""The study `divergence`, which tests what makes RAFT's upsampling collapse (docs/findings.md)."""
 
-docs/findings.md has the conclusions, and benchmarks/results/divergence.md has the other findings.
-"""
-
-from dataclasses import replace
-
-from semraft.config import RunConfig, changed, with_terms
-from semraft.config.recipes import RECIPES
-from semraft.runs.study_layout import START
+from semraft.config import changed, with_terms
+from semraft.config.recipes import STUDY
 from semraft.studies.study import Study
+from semraft.training.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
 
-_SEEDS = (0, 1, 2)
-_EIGHT = tuple(range(8))
-
-
-def _from_start(recipe: str) -> RunConfig:
-    """Start a recipe from its seed's checkpoint, without `fixed-draws`, which makes all seeds identical."""
-    config = RECIPES[recipe].config
-    altered = tuple(name for name in config.altered if name != "fixed-draws")
-    return changed(config, model={"weights": START}, altered=altered)
-
-
-_BASE = _from_start("world-divergence-base")
-_BASES = {
-    "base": _BASE,
-    "base-all-pixels": changed(_BASE, loss={"normalize": "all"}),
-    "base-repaired": changed(_BASE, altered=("broadcast-flow-mask",)),
-    "base-zero-targets": changed(_BASE, altered=("as-zero",)),
-    "base-huge-targets": changed(_BASE, altered=("as-65504",)),
-    "base-gamma-085": changed(_BASE, loss={"gamma": 0.85}),
-    "base-gamma-1": changed(_BASE, loss={"gamma": 1.0}),
-    "base-updates-8": changed(_BASE, num_updates=8, validation_updates=8),
-}
-"""The variants without V1. Each variant with V1 is compared with the otherwise identical base."""
-_V1 = {
-    # Each of these has one bug of the original code.
-    "v1-grey-labels": ("base", "0.5", "grey-labels"),
-    "v1-all-pixels": ("base-all-pixels", "1", "v1-mean-all"),
-    "v1-broadcast-mask": ("base", "0.5", "v1-broadcast-mask"),
-    "v1-repaired": ("base-repaired", "0.5"),
-    "v1-zero-targets": ("base-zero-targets", "0.5"),
-    "v1-huge-targets": ("base-huge-targets", "0.5"),
-    # V1 at harmful weights, with one suspected cause changed at a time.
-    "v1-2": ("base", "2"),
-    "v1-5": ("base", "5"),
-    "v1-5-learning-rate": ("base", "5,schedule=learning-rate"),
-    "v1-5-exact": ("base", "5,mask=exact"),
-    "v1-5-forward-backward": ("base", "5,mask=forward-backward"),
-    "v1-exact": ("base", "0.5,mask=exact"),
-    "v1-5-gamma-085": ("base-gamma-085", "5"),
-    "v1-5-gamma-1": ("base-gamma-1", "5"),
-    "v1-5-updates-8": ("base-updates-8", "5"),
-}
-"""For each variant: its base variant, the weight and options of V1, and alterations that affect only V1."""
-_CURES = {
-    # V1 without its bias, at the same weight: relative to the ground truth's differences, or of second order.
-    "gradient-matching-5": ("gradient-matching:5,mask=same-label", {}),
-    "second-order-5": ("smoothness:5,order=2,mask=same-label", {}),
-    # Safeguards against a harmful term, at the same weight.
-    "v1-5-gate": ("semantic-v1:5", {"combine": "gate"}),
-    "v1-5-project": ("semantic-v1:5", {"combine": "project"}),
-    "v1-5-cap": ("semantic-v1:5", {"share_cap": 0.05}),
-    "v1-5-flow-loss": ("semantic-v1:5,schedule=flow-loss", {}),
-    "v1-5-decay": ("semantic-v1:5,schedule=decay", {}),
-    "v1-5-uncertainty": ("semantic-v1:5,modulation=uncertainty", {}),
-    "v1-5-exact-learning-rate": ("semantic-v1:5,mask=exact,schedule=learning-rate", {}),
-}
-"""The loss term of each variant, and further fields of its `LossConfig`."""
-_MAIN = ("base", "v1", "v1-5", "v1-exact", "gradient-matching-5", "v1-5-cap")
-
-
-def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
-    """Return the study that trains the initial weights of each seed from scratch, on the scenes of `base`."""
-    return Study(
-        name=name,
-        about="the initial weights of a divergence study: world-base, trained from scratch on its scenes",
-        variants={"base": changed(RECIPES["world-base"].config, data={"world": base.data.world})},
-        base="base",
-        seeds=seeds,
-    )
-
+_BASE = changed(
+    STUDY,
+    data={
+        "train": "world",
+        "validation": ("world",),
+        "validation_pairs": 16,
+        "crop": (192, 512),
+        # The scenes have VIPER's size and speed, because the softmax's rounding noise grows with the motion.
+        "world": {"size": (1080, 1920), "interval_s": 0.2, "photographs": True, "scenes": 600},
+        "augment": {
+            "scale_probability": 1.0,
+            "stretch_probability": 1.0,
+            "hue_turns": 0.0,
+            "asymmetric_probability": 0.0,
+            "eraser_probability": 0.0,
+        },
+    },
+    loss={"normalize": "all"},
+    model={"arch": "auto", "weights": "raft-sintel.pth"},
+    # From step 500 to 5000, the cycle's mean rate is 4e-4, at which the collapse was observed.
+    optim={"steps": 12_000, "batch": 3, "learning_rate": 5e-4, "warm_up_frac": 0.04},
+    precision="float16",
+    validation_updates=12,
+    log_every=250,
+    validate_every=1000,
+    saved_pairs=2,
+)
+_V1 = with_terms(_BASE, "semantic-v1:1")
+_OF_V1 = ("v1-mean-all", "v1-broadcast-mask")
+"""The mean and the mask of V1 in the original code."""
 
 DIVERGENCE = Study(
     name="divergence",
-    about="the original code's other bugs and the safeguards, with a softmax in float32; several hours; to "
-    "test the divergence itself (docs/findings.md), run viper with --only as-committed-base,as-committed",
-    question="Does semantic smoothness V1 make training worse, and under which conditions?",
-    experiment=True,
+    about="the collapse of RAFT large with the original code, and without each of its three ingredients; "
+    "needs a GPU and raft-sintel.pth, but no dataset",
+    question="Which of V1, a softmax in float16 and the missing factor 0.25 does the divergence need?",
     variants={
-        "base": _BASE,
-        "v1": _from_start("world-divergence-v1"),
-        "as-it-was-base": _from_start("world-as-it-was-base"),
-        "as-it-was": _from_start("world-as-it-was"),
-        **_BASES,
-        **{
-            variant: changed(
-                with_terms(_BASES[base], f"semantic-v1:{options}"), altered=(*_BASES[base].altered, *bugs)
-            )
-            for variant, (base, options, *bugs) in _V1.items()
-        },
-        **{variant: changed(with_terms(_BASE, term), loss=loss) for variant, (term, loss) in _CURES.items()},
+        "base": changed(_BASE, altered=(HALF_SOFTMAX,)),
+        "as-committed": changed(_V1, altered=(*_OF_V1, HALF_SOFTMAX, UNSCALED_MASK)),
+        "exact-softmax": changed(_V1, altered=(*_OF_V1, UNSCALED_MASK)),
+        "with-factor": changed(_V1, altered=(*_OF_V1, HALF_SOFTMAX)),
+        "without-v1": changed(_BASE, altered=(HALF_SOFTMAX, UNSCALED_MASK)),
     },
     base="base",
-    seeds=_SEEDS,
-    may_differ=("loss", "altered", "num_updates", "validation_updates"),
-    against={variant: base for variant, (base, *_) in _V1.items() if base != "base"}
-    | {"as-it-was": "as-it-was-base"},
-    start=_start("divergence-start", _BASE, _SEEDS),
-)
-
-DIVERGENCE_SEEDS = replace(
-    DIVERGENCE,
-    name="divergence-seeds",
-    about="the main variants of the divergence study with more seeds: V1 at the weights 0.5 and 5, and "
-    "the safeguards; several hours",
-    variants={
-        **{variant: DIVERGENCE.variants[variant] for variant in _MAIN},
-        # Excludes movable objects, the only region where V1 with the exact mask was worse than base.
-        "v1-exact-static": with_terms(_BASE, "smoothness:0.5,order=1,mask=exact,where=static"),
-    },
-    seeds=_EIGHT,
-    against={},
-    start=_start("divergence-seeds-start", _BASE, _EIGHT),
+    seeds=(0, 1, 2),
+    may_differ=("loss", "altered"),
 )

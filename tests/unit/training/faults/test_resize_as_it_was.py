@@ -150,7 +150,7 @@ def trained_on(
 def test_alterations_reach_the_batches_that_are_trained_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    config = RECIPES["world-as-it-was"].config
+    config = replace(RECIPES["world-base"].config, altered=("fixed-draws", "as-zero"))
     one, two, sound, other = (
         trained_on(replace(config, seed=seed, altered=altered), tmp_path / name, monkeypatch)
         for name, seed, altered in (

@@ -165,9 +165,9 @@ def test_the_task_of_a_study_is_tagged_and_keeps_its_name(online):
 
 
 def test_a_start_has_the_tag_of_its_study(tmp_path):
-    store_study(tmp_path / "divergence", STUDIES["divergence"])
-    store_study(tmp_path / "divergence/start", STUDIES["divergence"].start)
-    assert study_tags(tmp_path / "divergence/start/runs/base-seed0") == ["divergence"]
+    store_study(tmp_path / "real", STUDIES["real"])
+    store_study(tmp_path / "real/start", STUDIES["real"].start)
+    assert study_tags(tmp_path / "real/start/runs/base-seed100") == ["real"]
 
 
 @pytest.mark.slow
