@@ -91,21 +91,23 @@ def export(
     heads: FlagCreatePairsOff[bool] = False,
     opset: Annotated[int | None, arg(metavar="N")] = None,
     size: Annotated[tuple[int, int] | None, arg(metavar="HEIGHT WIDTH")] = None,
+    batch: Annotated[int, arg(metavar="B")] = 1,
     overwrite: Overwrite = False,
 ) -> None:
     """Export a network as a graph that runs without semraft, and verify its outputs.
 
-    The inputs image1 and image2 are uint8 RGB of shape 1 x H x W x 3. H and W must be multiples of 8 and at
+    The inputs image1 and image2 are uint8 RGB of shape B x H x W x 3. H and W must be multiples of 8 and at
     least 128, or what the command prints for a plugin's network. The output flow is float32 of shape
-    1 x H x W x 2, in pixels. The number of iterations is fixed in the graph.
+    B x H x W x 2, in pixels. The number of iterations is fixed in the graph.
 
     Args:
         out: The file to write: .onnx for ONNX, which needs the `export` extra, or .pt2 for torch.export.
         format: The format of a file with another extension.
         heads: Also output the logits of the network's heads: segmentation1 and segmentation2 of shape
-            1 x H x W x classes, and occlusion and SEA-RAFT's uncertainty of shape 1 x H x W.
+            B x H x W x classes, and occlusion and SEA-RAFT's uncertainty of shape B x H x W.
         opset: The version of ONNX's operator set. Default: 18.
         size: Fix the frame size in the graph. Default: any size.
+        batch: The number of pairs that the graph takes at once.
     """
     from semraft.evaluation.export.network_export import OPSET, choose_format, export_network
     from semraft.loading import load
@@ -113,11 +115,14 @@ def export(
 
     kind = choose_format(out, format)
     options = {"format": kind, "num_updates": num_updates, "heads": heads, "opset": opset, "size": size}
+    options["batch"] = None if batch == 1 else batch  # Earlier records have no value for one pair.
     output = open_output(out, "graph", [checkpoint], overwrite, "", options, present_code())
     model = load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
     with output.writing():
-        difference_px = export_network(model, out, kind, updates, heads=heads, opset=opset, size=size)
+        difference_px = export_network(
+            model, out, kind, updates, heads=heads, opset=opset, size=size, batch=batch
+        )
     compared = f"not compared without onnxruntime: {how_to_get('onnxruntime', 'export')}"
     if difference_px is not None:
         compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"

@@ -60,7 +60,7 @@ class FlowOfFrames(nn.Module):
         self.outputs += ["uncertainty"] if heads and model.has_uncertainty else []
 
     def forward(
-        self, image1: UInt8[Tensor, "1 H W 3"], image2: UInt8[Tensor, "1 H W 3"]
+        self, image1: UInt8[Tensor, "B H W 3"], image2: UInt8[Tensor, "B H W 3"]
     ) -> Tensor | tuple[Tensor, ...]:
         frames = [image.permute(0, 3, 1, 2).float() for image in (image1, image2)]
         prediction = self.model(*frames, self.num_updates, keep="last", **self.skipping)
@@ -94,18 +94,20 @@ def export_network(
     heads: bool = False,
     opset: int | None = None,
     size: tuple[int, int] | None = None,
+    batch: int = 1,
 ) -> float | None:
     """Write a network as a graph with a fixed number of iterations, and compare the file with the network.
 
-    The inputs `image1` and `image2` are uint8 RGB of shape (1, H, W, 3). H and W must be multiples of 8, or
+    The inputs `image1` and `image2` are uint8 RGB of shape (B, H, W, 3). H and W must be multiples of 8, or
     of the network's `size_multiple`, and at least 128 (64 with fewer than four levels of correlation). The
-    output `flow` is float32 of shape (1, H, W, 2).
+    output `flow` is float32 of shape (B, H, W, 2).
 
     Args:
         heads: Add the logits of the network's heads: `segmentation1` and `segmentation2` of shape
-            (1, H, W, K), and `occlusion` of shape (1, H, W). SEA-RAFT adds its `uncertainty` (1, H, W).
+            (B, H, W, K), and `occlusion` of shape (B, H, W). SEA-RAFT adds its `uncertainty` (B, H, W).
         opset: The version of ONNX's operator set. Default: `OPSET`.
         size: The only height and width that the graph accepts. By default the size is dynamic.
+        batch: The number of pairs B that the graph takes.
 
     Returns:
         The largest difference in pixels from semraft's flow on a synthetic pair. A dynamic graph is compared
@@ -116,6 +118,8 @@ def export_network(
             `export` extra. Also if a head's output differs from the network's; nothing is written then.
     """
     network = _require_exportable(model, size)
+    if batch < 1:
+        raise ValueError(f"{option('batch')} is {batch}: expected 1 or more")
     if heads and not (set(network.heads) - set(network.untrained_heads) or network.has_uncertainty):
         raise ValueError(f"the network has no trained decoder or occlusion head: omit {option('heads')}")
     if kind == "onnx":
@@ -130,13 +134,17 @@ def export_network(
     wrapped = FlowOfFrames(network, num_updates, heads).eval()
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     height, width = size or (next(side for side in sides if side >= least) for least in (136, 168))
-    frames = [torch.from_numpy(image)[None] for image in made_pair(height, width)]
+    # The pairs of a batch differ, so that the comparison notices a graph that mixes them.
+    frames = [
+        torch.stack([torch.from_numpy(image).roll(number, 1) for number in range(batch)])
+        for image in made_pair(height, width)
+    ]
     classes = network.class_list if heads else ()
     with trial_path(out) as trial, warnings.catch_warnings(), torch.no_grad():
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))
         try:
-            write_graph(_trace(wrapped, size), trial, kind, wrapped.outputs, opset or OPSET, classes)
+            write_graph(_trace(wrapped, size, batch), trial, kind, wrapped.outputs, opset or OPSET, classes)
         except RuntimeError as error:
             remedy = "try the other format" if size else f"try a fixed frame size with {option('size')}"
             cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
@@ -207,14 +215,14 @@ def _require_onnx(opset: int) -> None:
         raise ValueError(f"{option('opset')} is {opset}: expected {OPSET} to {MAX_OPSET}")
 
 
-def _trace(wrapped: FlowOfFrames, size: tuple[int, int] | None) -> torch.export.ExportedProgram:
+def _trace(wrapped: FlowOfFrames, size: tuple[int, int] | None, batch: int) -> torch.export.ExportedProgram:
     """Trace a network for one frame size, or for all sizes."""
     sides = _frame_sides(wrapped.model)
     height, width = (
         sides.step * torch.export.Dim(name, min=sides[0] // sides.step, max=sides[-1] // sides.step)
         for name in ("rows", "columns")
     )
-    frame = torch.zeros(1, *size or sides[2:4], 3, dtype=torch.uint8)
+    frame = torch.zeros(batch, *size or sides[2:4], 3, dtype=torch.uint8)
     shapes = None if size else ({1: height, 2: width},) * 2
     return torch.export.export(wrapped, (frame, frame.clone()), dynamic_shapes=shapes, strict=False)
 

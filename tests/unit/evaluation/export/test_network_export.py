@@ -288,3 +288,14 @@ def test_an_unsuitable_option_is_named(
     assert run(f"export {tmp_path}/plain.pt {tmp_path}/{arguments}".split()) == 2
     assert arguments.split()[1] in capsys.readouterr().err
     assert not list(tmp_path.glob("a.*"))
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore")  # torch warns when it loads the graph.
+def test_a_graph_takes_a_batch_of_pairs(tmp_path: Path) -> None:
+    model = build_model(ModelConfig(arch="tiny"), 1).eval()
+    file = tmp_path / "batch.pt2"
+    network_export.export_network(model, file, "torch-export", 1, size=(128, 136), batch=2)
+    frames = torch.randint(256, (2, 2, 128, 136, 3), generator=torch.Generator().manual_seed(0)).byte()
+    expected = model(*frames.permute(0, 1, 4, 2, 3), 1).flow.permute(0, 2, 3, 1)
+    torch.testing.assert_close(torch.export.load(file).module()(*frames), expected, atol=PARITY_PX, rtol=0)
