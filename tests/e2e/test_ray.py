@@ -11,7 +11,7 @@ import semraft
 from semraft.config import RunConfig
 from semraft.studies import Study, runner
 from semraft.studies.status import states
-from semraft.system.engine.ray_cluster import available_cores
+from semraft.system.engine.ray_cluster import available_cores, count_gpus
 from tests.e2e.commands import lines
 from tests.e2e.ray_cluster import cluster
 from tests.e2e.study_file import mine, study_command
@@ -107,3 +107,18 @@ def test_videos_on_ray_give_the_files_of_one_process_although_a_worker_is_killed
         assert (result.written, result.frames.damaged) == (12, 1)
     assert (tmp_path / "killed").exists()
     assert results_in(tmp_path / "there") == results_in(tmp_path / "here")
+
+
+@pytest.mark.parametrize(
+    ("device", "resources", "gpus"),
+    [("cuda", {}, 1), ("cuda", {"CPU": 4}, 1), ("auto", {"CPU": 4, "GPU": 2}, 1), ("cpu", {"GPU": 2}, 0)],
+)
+def test_a_task_asks_for_a_gpu_that_the_cluster_has_yet_to_start(device, resources, gpus):
+    assert count_gpus(device, resources) == gpus
+
+
+def test_the_device_auto_is_not_guessed_silently(capsys):
+    with pytest.raises(ValueError, match="cuda"):
+        count_gpus("auto", {"memory": 1e9})
+    assert count_gpus("auto", {"CPU": 4}) == 0
+    assert "cuda" in capsys.readouterr().err

@@ -50,7 +50,9 @@ def engine(
     gpus = [] if launcher else study_gpus(study)
     processes = 1 + max(_workers(config, bool(ray)) for config in configs)
     if ray:
-        return partial(ray_engine, ray, cores=processes, gpu=any(c.device != "cpu" for c in configs))
+        devices = {config.device for config in configs}
+        device = "cuda" if devices - {"auto", "cpu"} else "auto" if "auto" in devices else "cpu"
+        return partial(ray_engine, ray, cores=processes, device=device)
     cores = usable_cores()
     runs = len(study.variants) * len(study.seeds)
     if jobs or launcher or gpus or _uses_other_gpu(study):

@@ -20,7 +20,7 @@ from semraft.system.notices import option, warn
 KNOCK_S = 5.0
 """Time limit for the first connection. Ray itself retries an unreachable cluster for minutes."""
 RETRIES = 10
-"""Number of nodes that a task may lose before it counts as failed."""
+"""How often a task may lose its node or its worker process before it counts as failed."""
 KEEPALIVE = {"RAY_grpc_client_keepalive_time_ms": "65000", "RAY_grpc_client_keepalive_timeout_ms": "30000"}
 """The task of a node that falls silent moves only when its connection times out, by default after 7 minutes.
 Ray's workers expect at most one ping per minute."""
@@ -28,7 +28,7 @@ Ray's workers expect at most one ping per minute."""
 
 @contextmanager
 def ray_engine(
-    address: str, cores: int, gpu: bool, shared: object = None, tasks: int = 0, memory_bytes: int = 0
+    address: str, cores: int, device: str, shared: object = None, tasks: int = 0, memory_bytes: int = 0
 ) -> Iterator[Submit]:
     """Run tasks on a Ray cluster. On exit, stop the running tasks and wait until they have saved.
 
@@ -38,21 +38,21 @@ def ray_engine(
     Args:
         address: The address of the cluster, or `auto` for the cluster that this machine belongs to.
         cores: Number of cores to reserve per task. It is reduced if no node has that many.
-        gpu: Whether to reserve one GPU per task, if the cluster has any.
+        device: Each task reserves one GPU for `cuda`, and for `auto` if the cluster has any.
         shared: The value of `Slot.shared`.
         tasks: The number of tasks, if they work as well with fewer cores. They then share the cluster.
         memory_bytes: The memory to reserve per task. It is reduced if no node has that much.
 
     Raises:
-        ValueError: If Ray is not installed or no cluster responds at the address.
+        ValueError: If Ray is not installed or no cluster responds at the address. See also `count_gpus`.
     """
     ray = _connect(address)
     started: list[Any] = []
     try:
         resources = ray.cluster_resources()
-        gpus = 1 if gpu and resources.get("GPU") else 0
+        gpus = count_gpus(device, resources)
         nodes = [node["Resources"] for node in ray.nodes() if node["Alive"]]
-        if tasks:
+        if tasks and _most_cores(gpus, nodes):  # Nodes that have yet to start have an unknown size.
             at_once = min(tasks, resources["GPU"]) if gpus else tasks
             if memory_bytes:
                 by_memory = sum(node.get("memory", 0) // memory_bytes for node in nodes)
@@ -81,6 +81,21 @@ def ray_engine(
         if started:
             ray.wait(started, num_returns=len(started), timeout=GRACE_S + KNOCK_S)
         ray.shutdown()
+
+
+def count_gpus(device: str, resources: Mapping[str, float]) -> int:
+    """Return the GPUs that a task reserves. A cluster that scales up starts a GPU only for such a request.
+
+    Raises:
+        ValueError: The device is `auto`, and the cluster has no workers that could show what it offers.
+    """
+    if device != "auto" or resources.get("GPU"):
+        return int(device != "cpu")
+    remedy = f"pass {option('device', 'cuda')} to wait for nodes with a GPU, or {option('device', 'cpu')}"
+    if not resources.get("CPU"):
+        raise ValueError(f"the Ray cluster has no workers yet: {remedy}")
+    warn(f"the Ray cluster has no GPU at present, so the tasks use its CPUs: {remedy}")
+    return 0
 
 
 def _run_interruptible(task: Task, environment: Mapping[str, str], directory: Path, shared: object) -> Any:

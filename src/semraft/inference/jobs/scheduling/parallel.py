@@ -167,7 +167,7 @@ def _choose_engine(
         tasks = 0 if options.workers else len(recordings)
         pixels = count_planned_pixels(max(recording.pixels for recording in recordings), options.max_side)
         memory_bytes = estimate_job_bytes(pixels, options.objects == "detect", options.workers or 1)
-        return ray_engine(options.ray, cores, name != "cpu", packed, tasks, memory_bytes), name
+        return ray_engine(options.ray, cores, name, packed, tasks, memory_bytes), name
     gpus = spread_gpus(method.network, options)
     inform(f"predicting {jobs} videos at once" + (f" on the GPUs {', '.join(gpus[:jobs])}" if gpus else ""))
     engine = local_engine(jobs, gpus[:jobs], share_cores(runtime.own_cores(), jobs), shared=packed)
