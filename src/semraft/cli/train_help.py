@@ -30,7 +30,7 @@ USUAL = {
     "losses": (*("loss.terms", "loss.flow", "loss.gamma"),),
     "network": (
         *("model.weights", "model.arch", "model.heads", "model.conditioning", "model.batch-norm"),
-        *("model.backbone", "model.freeze", "model.recompute"),
+        *("model.backbone", "model.decoder-layer", "model.freeze", "model.recompute"),
     ),
 }
 """The options that `--help` lists, by group. `--help-all` also lists the remaining options."""

@@ -45,7 +45,7 @@ ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
         "classes": "auto",
     },
     "loss": {"flow": "auto"},
-    "model": {"freeze": [], "backbone": ""},
+    "model": {"freeze": [], "backbone": "", "decoder_layer": ""},
     "optim": {"micro_batch": 0, "head_lr": 0.0, "head_optimizer": "adamw"},
 }
 """The same for the fields of the configuration's parts."""

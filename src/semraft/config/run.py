@@ -70,9 +70,9 @@ class ModelConfig:
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Whether batch norm statistics are updated. `auto` freezes them if the network is pretrained. A frozen
     encoder always keeps its statistics."""
-    freeze: tuple[Literal[Encoder, "flow"], ...] = ()
-    """The parts whose weights are not trained: an encoder, or with `flow` everything except the heads. They
-    need no backward pass, which saves time and memory."""
+    freeze: tuple[str, ...] = ()
+    """The parts whose weights are not trained: RAFT's encoders `features` and `context`, any layer by its
+    name in `named_modules`, or with `flow` everything except the heads. This saves time and memory."""
     correlation: CorrelationKind = "auto"
     """Store the all-pairs correlation volume, or compute correlations on demand, which needs less memory for
     large frames."""
@@ -89,6 +89,9 @@ class ModelConfig:
     backbone: str = ""
     """A frozen, pretrained image model as an additional input of the head `segmentation`: its name on Hugging
     Face, such as facebook/dinov2-small, or a folder. Checkpoints include it."""
+    decoder_layer: str = ""
+    """The layer that a decoder reads and trains, by its name in `named_modules`, such as `fnet`. It is for
+    the networks of ptlflow and other plain modules. A wrong name lists the suitable ones."""
 
     @property
     def has_frozen_flow(self) -> bool:
@@ -104,10 +107,6 @@ class ModelConfig:
     def automatic_batch_norm(self) -> Literal["train", "freeze"]:
         """The value that `batch_norm="auto"` stands for."""
         return "freeze" if self.weights or self.has_frozen_flow else "train"
-
-    def is_frozen(self, encoder: Encoder) -> bool:
-        """Return whether an encoder is frozen, by itself or as a part of the flow network."""
-        return encoder in self.freeze or self.has_frozen_flow
 
     def __post_init__(self) -> None:
         store_plain_values(self)

@@ -2,7 +2,7 @@
 
 import inspect
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import fields, replace
 from itertools import accumulate
@@ -16,14 +16,31 @@ from torch.nn import functional as F
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim.swa_utils import AveragedModel
 
+from semraft.config import DECODERS, Head
 from semraft.config.architectures import Architecture
 from semraft.models.backbone import Backbone
 from semraft.models.class_outputs import stored_classes
 from semraft.models.correlation import in_full_precision
 from semraft.models.encoder import STRIDE
-from semraft.models.heads import HEAD_PREFIXES, backbone_of, heads_of, is_of_head
+from semraft.models.heads import (
+    BACKBONE_DESCRIPTION,
+    HEAD_PREFIXES,
+    LAYER_NAME,
+    heads_of,
+    is_of_head,
+    read_text,
+    store_text,
+)
 from semraft.models.inputs import check_call, check_range, size_multiple_of
-from semraft.models.network import FlowNetwork, copy_network, reference_tensor
+from semraft.models.named_layers import (
+    MAX_CALLS,
+    LayerFeatures,
+    Recorder,
+    keep_outermost,
+    list_layers,
+    locate_features,
+)
+from semraft.models.network import FlowNetwork, copy_network, evaluation_mode, reference_tensor
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.models.with_heads import NetworkWithHeads
 from semraft.ops.class_lists import COMMON_LIST
@@ -39,6 +56,7 @@ HEAD_MARK = "semraft_"
 """What precedes the names of the added heads in a state dict. The module may have a `decoder` of its own."""
 ADDED_PREFIXES = tuple(HEAD_MARK + prefix for prefix in HEAD_PREFIXES)
 TRIAL_SIZE_PX = 128
+LAYER_TRIAL_SHAPE = (2, 3, 128, 192)
 
 
 class ModuleFacts(NamedTuple):
@@ -66,7 +84,8 @@ class CustomNetwork(NetworkWithHeads):
     and of the module's attribute `size_multiple` if it has one. The last flow has shape (B, 2, H, W).
     Earlier flows may be smaller, and each is in its own pixels. Their number need not equal `num_updates`.
 
-    An added decoder reads the features that the module returns, or else has an encoder of its own.
+    An added decoder reads the layer that `read_layer` names, or else the features that the module returns.
+    Without either, it has an encoder of its own.
 
     The state dict has the keys of the module without wrappers such as torch.compile, so that the weights of
     a checkpoint load into the module without semraft. Only the tensors of the added heads, which begin with
@@ -77,6 +96,8 @@ class CustomNetwork(NetworkWithHeads):
         arch: Name of the architecture in checkpoints and messages. Default: the name of the module's class.
         plugin: The record of the plugin that defines the architecture.
     """
+
+    _read: tuple[str, LayerFeatures] | None = None
 
     def __init__(self, module: nn.Module, arch: str = "", plugin: PluginRecord | None = None) -> None:
         inner = unwrap_module(module)
@@ -124,11 +145,14 @@ class CustomNetwork(NetworkWithHeads):
         check_range(self, image1=image1, image2=image2)
         if flow_init is not None:
             raise _no_initial_flow(self)
-        if with_flow or not hasattr(self.decoder, "encoder"):
+        decodes = self.decoder is not None and with_heads and with_decoder
+        if decodes and self._read:
+            prediction = self._run_reading(image1, image2, num_updates if with_flow else 1)
+        elif with_flow or not hasattr(self.decoder, "encoder"):
             prediction = self._run_module(image1, image2, num_updates)
         else:
             prediction = Prediction(flows=[torch.zeros_like(image1[:, :2])])
-        if self.decoder is not None and with_heads and with_decoder:
+        if decodes:
             logits = self._segment_frame(image1, prediction.features1)
             prediction.segmentation1 = logits
             prediction.segmentation2 = (
@@ -170,7 +194,66 @@ class CustomNetwork(NetworkWithHeads):
         return self._find_facts().has_iterations
 
     def _feature_channels(self) -> int:
-        return self._find_facts().feature_channels
+        return self._read[1].channels if self._read else self._find_facts().feature_channels
+
+    def _make_head(self, head: Head, seed: int, backbone: Backbone | None) -> nn.Module:
+        part = super()._make_head(head, seed, backbone)
+        if self._read and head in DECODERS:
+            part.register_buffer("layer_name", store_text(self._read[0]))
+        return part
+
+    def read_layer(self, name: str) -> None:
+        """Let the decoder that is added next read a layer of `module`, or raise a ValueError."""
+        if self._read and self._read[0] == name:
+            return
+        if self.decoder is not None:
+            raise ValueError(
+                f"the weights have a decoder that was not built with {option('model.decoder_layer', name)}: "
+                "to train a new one, remove it with `semraft convert --drop-heads`"
+            )
+        if not (found := self._try_layers([name])):
+            raise ValueError(
+                f"network {self.arch!r} has no layer {name!r} with features: {self.suggest_layers()}"
+            )
+        self._read = name, found[name]
+
+    def suggest_layers(self) -> str:
+        """Name the layers that a decoder can read. Those that encode each frame separately are preferred."""
+        found = self._try_layers(list_layers(unwrap_module(self.module)))
+        separate = [name for name, features in found.items() if features.second is not None]
+        names = ", ".join(f"{name} (1/{found[name].stride})" for name in keep_outermost(separate or found))
+        if not names:
+            return "return its features as `features1` and `features2` of a semraft.Prediction"
+        return f"set {option('model.decoder_layer')} to one of {names}, or to a layer inside"
+
+    @torch.no_grad()
+    def _try_layers(self, names: Collection[str]) -> dict[str, LayerFeatures]:
+        """Run the module on noise, and return the features of those layers that have some."""
+        modules = unwrap_module(self.module).named_modules(remove_duplicate=False)
+        layers = {name: layer for name, layer in modules if name in names}
+        noise = torch.rand(LAYER_TRIAL_SHAPE, generator=torch.Generator().manual_seed(0), device="cpu")
+        image = 255 * noise.to(reference_tensor(self))
+        moving, still = Recorder(layers, image), Recorder(layers, image)
+        with evaluation_mode(self), torch.random.fork_rng(devices=[]):
+            # A mirror image has the same mean, which some networks subtract from both frames.
+            self._run_module(image, image.flip(-1), MAX_CALLS + 1, moving)
+            self._run_module(image, image, MAX_CALLS + 1, still)
+        return {name: found for name in layers if (found := locate_features(name, moving, still))}
+
+    def _run_reading(self, image1: Tensor, image2: Tensor, num_updates: int) -> Prediction:
+        """Call the module, and return the output of the decoder's layer as the features of the prediction."""
+        name, features = required(self._read)
+        layers = {name: unwrap_module(self.module).get_submodule(name)}
+        recorder = Recorder(layers, image1)
+        prediction = self._run_module(image1, image2, num_updates, recorder)
+        prediction.features1 = prediction.features2 = recorder.read(name, features.first)
+        if features.second is not None:
+            prediction.features2 = recorder.read(name, features.second)
+        elif image2 is not image1:
+            swapped = Recorder(layers, image1)
+            self._run_module(image2, image1, 1, swapped)
+            prediction.features2 = swapped.read(name, features.first)
+        return prediction
 
     def _find_facts(self) -> ModuleFacts:
         inner = unwrap_module(self.module)
@@ -205,20 +288,25 @@ class CustomNetwork(NetworkWithHeads):
             features = F.interpolate(in_full_precision(features), cells, mode="bilinear", antialias=True)
         return self._decode(in_full_precision(required(features)), padded)[..., :height, :width]
 
-    def _call_module(self, image1: Tensor, image2: Tensor, num_updates: Any) -> object:
-        return self.module(image1, image2, num_updates)
+    def _call_module(self, image1: Tensor, image2: Tensor, num_updates: Any, recorder: Recorder) -> object:
+        with recorder.recording():
+            return self.module(image1, image2, num_updates)
 
-    def _run_module(self, image1: Tensor, image2: Tensor, num_updates: object) -> Prediction:
+    def _run_module(
+        self, image1: Tensor, image2: Tensor, num_updates: object, recorder: Recorder | None = None
+    ) -> Prediction:
         """Call the module with images of its `size_multiple`, and return its output at their own size."""
         # The module gets copies, because losses read the images after a module may have changed them.
         images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
         height, width = image1.shape[-2:]
         padding = 0, -width % self.size_multiple, 0, -height % self.size_multiple
         is_padded = self.size_multiple > STRIDE and any(padding)
+        recorder = recorder or Recorder({}, image1)
         if is_padded:
             images = [F.pad(image, padding, mode="replicate") for image in images]
+            recorder.add_padding(padding)
         with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
-            output = self._call_module(images[0], images[1], num_updates)
+            output = self._call_module(images[0], images[1], num_updates, recorder)
         prediction = self._to_prediction(output, images[0])
         return _cropped(prediction, height, width) if is_padded else prediction
 
@@ -278,9 +366,12 @@ class CustomNetwork(NetworkWithHeads):
         """Load weights that were saved with any wrappers, or inside a checkpoint of other training code."""
         added = [name for name in state_dict if str(name).startswith(ADDED_PREFIXES)]
         of_heads = {name.removeprefix(HEAD_MARK): state_dict[name] for name in added}
+        if layer := read_text(of_heads, LAYER_NAME):
+            self.read_layer(layer)
         # The heads keep their order, because an optimizer stores its moments by position.
         for part in dict.fromkeys(name.partition(".")[0] for name in of_heads):
-            description = backbone_of(of_heads) if part == "decoder" and self.decoder is None else ""
+            is_new_decoder = part == "decoder" and self.decoder is None
+            description = read_text(of_heads, BACKBONE_DESCRIPTION) if is_new_decoder else ""
             heads = heads_of(name for name in of_heads if name.startswith(part))
             self.add_heads(heads, 0, Backbone(description) if description else None)
         if self.decoder is not None:

@@ -1,12 +1,11 @@
 """Construction of the networks that plugins and ptlflow define, and loading of their weights."""
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from torch import Tensor
 
-from semraft.config import ModelConfig
 from semraft.config.architectures import ARCHITECTURES, PTLFLOW
 from semraft.models.custom import CUSTOM_ARCHITECTURES, with_names_of
 from semraft.models.iterative import IterativeNetwork
@@ -17,7 +16,6 @@ from semraft.runs.find import is_run
 from semraft.storage.identity import accepting_edits
 from semraft.storage.shipped import TORCHVISION, public
 from semraft.storage.user_code import PluginError, PluginRecord, describe_missing
-from semraft.system.notices import option
 
 
 def is_custom(arch: str) -> bool:
@@ -70,18 +68,3 @@ def names_plugin_network(name: str) -> bool:
     known = public.find_downloadable(name)
     is_reserved = known is not None and known.source == TORCHVISION
     return not (is_reserved or Path(name).is_file() or is_run(Path(name)))
-
-
-def reject_iterative_options(config: ModelConfig) -> None:
-    """Raise a ValueError if the configuration of a plain module needs the module's context or encoders."""
-    # `correlation` and `recompute` change no result, and are ignored.
-    unsupported: dict[str, Set[str]] = {
-        "conditioning": {config.conditioning} - {"none"},
-        "freeze": {*config.freeze} - {"flow"},
-    }
-    for name, values in unsupported.items():
-        if values:
-            raise ValueError(
-                f"{option(f'model.{name}', min(values))} needs the inner parts of network {config.arch!r}: "
-                "derive its class from semraft.IterativeNetwork, or use options and a recipe without it"
-            )

@@ -5,6 +5,7 @@ Their losses are in `losses.occlusion_head` and `losses.segmentation`, and their
 """
 
 from collections.abc import Iterable, Mapping
+from typing import Any
 
 import numpy as np
 import torch
@@ -35,6 +36,7 @@ OUTPUT_LAYERS = (
 )
 """The prefixes of the layers that compute the logits of a head."""
 BACKBONE_DESCRIPTION = "decoder.backbone.description"
+LAYER_NAME = "decoder.layer_name"
 INTEGER_TENSORS = (BACKBONE_DESCRIPTION, CLASS_DESCRIPTION, "decoder.frame_height")
 
 
@@ -136,8 +138,11 @@ def heads_of(names: Iterable[str]) -> tuple[Head, ...]:
     return tuple(heads)
 
 
-def backbone_of(state: Mapping[str, Tensor]) -> str:
-    """Return the description of the backbone in a state dict, or "" if it has none."""
-    if BACKBONE_DESCRIPTION not in state:
-        return ""
-    return bytes(state[BACKBONE_DESCRIPTION].flatten().byte().tolist()).decode(errors="replace")
+def store_text(text: str) -> Tensor:
+    """Encode a text as a tensor, which every format of weights can hold."""
+    return torch.tensor(list(text.encode()), dtype=torch.uint8)
+
+
+def read_text(state: Mapping[str, Any], name: str) -> str:
+    """Decode a text in a state dict, or return "" if there is no such tensor."""
+    return bytes(state[name].flatten().byte().tolist()).decode(errors="replace") if name in state else ""

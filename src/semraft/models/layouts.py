@@ -19,7 +19,7 @@ from semraft.config.tensor_names import Layout
 from semraft.models.backbone import Backbone
 from semraft.models.class_outputs import stored_classes
 from semraft.models.conditioning import conditioning_of
-from semraft.models.heads import INTEGER_TENSORS, backbone_of, heads_of, is_of_head
+from semraft.models.heads import BACKBONE_DESCRIPTION, INTEGER_TENSORS, heads_of, is_of_head, read_text
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.state_dicts import shorten
 from semraft.ops.class_lists import COMMON_LIST
@@ -92,7 +92,8 @@ def add_extras(model: IterativeNetwork, extras: Extras) -> IterativeNetwork:
 
 def extras_of(state: Mapping[str, Any]) -> Extras:
     """Determine the optional parts of a network from its state dict in semraft's layout."""
-    return Extras(heads_of(state), conditioning_of(state), backbone_of(state), stored_classes(state))
+    backbone = read_text(state, BACKBONE_DESCRIPTION)
+    return Extras(heads_of(state), conditioning_of(state), backbone, stored_classes(state))
 
 
 def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:

@@ -5,10 +5,12 @@ All of them share the interface of ptlflow's `BaseModel`. A network takes a dict
 dict whose `flows` have the shape (B, 1, 2, H, W), in pixels.
 """
 
+import copy
 import difflib
 import importlib.metadata
 import inspect
 import io
+import json
 import logging
 import sys
 import warnings
@@ -22,8 +24,10 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.config.architectures import PTLFLOW, Architecture
-from semraft.models.custom import CustomNetwork, ModuleFacts
+from semraft.models.custom import HEAD_MARK, CustomNetwork, ModuleFacts
 from semraft.models.encoder import STRIDE
+from semraft.models.heads import read_text, store_text
+from semraft.models.named_layers import Recorder
 from semraft.models.network import evaluation_mode
 from semraft.storage.user_code import PluginError, locate, report_errors
 
@@ -31,8 +35,10 @@ MIN_VERSION = (0, 4, 2)
 INSTALL_ADVICE = "install it as the section 'Networks of ptlflow' of docs/extend.md shows"
 SMALL_SIDES_PX = (128, 256)
 """The sides to which small frames are padded if the coarsest level of a network has no room for them."""
-STORED_SETTINGS = ("train_size", "train_avg_length")
+STORED_SETTINGS = ("train_size", "train_avg_length", "extra_params")
 """What ptlflow reads from a checkpoint besides the weights. The first makes FlowFormer predict in tiles."""
+EXTRA_PARAMS = f"{HEAD_MARK}extra_params"
+"""The entry of a state dict with the `extra_params`, such as the mean color that VCN's weights expect."""
 
 _min_sides: dict[tuple[str, int, int], int] = {}
 
@@ -63,18 +69,37 @@ class PtlflowNetwork(CustomNetwork):
         )
 
     def apply_settings(self, stored: Mapping[str, Any]) -> None:
-        """Apply the `hyper_parameters` of one of ptlflow's checkpoints. An empty dict resets them."""
+        """Apply the `hyper_parameters` of one of ptlflow's checkpoints, and reset those that it lacks."""
         for name in STORED_SETTINGS:
-            setattr(self.module, name, stored.get(name) or self._usual_settings[name])
+            value = stored.get(name) or self._usual_settings[name]
+            if value != getattr(self.module, name):  # A new `train_size` replaces MatchFlow's encoder.
+                setattr(self.module, name, value)
+
+    def state_dict(self, *arguments: Any, **options: Any) -> Any:
+        state = super().state_dict(*arguments, **options)
+        if self.module.extra_params:
+            text = json.dumps(self.module.extra_params, default=lambda array: array.tolist())
+            state[options.get("prefix", "") + EXTRA_PARAMS] = store_text(text)
+        return state
+
+    def load_state_dict(
+        self, state_dict: Mapping[str, Any], strict: bool = True, assign: bool = False
+    ) -> Any:
+        if text := read_text(state_dict, EXTRA_PARAMS):
+            self.module.extra_params = json.loads(text)
+        tensors = {name: value for name, value in state_dict.items() if name != EXTRA_PARAMS}
+        return super().load_state_dict(tensors, strict, assign)
 
     def _try_module(self, inner: nn.Module) -> ModuleFacts:
         """ptlflow's interface has neither features nor classes, so the module need not run."""
         return ModuleFacts(has_iterations=isinstance(getattr(inner, "iters", None), int))
 
-    def _call_module(self, image1: Tensor, image2: Tensor, num_updates: int) -> list[Tensor]:
-        images = torch.stack([image1, image2], dim=1).flip(2) / 255
+    def _call_module(
+        self, image1: Tensor, image2: Tensor, num_updates: int, recorder: Recorder
+    ) -> list[Tensor]:
+        images = torch.stack([image1, image2], dim=1).flip(2).contiguous() / 255  # ptlflow calls `view`.
         try:
-            return self._predict_flows(images, num_updates, self._min_side(images))
+            return self._predict_flows(images, num_updates, self._min_side(images), recorder)
         except RuntimeError as error:
             if "shape" not in str(error) and "size" not in str(error):
                 raise
@@ -103,22 +128,27 @@ class PtlflowNetwork(CustomNetwork):
         noise = torch.rand(images[:1].shape, generator=torch.Generator().manual_seed(0)).to(images)
         # Each network fails in its own way.
         with suppress(Exception), evaluation_mode(self), torch.random.fork_rng(devices=[]):
-            return bool(self._predict_flows(noise, 1, min_side)[-1].isfinite().all())
+            return bool(
+                self._predict_flows(noise, 1, min_side, Recorder({}, noise[:, 0]))[-1].isfinite().all()
+            )
         return False
 
-    def _predict_flows(self, images: Tensor, num_updates: int, min_side: int) -> list[Tensor]:
+    def _predict_flows(
+        self, images: Tensor, num_updates: int, min_side: int, recorder: Recorder
+    ) -> list[Tensor]:
         """Call the module, and return the flow of each iteration in training, or else only the last."""
         height, width = images.shape[-2:]
         if min_side:
             padding = 0, max(0, min_side - width), 0, max(0, min_side - height), 0, 0
             images = F.pad(images, padding, mode="replicate")
+            recorder.add_padding(padding[:4])
         # A network with a memory would otherwise carry one pair into the next.
         inputs: dict[str, Any] = {"images": images, "meta": {"is_seq_start": True}}
         if self.module.training:  # Some networks prepare their own loss, which is not used.
             inputs["flows"] = torch.zeros_like(images[:, :1, :2])
         # The standard output may hold a command's result.
-        with self._iterating(num_updates), redirect_stdout(sys.stderr):
-            outputs = self.module(inputs)
+        with recorder.recording(), redirect_stdout(sys.stderr):
+            outputs = self._configure_call(num_updates, recorder)(inputs)
         final = outputs["flows"][:, 0]
         # The levels of a pyramid have other units in each network, and learn through the final flow.
         flows = outputs.get("flow_preds", [])
@@ -126,18 +156,21 @@ class PtlflowNetwork(CustomNetwork):
             flows = []
         return [flow[..., :height, :width] for flow in (*flows[:-1], final)]
 
-    @contextmanager
-    def _iterating(self, num_updates: int) -> Iterator[None]:
-        """Set the module's iterations for one call. Its attributes are part of the identity of a job."""
-        if not self.has_iterations:
-            yield
-            return
-        module: Any = self.module
-        module.iters = num_updates
-        try:
-            yield
-        finally:
-            module.iters = self.own_updates
+    def _configure_call(self, num_updates: int, recorder: Recorder) -> Any:
+        """Return a view of the module for one call, because its attributes are part of a job's identity."""
+        original: Any = self.module
+        view = copy.copy(original)
+        if self.has_iterations:
+            view.iters = num_updates
+
+        def preprocess_images(*arguments: Any, **options: Any) -> Any:
+            del view.preprocess_images  # A second call would repeat the same padding.
+            images, resizer = original.preprocess_images(*arguments, **options)
+            recorder.add_padding(getattr(resizer, "_pad", (0, 0, 0, 0)))  # A resized image has none.
+            return images, resizer
+
+        view.preprocess_images = preprocess_images
+        return view
 
 
 @cache
@@ -149,11 +182,14 @@ def ptlflow_builder(arch: str) -> Callable[[], PtlflowNetwork]:
     """
     ptlflow = _import_ptlflow()
     name = arch.removeprefix(PTLFLOW)
-    names = ptlflow.get_model_names()
-    if name not in names:
+    try:
+        return partial(_build, ptlflow.get_model_reference(name), arch)  # It also knows the unlisted presets.
+    except ValueError:
+        names = ptlflow.get_model_names()
         similar = difflib.get_close_matches(name.lower().replace("-", "_"), names)
-        raise PluginError(f"ptlflow has no network {name!r}: choose from {', '.join(similar or names)}")
-    return partial(_build, ptlflow.get_model_reference(name), arch)
+        raise PluginError(
+            f"ptlflow has no network {name!r}: choose from {', '.join(similar or names)}"
+        ) from None
 
 
 def _build(kind: type[nn.Module], arch: str) -> PtlflowNetwork:

@@ -14,12 +14,12 @@ import msgspec
 import torch
 from torch import Tensor
 
-from semraft.config import Head, ModelConfig, Precision
+from semraft.config import DECODERS, Head, ModelConfig, Precision
 from semraft.config.architectures import ARCHITECTURES, PTLFLOW, FlowLoss
 from semraft.config.run import PLUGIN_WEIGHTS
 from semraft.models.backbone import Backbone, load_backbone
-from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
-from semraft.models.custom_weights import build_custom, is_custom, load_custom, reject_iterative_options
+from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
+from semraft.models.custom_weights import build_custom, is_custom, load_custom
 from semraft.models.heads import given_by
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import (
@@ -30,6 +30,7 @@ from semraft.models.layouts import (
     require_finite,
     restore_counters,
 )
+from semraft.models.named_layers import freeze_layer
 from semraft.models.network import FlowNetwork
 from semraft.models.ptlflow_network import PtlflowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
@@ -47,6 +48,8 @@ from semraft.storage.user_code import PluginError, PluginRecord
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 from semraft.system.notices import option
 
+ENCODERS = {"features": "feature_encoder", "context": "context_encoder"}
+"""The short names of the layers of an `IterativeNetwork` in `model.freeze`."""
 CHECKPOINT_VERSION = FORMAT_VERSIONS["checkpoint"]
 """The format version of a checkpoint. It is stored under the key `semraft`, which identifies the file."""
 
@@ -123,17 +126,30 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
     model.validation_start, model.validation_finish = "zero", "none"
     # Heads are made last, so that one seed gives networks with and without heads the same other weights.
     model.untrained_heads += tuple(head for head in config.heads if head not in model.heads)
+    layer = "" if set(DECODERS).isdisjoint(config.heads) else config.decoder_layer
+    frozen = [name for name in config.freeze if name != "flow"]
     if isinstance(model, IterativeNetwork):
+        if layer:
+            raise ValueError(
+                f"the decoder of network {model.arch!r} reads and trains its matching features: omit "
+                f"{option('model.decoder_layer')}"
+            )
         model.add_heads(config.heads, seed, _new_backbone(model, config)).condition_on(config.conditioning)
         model.correlation, model.recompute = config.correlation, config.recompute
-        for part in config.freeze:
-            if part != "flow":
-                model.freeze_encoder(part)
+        for name in frozen:
+            freeze_layer(model, ENCODERS.get(name, name))
     elif isinstance(model, CustomNetwork):
-        reject_iterative_options(config)
+        if config.conditioning != "none":
+            raise ValueError(
+                f"network {model.arch!r} cannot read classes: omit {option('model.conditioning')}"
+            )
+        if layer:
+            model.read_layer(layer)
         model.add_heads(config.heads, seed, _new_backbone(model, config))
-        if isinstance(model, PtlflowNetwork):  # A run's checkpoints do not store these settings.
-            model.apply_settings({})
+        for name in frozen:
+            freeze_layer(unwrap_module(model.module), name)
+        if isinstance(model, PtlflowNetwork):  # A run's checkpoints store no other setting.
+            model.apply_settings({"extra_params": model.module.extra_params})
     if config.has_frozen_flow:
         model.requires_grad_(False).train_heads(given_by(config.heads))
     model._keep_frozen_statistics()  # A plugin may have frozen a part too.

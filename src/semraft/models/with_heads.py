@@ -63,9 +63,9 @@ class NetworkWithHeads(FlowNetwork):
             if head not in HEADS:
                 raise ValueError(f"heads is {heads!r}: expected a list of names from {', '.join(HEADS)}")
             if head not in self.heads:
-                widths = (0, 0) if head == "warp-occlusion" else self._input_channels(head)
-                added = move_to_network(make_head(head, *widths, seed, backbone), self)
-                setattr(self, _attribute_of(head), added)
+                setattr(
+                    self, _attribute_of(head), move_to_network(self._make_head(head, seed, backbone), self)
+                )
                 others = (other for other in self._added_heads if _attribute_of(other) != _attribute_of(head))
                 self._added_heads = (*others, head)
         return self
@@ -117,15 +117,16 @@ class NetworkWithHeads(FlowNetwork):
         """
         return None
 
-    def _input_channels(self, head: Head) -> tuple[int, int]:
-        """Return the widths of the hidden state and of the features, for a head that reads one of them."""
+    def _make_head(self, head: Head, seed: int, backbone: Backbone | None) -> nn.Module:
+        """Create a head for the widths of the network's hidden state and features."""
         hidden_channels, _ = self._state_channels() or (0, 0)
         if head == "occlusion" and not hidden_channels:
             raise ValueError(
                 f"network {self.arch!r} has no hidden state for the head occlusion: use "
                 f"{option('model.heads', 'warp-occlusion')}"
             )
-        return hidden_channels, self._feature_channels()
+        feature_channels = self._feature_channels() if head in DECODERS else 0
+        return make_head(head, hidden_channels, feature_channels, seed, backbone)
 
     def _decode(self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 P Q"]) -> Tensor:
         reads_images = self._find_head("segmentation", UNetDecoder) is not None

@@ -5,12 +5,15 @@ from dataclasses import replace
 
 import torch
 
-from semraft.config import RunConfig
+from semraft.config import DECODERS, RunConfig
+from semraft.metrics import OF_HEADS
 from semraft.models.custom import CustomNetwork
 from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
 from semraft.studies.study import Study
+from semraft.training.checks.decoder_gradient import describe_separate_decoder
 from semraft.training.checks.plugin_checks import require_outputs
+from semraft.training.head_training import supervised_heads
 
 
 def check_networks(
@@ -39,8 +42,21 @@ def check_networks(
                     on_cpu = is_local and (configs[name].device == "cpu" or not torch.cuda.is_available())
                     if isinstance(model, CustomNetwork) and on_cpu:
                         _try_module(model, configs[name])
+                    if _asks_about_decoder(study, name) and (
+                        problem := describe_separate_decoder(configs[name], model)
+                    ):
+                        raise ValueError(problem)
             except (ValueError, OSError) as error:
                 raise ValueError(f"variant {name}: {error}") from error
+
+
+def _asks_about_decoder(study: Study, variant: str) -> bool:
+    """Return whether a variant is compared by its flow with one that trains no decoder, or another one."""
+    own, reference = (
+        (supervised_heads(config).intersection(DECODERS), config.model.decoder_layer)
+        for config in (study.variants[variant], study.variants[study.against.get(variant, study.base)])
+    )
+    return own != reference and study.metric not in OF_HEADS
 
 
 @torch.no_grad()

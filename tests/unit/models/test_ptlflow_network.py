@@ -9,10 +9,11 @@ import torch
 
 import semraft
 from semraft.cli.main import run
-from semraft.config import load_config
+from semraft.config import ModelConfig, load_config
 from semraft.evaluation.export.conversion import in_layout
 from semraft.models import ptlflow_network
 from semraft.models.custom_weights import build_custom
+from semraft.models.weights import build_model
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::semraft.SemraftWarning"),
@@ -94,6 +95,7 @@ def test_frames_that_are_too_small_for_a_network_are_padded(name, count):
 @needs_ptlflow
 def test_a_run_trains_v1_and_the_decoder_and_its_weights_load_into_ptlflow(tmp_path):
     options = (
+        "--model.decoder-layer fnet "
         "--arch ptlflow:rapidflow_it2 --model.heads segmentation --loss.terms semantic-v1:1 segmentation:1 "
         "--optim.steps 2 --optim.batch 1 --data.crop 64 96 --data.world.size 64 96 --data.workers 0 "
         "--data.validation-pairs 1"
@@ -105,3 +107,22 @@ def test_a_run_trains_v1_and_the_decoder_and_its_weights_load_into_ptlflow(tmp_p
     trained = semraft.load(tmp_path)
     assert trained.heads == ("segmentation",)
     build("rapidflow_it2").module.load_state_dict(trained.drop_heads().state_dict())
+
+
+@needs_ptlflow
+def test_the_mean_color_of_a_checkpoint_outlasts_a_run(tmp_path):
+    stored = {"mean_bgr_L": [0.1, 0.2, 0.3]}
+    content = {"state_dict": build("vcn_small").state_dict(), "hyper_parameters": {"extra_params": stored}}
+    torch.save(content, tmp_path / "vcn.ckpt")
+    started = build_model(ModelConfig(arch="ptlflow:vcn_small", weights=str(tmp_path / "vcn.ckpt")), 0)
+    resumed = build("vcn_small")
+    resumed.load_state_dict(started.state_dict())
+    assert resumed.module.extra_params == stored
+
+
+@needs_ptlflow
+def test_a_preset_that_ptlflow_does_not_list_is_built(monkeypatch):
+    build("raft_small")
+    ptlflow_network.ptlflow_builder.cache_clear()
+    monkeypatch.setattr("ptlflow.get_model_names", list)
+    assert build("raft_small").arch == "ptlflow:raft_small"

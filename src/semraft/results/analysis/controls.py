@@ -17,7 +17,15 @@ from semraft.results.analysis.wording import HEAD_SETTINGS, heads_of, terms_of
 type Terms = dict[str, dict[str, Any]]
 """Settings of loss terms, by the name of the term and of the setting."""
 
-_MAY_DIFFER = {"recipe", "loss.terms", "model.heads", "model.backbone", "model.conditioning", *HEAD_SETTINGS}
+_MAY_DIFFER = {
+    "recipe",
+    "loss.terms",
+    "model.heads",
+    "model.backbone",
+    "model.decoder_layer",
+    "model.conditioning",
+    *HEAD_SETTINGS,
+}
 """The fields in which a control may differ from its variant. The two records below describe them."""
 
 

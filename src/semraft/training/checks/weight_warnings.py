@@ -11,6 +11,7 @@ from semraft.models.network import FlowNetwork
 from semraft.models.plugin_facts import inspect_network
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.system.notices import option
+from semraft.training.checks.decoder_gradient import describe_separate_decoder
 
 
 def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validation) -> list[str]:
@@ -20,7 +21,8 @@ def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validatio
     else:
         start = _random_start_warnings(model)
     idle = [*_idle_term_warnings(config), *_idle_rate_warnings(config)]
-    return [*start, *_frozen_weights_warnings(config, model), *idle]
+    separate = filter(None, [describe_separate_decoder(config, model)])
+    return [*start, *_frozen_weights_warnings(config, model), *idle, *separate]
 
 
 def _overlap_warnings(weights: str, validation: Validation) -> list[str]:
