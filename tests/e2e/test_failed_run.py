@@ -92,6 +92,7 @@ def test_the_fixed_pairs_change_no_weight_and_are_no_validation_set(tmp_path, mo
     assert [line["step"] for line in lines] == [0, 2, 4]
     assert len({line["zero_flow_epe"] for line in lines}) == 1
     assert 0 < lines[0]["epe"] < lines[0]["zero_flow_epe"]
+    assert max(0, 1 - lines[0]["epe"]) < lines[0]["1px"] <= 1  # Markov's inequality.
     weights = (semraft.load(run).state_dict() for run in (scored, unscored))
     torch.testing.assert_close(*weights, rtol=0, atol=0)
     assert {line["split"] for line in lines_of(scored / "metrics.jsonl")} == {

@@ -6,6 +6,7 @@ The errors of the batches cannot show whether a run gets worse, because they dep
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
+from statistics import fmean
 
 import numpy as np
 import torch
@@ -34,7 +35,7 @@ class FixedPairs:
     _samples: list[FlowSample] | None = field(default=None, init=False)
 
     def score(self, model: FlowNetwork) -> dict[str, float]:
-        """Return the mean EPE of a network and of zero flow in px, or nothing if there are no such pairs."""
+        """Return the network's EPE and share within 1 px, and zero flow's EPE, or nothing without pairs."""
         if self._samples is None:
             try:
                 self._samples = self._read()
@@ -42,9 +43,13 @@ class FixedPairs:
                 return {}
         if not self._samples:
             return {}
-        errors_px = [_mean_error_px(self._predict(model, sample), sample) for sample in self._samples]
-        motions_px = [_mean_error_px(0.0, sample) for sample in self._samples]
-        return {EPE: float(np.mean(errors_px)), zero_flow_name(EPE): float(np.mean(motions_px))}
+        errors_px = [_errors_px(self._predict(model, sample), sample) for sample in self._samples]
+        by_pair = {
+            EPE: errors_px,
+            "1px": [errors < 1 for errors in errors_px],
+            zero_flow_name(EPE): [_errors_px(0.0, sample) for sample in self._samples],
+        }
+        return {name: fmean(pair.mean(dtype=np.float64) for pair in pairs) for name, pairs in by_pair.items()}
 
     def _read(self) -> list[FlowSample]:
         config = self.config
@@ -77,5 +82,5 @@ def _without_fast_pixels(sample: FlowSample, max_flow_px: float) -> FlowSample:
     return replace(sample, valid=sample.valid & (max_flow_px > np.hypot(*sample.flow.T).T))
 
 
-def _mean_error_px(flow: np.ndarray | float, sample: FlowSample) -> float:
-    return float(np.hypot(*(flow - sample.flow)[sample.valid].T).mean(dtype=np.float64))
+def _errors_px(flow: np.ndarray | float, sample: FlowSample) -> np.ndarray:
+    return np.asarray(np.hypot(*(flow - sample.flow)[sample.valid].T))
