@@ -1,10 +1,13 @@
-"""Declare the present networks and losses to be semraft's own: `python -m tests.released_code`."""
+"""Declare the present source to be semraft's own: `python -m tests.released_code`."""
 
 import json
 
-from semraft.storage.own_code import RELEASED_CODE, describe_source, read_sources
+from semraft.storage.own_code import RELEASED_CODE, TEXT, describe_source, read_sources, text_digest
 
 if __name__ == "__main__":
-    sources = read_sources().items()
-    lines = ",\n".join(f" {json.dumps(file)}: {json.dumps(describe_source(text))}" for file, text in sources)
+    known = {entry[TEXT]: entry for entry in json.loads(RELEASED_CODE.read_bytes()).values()}
+    entries = {
+        file: known.get(text_digest(text)) or describe_source(text) for file, text in read_sources().items()
+    }
+    lines = ",\n".join(f" {json.dumps(file)}: {json.dumps(entry)}" for file, entry in entries.items())
     RELEASED_CODE.write_text(f"{{\n{lines}\n}}\n", "utf-8", newline="\n")

@@ -9,6 +9,7 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.runs.code import find_outdated, variant_of
+from semraft.storage.own_code import find_edits
 from tests.e2e.small_study import STUDY, enter, environment, run_study, train, write_inputs
 from tests.unit.storage.edited_source import UPDATE, edit_source
 
@@ -66,7 +67,24 @@ def test_weights_ignore_the_code_that_their_network_does_not_run(monkeypatch):
     edit_source(monkeypatch, *SQUARE)
     edit_source(monkeypatch, "models/convnext_update.py", "F.softplus(", "F.gelu(")
     edit_source(monkeypatch, UPDATE, "25 * logits", "0.25 * logits")  # RAFT small has no mask head.
+    for file in ("ops/color.py", "ops/warp.py", "ops/kernels/cpu/census_numba.py", "training/step.py"):
+        edit_source(monkeypatch, file)
     assert semraft.load().arch == "small"
+
+
+@pytest.mark.parametrize("kernel", ["cpu/correlation_numba.py", "gpu/correlation_triton.py"])
+def test_weights_depend_on_the_kernels_of_their_network(kernel, monkeypatch):
+    edit_source(monkeypatch, f"ops/kernels/{kernel}")
+    with pytest.raises(ValueError, match=kernel):
+        semraft.load()
+
+
+def test_a_checkpoint_of_release_0_22_has_the_edited_kernels_of_its_run(monkeypatch):
+    record = environment(train("run"))
+    edit_source(monkeypatch, "ops/kernels/gpu/correlation_triton.py")
+    record |= {"semraft": "0.22.0", "edits": [{"after_step": 0, "files": find_edits()}]}
+    Path("run/environment.json").write_text(json.dumps(record), "utf-8")
+    semraft.load("run")
 
 
 def test_the_weights_of_a_plugin_depend_only_on_the_files_of_their_network():
@@ -86,7 +104,9 @@ def test_an_edit_outdates_only_the_variants_that_run_it(monkeypatch):
     assert run_study() == 0
     edits = {
         ("ops/census.py", "apart.sum", "apart.div_(apart + HAMMING_SOFTNESS).sum"): [],
-        ("ops/color.py", "def unused(): return 1"): [],
+        ("inference/estimator/state.py",): [],
+        ("training/step.py",): ["base", "weighted"],
+        ("data/augment.py",): ["base", "weighted"],
         ("losses/matching.py",): [],
         ("models/convnext_update.py", "F.softplus(", "F.gelu("): [],
         SQUARE: ["weighted"],

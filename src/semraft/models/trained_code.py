@@ -2,7 +2,7 @@
 
 from semraft.config.architectures import ARCHITECTURES
 from semraft.models.network import FlowNetwork
-from semraft.storage.code_scope import Scope
+from semraft.storage.code_scope import NETWORK, Scope
 from semraft.storage.identity import Identity, find_changed_code
 from semraft.storage.own_code import Edits, find_edits
 
@@ -16,9 +16,9 @@ def layers_of(network: FlowNetwork) -> frozenset[str]:
     return frozenset(names.union(network.plugin.get("names", ()) if network.plugin else ()))
 
 
-def edits_of_network(network: FlowNetwork, *roots: str) -> Edits:
-    """Return the edits that may act on a network, or on the work with it that begins at `roots`."""
-    return Scope(roots, layers_of(network)).select(find_edits())
+def edits_of_network(network: FlowNetwork, scope: Scope = NETWORK) -> Edits:
+    """Return the edits that may act on a network, or on a result that is made with it."""
+    return scope.using(layers_of(network)).select(find_edits())
 
 
 def describe_other_equations(network: FlowNetwork) -> str:
@@ -26,5 +26,5 @@ def describe_other_equations(network: FlowNetwork) -> str:
     if network._trained_with is None:
         return ""
     present = Identity(edits=find_edits(), plugins=[network.plugin] if network.plugin else [])
-    files = ", ".join(find_changed_code(network._trained_with, present, Scope((), layers_of(network))))
+    files = ", ".join(find_changed_code(network._trained_with, present, NETWORK.using(layers_of(network))))
     return files and f"the weights ({network.source or 'given'}) were trained with other code in {files}"

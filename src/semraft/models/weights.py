@@ -238,7 +238,9 @@ def _read_trained_code(model: FlowNetwork, content: Any, file: Path | None) -> I
     with suppress(DamagedFile, OSError):  # The checkpoint has its own record.
         if file and (run := run_of(file)):
             environment = read_json(run / ENVIRONMENT, Environment)
-            if "edits" not in content or "accepted_edits" in environment:
+            # A checkpoint of 0.22.0 lacks the edits of kernels, which its run has recorded.
+            is_partial = environment.get("semraft") == "0.22.0" and len(environment.get("edits", [])) == 1
+            if "edits" not in content or "accepted_edits" in environment or is_partial:
                 return recorded_code(environment)
     name = file or Path("the checkpoint")
     edits = validate_schema(name, parse_json(name, content.get("edits", "{}").encode()), dict[str, str])

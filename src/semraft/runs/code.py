@@ -10,7 +10,7 @@ from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.schema import CodeEdits, Environment, edits_of
 from semraft.runs.study_layout import INITIAL, RUNS, START, read_inputs, study_of
 from semraft.storage.atomic import write_text
-from semraft.storage.code_scope import ALL_LAYERS, Scope
+from semraft.storage.code_scope import ALL_LAYERS, TRAINING, Scope
 from semraft.storage.identity import Identity, find_changed_code
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
@@ -30,7 +30,7 @@ def scope_of(environment: Mapping[str, Any], terms: Iterable[Mapping[str, str]])
     """Return what a run with these `loss.terms` may execute. Up to 0.21.0, runs listed no layers."""
     names = {*environment.get("layers", [ALL_LAYERS]), *(term["name"] for term in terms)}
     names.update(*(plugin.get("names", ()) for plugin in environment.get("plugins", [])))
-    return Scope(("training/api.py:train",), frozenset(names))
+    return TRAINING.using(names)
 
 
 def find_changed_files(run: Path, files: PluginFiles) -> list[str]:

@@ -37,8 +37,8 @@ def entry_statements(source: bytes, tables: tuple[str, ...], table: str, key: st
                     (others if is_other else kept).append(ast.Expr(value))
             case _:
                 (others if _defines_study(statement) else kept).append(statement)
-    of_others = _follow_names(others, kept)
-    needed = _follow_names([statement for statement in kept if statement not in of_others], kept)
+    of_others = follow_names(others, kept)
+    needed = follow_names([statement for statement in kept if statement not in of_others], kept)
     return [statement for statement in kept if statement in needed]
 
 
@@ -73,7 +73,7 @@ def definition_digests(source: bytes) -> dict[str, str]:
     return {name: _digest(nodes)[:8] for name, nodes in split_definitions(source).items()}
 
 
-def _follow_names(roots: Sequence[ast.AST], statements: Sequence[ast.stmt]) -> set[ast.AST]:
+def follow_names(roots: Sequence[ast.AST], statements: Sequence[ast.stmt]) -> set[ast.AST]:
     """Return some nodes together with all top-level definitions that they refer to, however indirectly."""
     reached = set(roots)
     while True:

@@ -1,8 +1,8 @@
-"""The definitions of semraft that some work may run. They are found from the names that the source uses."""
+"""The edits that count for a result: all, except in the folders and the parts that it does not use."""
 
 import ast
-from collections.abc import Iterator, Mapping
-from functools import cache, lru_cache
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from semraft.storage import own_code
@@ -10,95 +10,88 @@ from semraft.storage.code_digests import split_definitions
 
 ALL_LAYERS = "all layers"
 """The name that stands for every class of layers, if a network is not known."""
+TERM_TABLE = "losses/terms.py"
+PARTS = (
+    *("models/raft", "models/sea_raft", ".*convnext", "models/ptlflow"),
+    "losses/photometric|ops/.*census",
+    "losses/motion|ops/motion_models",
+    "losses/boundary|losses/label_consistency|ops/.*distance",
+)
+"""Groups of files that count only if they define a name that a result uses, as does each loss term's file."""
 
 
 class Scope(NamedTuple):
-    """Some work, such as a training run or the pass of a network."""
+    """A kind of result. Its patterns match the beginning of a key of `Edits`."""
 
-    roots: tuple[str, ...]
-    """The definitions at which it begins, such as `training/loop.py:train`."""
+    left_out: str
+    parts: tuple[str, ...] = PARTS
     names: frozenset[str] = frozenset()
-    """Its loss terms and the classes of its layers, which run only if they are named here, and any other
-    definitions that a plugin uses."""
+    """The result's loss terms, the classes of its layers, and the definitions that its plugins use."""
+
+    def using(self, names: Iterable[str]) -> Scope:
+        """Return the scope of a result with these names."""
+        return self._replace(names=frozenset(names))
 
     def select(self, edits: Mapping[str, str]) -> own_code.Edits:
-        """Return the edits that may act on the work. A key without a definition stands for a whole file."""
+        """Return the edits that count. An edited definition that counts uses every part that it names."""
         if not edits:
             return {}
-        reached = _reach(self, frozenset(own_code.present_sources().items()))
-        return {key: digest for key, digest in edits.items() if key in reached}
+        sources = own_code.IMPORTED_SOURCES
+        parts = list(_list_parts(self.parts, sources))
+        names = set(self.names)
+        while True:
+            unused = "|".join([self.left_out, *(part for part, users in parts if names.isdisjoint(users))])
+            keys = (key.split(":") for key in own_code.edits_in(sources) if not re.match(unused, key))
+            nodes = (node for file, name in keys for node in split_definitions(sources[file]).get(name, ()))
+            words = set(re.findall(r"\w+", " ".join(map(ast.unparse, nodes))))
+            if words <= names:
+                return {key: digest for key, digest in edits.items() if not re.match(unused, key)}
+            names |= words
 
 
-@lru_cache(maxsize=64)
-def _reach(scope: Scope, editable: frozenset[tuple[str, bytes]]) -> set[str]:
-    sources = dict(editable)
-    unused = set() if ALL_LAYERS in scope.names else _find_layers(sources) - scope.names
-    listed = split_definitions(sources.get("losses/terms.py", b"")).items()
-    terms = {ast.unparse(nodes[0]) for name, nodes in listed if name.startswith("TERMS.")}
-    waiting = list(scope.roots)
-    for file, source in sources.items():
-        named = (name for name in split_definitions(source) if name.removeprefix("TERMS.") in scope.names)
-        waiting += [f"{file}:{name}" for name in named]
-    reached = set()
-    while waiting:
-        file, _, name = (key := waiting.pop()).partition(":")
-        # The code around the losses names a term only to ask whether a run has it.
-        if key in reached or (name in unused if file in sources else name in terms):
-            continue
-        reached |= {key, file}
-        source = sources.get(file) or _read(file)
-        known = split_definitions(source).keys() | own_code.read_released().get(file, {}).keys()
-        methods = (other for other in known if other.startswith(f"{name}.") and name != "TERMS")
-        waiting += [f"{file}:{other}" for other in ("", *methods)]
-        waiting += _references(file, source, name)
-    return reached
+TRAINING = Scope("inference/")
+EVALUATION = Scope("training/|studies/").using([ALL_LAYERS])
+PREDICTION = Scope("training/|studies/|evaluation/|results/|losses/")
+NETWORK = Scope(
+    "(?!models/|ops/)|models/running/",
+    (
+        *PARTS,
+        ".*/(warp|occlusion)",
+        "ops/(.*/)?(classical|collisions|color|crops|endpoint|labels|scores|segments)",
+    ),
+)
+"""What weights depend on. Its last two parts are the operations of an occlusion head, losses and scores."""
 
 
-def _references(file: str, source: bytes, name: str) -> Iterator[str]:
-    """Yield what a definition names, in its own file and in the files that it imports from."""
-    definitions = split_definitions(source)
-    nodes = [node for statement in definitions.get(name, ()) for node in ast.walk(statement)]
-    names = {used for statement in definitions.get(name, ()) for used in _outer_names(statement)}
-    attributes = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
-    yield from (f"{file}:{other}" for other in names)
-    for node in (*nodes, *(statement for other in names for statement in definitions.get(other, ()))):
-        if isinstance(node, ast.ImportFrom):
-            package = ["semraft", *file.split("/")[: -node.level]] if node.level else []
-            first, *parts = [*package, *(node.module or "").split(".")]
-            for alias in node.names if first == "semraft" else ():
-                if node in nodes:
-                    yield f"{_file_of(*parts)}:{alias.name}"
-                if module := _file_of(*parts, alias.name):
-                    yield from (f"{module}:{attribute}" for attribute in attributes)
+def _list_parts(groups: Iterable[str], sources: Mapping[str, bytes]) -> Iterator[tuple[str, set[str]]]:
+    """Yield the pattern of each class of layers, loss term and group of files, and the names that use it."""
+    layers = _find_layers(source for file, source in sources.items() if file.startswith("models/"))
+    yield from ((rf"models/.*:{layer}\b", {layer, ALL_LAYERS}) for layer in layers)
+    table = split_definitions(sources.get(TERM_TABLE, b""))
+    terms = {ast.unparse(table[key][0]): key.removeprefix("TERMS.") for key in table if "TERMS." in key}
+    for constant, term in terms.items():
+        yield rf"{TERM_TABLE}:(TERMS\.{re.escape(term)}|{re.escape(constant)})$", {term, constant}
+    of_terms = []
+    for file in filter(re.compile("losses/").match, sources):
+        defined = _own_names(sources[file]) & terms.keys()
+        # A term that the user adds to a shared file does not make that file a part.
+        of_terms += [re.escape(file)] if defined & {*own_code.read_released().get(file, defined)} else []
+    for group in (*groups, *of_terms):
+        names = {name for file in sources if re.match(group, file) for name in _own_names(sources[file])}
+        names |= {terms[constant] for constant in names & terms.keys()}
+        yield group, names | ({ALL_LAYERS} if names & layers else set())
 
 
-def _outer_names(statement: ast.AST) -> set[str]:
-    """Return the names in a statement, apart from those that mean a parameter of its function."""
-    names = {node.id for node in ast.walk(statement) if isinstance(node, ast.Name)}
-    if not isinstance(statement, ast.FunctionDef):
-        return names
-    parameters = {node.arg for node in ast.walk(statement.args) if isinstance(node, ast.arg)}
-    return (names - parameters).union(*map(_outer_names, (statement.args, *statement.decorator_list)))
+def _own_names(source: bytes) -> set[str]:
+    definitions = split_definitions(source).items()
+    return {name for name, nodes in definitions if not isinstance(nodes[0], ast.Import | ast.ImportFrom)}
 
 
-def _find_layers(sources: Mapping[str, bytes]) -> set[str]:
+def _find_layers(sources: Iterable[bytes]) -> set[str]:
     """Return the names of the classes that derive from torch's modules."""
-    nodes = (parts[0] for source in sources.values() for parts in split_definitions(source).values())
+    nodes = (parts[0] for source in sources for parts in split_definitions(source).values())
     bases = {node.name: set(map(ast.unparse, node.bases)) for node in nodes if isinstance(node, ast.ClassDef)}
-    layers = {base for names in bases.values() for base in names if base.startswith("nn.")}
+    layers = {"nn.Module"}
     while more := {name for name, names in bases.items() if names & layers} - layers:
         layers |= more
     return layers
-
-
-@cache
-def _file_of(*parts: str) -> str:
-    stem = own_code.PACKAGE.joinpath(*parts)
-    files = (file for file in (stem / "__init__.py", stem.with_suffix(".py")) if parts and file.is_file())
-    return next((file.relative_to(own_code.PACKAGE).as_posix() for file in files), "")
-
-
-@cache
-def _read(file: str) -> bytes:
-    path = own_code.PACKAGE / file
-    return path.read_bytes() if path.is_file() else b""

@@ -12,6 +12,7 @@ from typing import BinaryIO
 
 from semraft.storage.atomic import append_bytes, append_to, open_shared
 from semraft.storage.checksums import content_checksum, file_checksum, is_cut_off, is_text, read_blocks
+from semraft.storage.code_scope import EVALUATION
 from semraft.storage.identity import Identity, find_differences
 from semraft.storage.output_record import LineFilter, WrittenFile, identity_of, read_record
 from semraft.storage.unrecorded import recognize_unrecorded
@@ -143,7 +144,7 @@ class OutputFolder:
             return CUT_OFF if is_cut_off(path) else CHANGED
         if line.get("kind", "") != kind:
             return f"holds another output of semraft ({line.get('kind', 'predict or label')})"
-        for difference in find_differences(identity_of(line), wanted) if wanted else ():
+        for difference in find_differences(identity_of(line), wanted, EVALUATION) if wanted else ():
             if difference.is_other_request:
                 return f"is a result of {difference.text}"
         return "" if revision in (None, line.get("revision")) else OTHER_METHOD
@@ -153,11 +154,8 @@ class OutputFolder:
         if wanted is None or self.overwrite or is_blank(self.path / file):
             return ""
         line = self.find_line(file, kind)
-        return (
-            next((difference.text for difference in find_differences(identity_of(line), wanted)), "")
-            if line
-            else ""
-        )
+        differences = find_differences(identity_of(line), wanted, EVALUATION) if line else []
+        return differences[0].text if differences else ""
 
     def refusal(self, file: str, reason: str) -> ValueError:
         """Return the error for a file that is kept for a reason."""

@@ -1,11 +1,10 @@
-"""A user's edits of semraft's networks and losses, by definition, such as `models/update.py:ConvGRU.forward`.
+"""A user's edits of semraft's source, by definition, such as `models/update.py:ConvGRU.forward`.
 
 `released_code.json` describes the published files. Only differences from it count, so an upgrade is no edit.
 """
 
 import hashlib
 import json
-import sys
 from collections.abc import Iterable, Mapping
 from functools import cache, lru_cache
 from importlib import resources
@@ -19,61 +18,31 @@ type Edits = dict[str, str]
 
 PACKAGE = Path(__file__).parents[1]
 RELEASED_CODE = Path(__file__).with_name("released_code.json")
-EDITABLE = ("models", "ops", "losses")
-"""The packages that hold the equations and their kernels."""
+NEVER_ACTS = ("cli/", "results/analysis/", "results/report/", "storage/pages/", "studies/built_in/")
+"""The folders that only show results, or state settings that a result records itself."""
 TEXT = "(text)"
 """The entry of a file in RELEASED_CODE that saves parsing it while it is unchanged."""
-AUTORELOAD = "IPython.extensions.autoreload"
-"""The extension that may apply an edit to a module's functions without importing the module again."""
 
 
-def read_sources() -> dict[str, bytes]:
-    """Read the files of EDITABLE by their paths in semraft, without Jupyter's copies or git's line ends."""
-    files = (file for package in EDITABLE for file in sorted((PACKAGE / package).rglob("[!.]*.py")))
-    return _read_files(file for file in files if not file.parent.name.startswith("."))
-
-
-def _read_files(files: Iterable[Path]) -> dict[str, bytes]:
-    return {file.relative_to(PACKAGE).as_posix(): file.read_bytes().replace(b"\r\n", b"\n") for file in files}
+def read_sources(pattern: str = "**/[!.]*.py") -> dict[str, bytes]:
+    """Read the files that may act by their paths in semraft, without Jupyter's copies or git's line ends."""
+    files = {file.as_posix().removeprefix(f"{PACKAGE.as_posix()}/"): file for file in PACKAGE.glob(pattern)}
+    names = (name for name in sorted(files) if not name.startswith((".", *NEVER_ACTS)) and "/." not in name)
+    return {name: files[name].read_bytes().replace(b"\r\n", b"\n") for name in names}
 
 
 IMPORTED_SOURCES = read_sources()
-"""Each file as it was at its last import, or else at the first import of `semraft.ops`."""
-
-
-class _ImportObserver:
-    """Updates IMPORTED_SOURCES when a module is imported or reloaded, and leaves the search to Python."""
-
-    def find_spec(self, name: str, path: object = None, target: object = None) -> None:
-        top, *parts = name.split(".")
-        if top == "semraft" and parts and parts[0] in EDITABLE:
-            stem = PACKAGE.joinpath(*parts)
-            files = stem / "__init__.py", stem.with_suffix(".py")
-            IMPORTED_SOURCES.update(_read_files(filter(Path.is_file, files)))
-
-
-sys.meta_path.insert(0, _ImportObserver())
-
-
-def present_sources() -> dict[str, bytes]:
-    """Return each imported file of EDITABLE as it was imported, and any other as it is on the disk."""
-    modules = {file: file.removesuffix(".py").removesuffix("/__init__") for file in IMPORTED_SOURCES.copy()}
-    imported = (file for file, name in modules.items() if f"semraft.{name.replace('/', '.')}" in sys.modules)
-    return read_sources() | {file: IMPORTED_SOURCES[file] for file in imported}
+"""Each file as it was at the first import of `semraft.ops`."""
 
 
 def find_edits() -> Edits:
-    """Return the edits that this process runs, and warn if the files have changed since their import."""
-    edits = edits_in(present_sources())
+    """Return the edits of the source. One that was made while Python runs equals neither version."""
+    edits = edits_in(IMPORTED_SOURCES)
     saved = edits_in(read_sources())
     stale = [key for key in edits | saved if edits.get(key) != saved.get(key)]
-    change = f"semraft's {', '.join(files_of(stale))} has changed since it was imported"
-    if stale and AUTORELOAD in sys.modules:
-        warn(f"{change}, and autoreload may have applied the edit: restart Python to be sure")
-        return saved | {key: f"{edits.get(key)} or {saved.get(key)}" for key in stale}
     if stale:
-        warn(f"{change}, and the earlier version is recorded: restart Python to apply the edit")
-    return edits
+        warn(f"semraft's {', '.join(files_of(stale))} has changed since it was imported: restart Python")
+    return saved | {key: f"{edits.get(key)} or {saved.get(key)}" for key in stale}
 
 
 def edits_in(sources: Mapping[str, bytes]) -> Edits:
@@ -81,7 +50,7 @@ def edits_in(sources: Mapping[str, bytes]) -> Edits:
     edits: Edits = {}
     for file, source in sources.items():
         released = read_released().get(file, {})
-        if _text_digest(source) != released.get(TEXT):
+        if text_digest(source) != released.get(TEXT):
             digests = dict.fromkeys(released.keys() - {TEXT}, "") | definition_digests(source)
             edits |= {f"{file}:{name}": new for name, new in digests.items() if new != released.get(name)}
     return dict(sorted(edits.items()))
@@ -95,10 +64,9 @@ def migrate_edits(recorded: Mapping[str, str]) -> Edits:
     edits: Edits = {}
     for key, digest in recorded.items():
         file, is_definition, name = key.partition(":")
-        if not is_definition and file not in read_released() and file not in present_sources():
-            continue  # An upgrade has moved the file away.
-        if not is_definition and digest == code_digest(source := present_sources().get(file, b"")):
-            edits |= edits_in({file: source})
+        if not is_definition:
+            if source := IMPORTED_SOURCES.get(file):  # Otherwise an upgrade has moved the file away.
+                edits |= edits_in({file: source}) if digest == code_digest(source) else {key: digest}
         elif digest != read_released().get(file, {}).get(name, ""):
             edits[key] = digest
     return edits
@@ -111,11 +79,12 @@ def files_of(definitions: Iterable[str]) -> list[str]:
 
 def describe_source(source: bytes) -> dict[str, str]:
     """Return a file's entry of RELEASED_CODE."""
-    return {TEXT: _text_digest(source)} | definition_digests(source)
+    return {TEXT: text_digest(source)} | definition_digests(source)
 
 
-@lru_cache(maxsize=1024)
-def _text_digest(source: bytes) -> str:
+@lru_cache(maxsize=2048)
+def text_digest(source: bytes) -> str:
+    """Hash the text of a file."""
     return hashlib.sha256(source).hexdigest()[:16]
 
 

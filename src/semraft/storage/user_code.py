@@ -57,7 +57,8 @@ def with_code(plugin: PluginRecord, sources: Mapping[str, bytes], all_parts: Ite
     used = [statement for part in plugin["parts"] for statement in entry_statements(*entries[part])]
     words, files = _follow_words(used or whole, sources)
     of_others = _follow_words(whole, sources)[1] - files
-    known = {name.removeprefix("TERMS.") for names in read_released().values() for name in names}
+    parts = (names for file, names in read_released().items() if file.startswith(("models", "ops", "losses")))
+    known = {name.removeprefix("TERMS.") for names in parts for name in names}
     return plugin | {
         "code": {file: code_digest(source) for file, source in sources.items() if file not in of_others},
         "part_code": {part: entry_digest(*entry) for part, entry in entries.items() if own},

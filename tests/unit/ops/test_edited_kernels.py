@@ -5,7 +5,6 @@ import torch
 
 from semraft.ops import census, distance, warp
 from semraft.ops.kernels import equations
-from semraft.storage import own_code
 from tests.unit.storage.edited_source import edit_source
 
 
@@ -38,9 +37,10 @@ def test_an_edited_census_acts_on_the_values_and_on_the_gradients(height, monkey
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("text", "acts"), [("_gaps(grey: ", True), ("def grey(image: ", False)])
+@pytest.mark.parametrize(
+    ("text", "acts"), [("_gaps(grey: ", True), ("def census_difference(\n    grey1: ", False)]
+)
 def test_an_edit_of_a_helper_counts_for_the_functions_that_call_it(text, acts, monkeypatch):
     edit_source(monkeypatch, "ops/census.py", f"{text}int | ", replacing=text)
-    monkeypatch.setattr(equations, "IMPORTED_SOURCES", own_code.IMPORTED_SOURCES)
     monkeypatch.setattr(equations, "_unedited", [])
     assert equations.is_edited(equations.has_fast_path(census._differences)) == acts

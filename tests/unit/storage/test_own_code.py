@@ -1,6 +1,5 @@
-"""An edit of semraft's networks and losses is told apart from the published code."""
+"""An edit of semraft's source is told apart from the published code."""
 
-import importlib
 import json
 import subprocess
 import sys
@@ -51,51 +50,13 @@ def test_an_upgrade_is_not_an_edit(monkeypatch):
     assert find_edits() == migrate_edits(recorded) == {}
 
 
-def test_an_edit_after_the_import_is_reported_and_not_recorded(monkeypatch):
+def test_an_edit_after_the_import_equals_neither_version(monkeypatch):
     imported = own_code.IMPORTED_SOURCES
     edit_source(monkeypatch)
+    saved = find_edits()
     monkeypatch.setattr(own_code, "IMPORTED_SOURCES", imported)
     with pytest.warns(SemraftWarning, match=f"{UPDATE}.*restart Python"):
-        assert find_edits() == {}
-
-
-@pytest.fixture
-def loss_file(tmp_path, monkeypatch, own_imports):
-    """A published file that is not imported yet, and whose VALUE is 1."""
-    file = tmp_path / "losses/mine.py"
-    file.parent.mkdir()
-    file.write_bytes(b"VALUE = 1")
-    losses = importlib.import_module("semraft.losses")
-    monkeypatch.setattr(losses, "__path__", [str(file.parent)])
-    monkeypatch.setattr(losses, "mine", None, raising=False)
-    monkeypatch.setattr(own_code, "PACKAGE", tmp_path)
-    monkeypatch.setattr(own_code, "IMPORTED_SOURCES", read_sources())
-    monkeypatch.setattr(own_code, "read_released", lambda: {"losses/mine.py": describe_source(b"VALUE = 1")})
-    return file
-
-
-def edit_to(value):
-    return {"losses/mine.py:VALUE": code_digests.definition_digests(f"VALUE = {value}".encode())["VALUE"]}
-
-
-def test_the_record_follows_a_late_import_and_a_reload(loss_file):
-    loss_file.write_bytes(b"VALUE = 20")
-    assert find_edits() == edit_to(20)
-    module = importlib.import_module("semraft.losses.mine")
-    loss_file.write_bytes(b"VALUE = 300")
-    with pytest.warns(SemraftWarning, match="restart Python"):
-        assert find_edits() == edit_to(module.VALUE) == edit_to(20)
-    importlib.reload(module)
-    assert find_edits() == edit_to(module.VALUE) == edit_to(300)
-
-
-def test_an_edit_that_autoreload_may_have_applied_equals_neither_version(loss_file, monkeypatch):
-    monkeypatch.setitem(sys.modules, "IPython.extensions.autoreload", None)
-    importlib.import_module("semraft.losses.mine")
-    assert find_edits() == {}
-    loss_file.write_bytes(b"VALUE = 20")
-    with pytest.warns(SemraftWarning, match="autoreload"):
-        assert find_edits() not in ({}, edit_to(20))
+        assert find_edits() not in ({}, saved)
 
 
 def test_a_package_in_a_zip_file_has_no_edits(tmp_path):

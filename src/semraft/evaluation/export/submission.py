@@ -39,6 +39,7 @@ from semraft.models.running.network import carried_forward
 from semraft.models.running.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
 from semraft.sample import Flow
 from semraft.storage.atomic import write_bytes
+from semraft.storage.code_scope import EVALUATION
 from semraft.storage.digests import digest
 from semraft.storage.identity import Identity
 from semraft.storage.output_file import OutputFile
@@ -127,7 +128,7 @@ def write_submission(
     request = {
         "benchmark": benchmark,
         "test set": str(root.resolve()),
-        **network_entries(identify_network(model)),
+        **network_entries(identify_network(model, EVALUATION)),
         "objects": object_entries(objects, object_options, source) if objects else None,
         **method_entries(model, settings, is_warm=bool(followed)),
     }

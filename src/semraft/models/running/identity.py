@@ -15,6 +15,7 @@ from semraft.models.running.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.tensor_files import digest_of
 from semraft.models.trained_code import edits_of_network
 from semraft.models.weights import load_model
+from semraft.storage.code_scope import PREDICTION, Scope
 from semraft.storage.digests import digest
 from semraft.storage.hashes import digest_files
 
@@ -32,7 +33,7 @@ class NetworkIdentity(NamedTuple):
     """The items of the edits that may act on its predictions."""
 
 
-def identify_network(network: FlowNetwork) -> NetworkIdentity:
+def identify_network(network: FlowNetwork, scope: Scope = PREDICTION) -> NetworkIdentity:
     """Describe a network. Only the process that has defined its classes can find their source files."""
     attributes = []
     own_sources = set()
@@ -46,7 +47,7 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
         weights=fingerprint_of(network),
         own_code=digest(attributes, digest_files(sorted(own_sources))),
         user_parts=digest_user_parts(network),
-        edits=tuple(edits_of_network(network, "inference/predict_files.py:predict_files").items()),
+        edits=tuple(edits_of_network(network, scope).items()),
     )
 
 

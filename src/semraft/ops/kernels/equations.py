@@ -1,5 +1,6 @@
 """The rule that a fast path replaces only the equations for which it was written."""
 
+import ast
 from collections.abc import Callable
 from functools import cache
 from typing import Any
@@ -9,8 +10,8 @@ from torch import nn
 
 from semraft.ops.kernels.plain_layers import has_global_hooks, has_hooks, list_hooks
 from semraft.ops.kernels.switch import ignores_observers, needs_plain
-from semraft.storage.code_scope import Scope
-from semraft.storage.own_code import IMPORTED_SOURCES, edits_in
+from semraft.storage import own_code
+from semraft.storage.code_digests import follow_names, parse_source, split_definitions
 from semraft.system.notices import inform
 
 _unedited: list[Callable[..., Any]] = []
@@ -18,12 +19,22 @@ _unedited: list[Callable[..., Any]] = []
 
 
 def has_fast_path[Equations: Callable[..., Any]](equations: Equations) -> Equations:
-    """Allow a fast path to replace a function, unless it or the code that it calls was edited."""
-    if is_built_in(equations):
-        key = f"{equations.__module__.removeprefix('semraft.').replace('.', '/')}.py:{equations.__qualname__}"
-        if not Scope((key,)).select(edits_in(IMPORTED_SOURCES.copy())):
-            _unedited.append(equations)
+    """Allow a fast path to replace a function, unless it or a helper in its file was edited."""
+    if is_built_in(equations) and not _names_an_edit(equations):
+        _unedited.append(equations)
     return equations
+
+
+def _names_an_edit(equations: Callable[..., Any]) -> bool:
+    """Return whether a function, or a definition in its file that it relies on, has been edited."""
+    file = f"{equations.__module__.removeprefix('semraft.').replace('.', '/')}.py"
+    sources = own_code.read_sources(file)
+    if not (edits := own_code.edits_in(sources)):
+        return False
+    own = split_definitions(sources[file]).get(equations.__qualname__, [])
+    nodes = follow_names(own, parse_source(sources[file]).body)
+    names = {name.id for node in nodes for name in ast.walk(node) if isinstance(name, ast.Name)}
+    return any(f"{file}:{name}" in edits for name in (*names, equations.__qualname__, ""))
 
 
 def is_built_in(function: object) -> bool:

@@ -234,7 +234,7 @@ class RecordReader:
 def _has_own_network(environment: Mapping[str, Any]) -> bool:
     parts = [part for plugin in environment.get("plugins", ()) for part in plugin["parts"]]
     edited = [file for version in environment.get("edits", ()) for file in version["files"]]
-    is_edited = any(not file.startswith("losses/") for file in edited)
+    is_edited = any(file.startswith(("models/", "ops/")) for file in edited)
     return is_edited or any(part.startswith("architecture ") for part in parts)
 
 
