@@ -10,7 +10,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.options import Json, Overwrite, UnscaledMask
+from semraft.cli.options import Json, Names, Overwrite, UnscaledMask
 from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_writable_folder
@@ -37,11 +37,12 @@ def diagnose(
     data_root: Annotated[str, tyro.conf.arg(name="data.root", metavar="ROOT")] = "",
     overwrite: Overwrite = False,
     unscaled_mask: UnscaledMask = None,
+    names: Names = "",
 ) -> int:
     """Report the outcome and the symptoms of a run, and find the cause of a failure by experiment.
 
     In checkpoints of RAFT and SEA-RAFT, also from other training code, the upsampling is checked. The
-    TensorBoard folders and CSV exports of such code get an outcome, but no cause.
+    curves of such code get an outcome, but no cause.
 
     Args:
         paths: Runs, finished or not, studies, files of weights or curves, or folders of these. Several runs
@@ -96,7 +97,7 @@ def diagnose(
     if targets.runs:
         _add_runs(output, only, targets.runs, against, checks, experiments, overwrite)
     if targets.curves:
-        _add_curves(output, targets.curves)
+        _add_curves(output, targets.curves, names)
     if targets.checkpoints:
         _add_checkpoints(output, targets, images, unscaled_mask)
     output.show(json)
@@ -191,11 +192,11 @@ def _add_runs(
     output.blocks.append(overview(folder, diagnoses))
 
 
-def _add_curves(output: _Output, files: list[Path]) -> None:
+def _add_curves(output: _Output, files: list[Path], names: str) -> None:
     from semraft.results.analysis.foreign_runs import load_curves
     from semraft.results.report.curve_diagnosis import curves_to_json, describe_curves
 
-    runs = load_curves(files)
+    runs = load_curves(files, names)
     output.entries.setdefault("runs", []).extend(map(curves_to_json, runs))
     output.blocks.append(describe_curves(runs))
 

@@ -25,7 +25,7 @@ from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
-from semraft.cli.options import Json, Overwrite, print_table
+from semraft.cli.options import Json, Names, Overwrite, print_table
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
 from semraft.cli.plugin_option import applying_code_options
 from semraft.cli.predict_command import predict
@@ -53,12 +53,13 @@ def report(
     metric: Annotated[str, tyro.conf.arg(metavar="NAME")] = "",
     step: int | None = None,
     overwrite: Overwrite = False,
+    names: Names = "",
 ) -> None:
     """Compare runs and write a self-contained HTML report, tables of their scores, or a figure.
 
     Args:
-        runs: Run directories, folders of runs, studies, or the TensorBoard folders and CSV exports of other
-            training code. The first run's variant is the base.
+        runs: Run directories, folders of runs, studies, or the curves of other training code from TensorBoard
+            or ClearML. The first run's variant is the base.
         out: The file to write: a page (.html), tables (.csv, .md or .tex), or a figure of the curves (.pdf,
             .svg or .png). Default: report.html.
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
@@ -70,14 +71,17 @@ def report(
     """
     from semraft.results.report.report import write_report
     from semraft.runs.code import find_outdated
+    from semraft.runs.foreign.curves import find_curve_files
+    from semraft.runs.foreign.files import find_own_runs
     from semraft.studies.own_page import refresh_page
 
     file = out or Path("report.html")
-    options = {"without_pictures": sorted(without_pictures), "metric": metric, "step": step}
+    options = {"without_pictures": sorted(without_pictures), "metric": metric, "step": step, "names": names}
     # A study has no answer after an edit, and that page must not replace the one with the answer.
-    edits = {f"{name}:": "edited" for run in runs for name in chain(*find_outdated(run).values())}
-    with open_output(file, "report", runs, overwrite, options=options, code=edits).writing():
-        print(write_report(list(runs), file, without_pictures, metric or None, step))
+    edits = {f"the study's {name}:": "edited" for run in runs for name in chain(*find_outdated(run).values())}
+    read = [part for run in runs for part in find_own_runs(run) or find_curve_files(run)]
+    with open_output(file, "report", runs, overwrite, options=options, code=edits, contents=read).writing():
+        print(write_report(list(runs), file, without_pictures, metric or None, step, names=names))
     if len(runs) == 1 and (runs[0] / STUDY).is_file() and not is_same_path(file, runs[0] / "report.html"):
         refresh_page(runs[0], without_pictures)
     print(f"report: {file.resolve()}")

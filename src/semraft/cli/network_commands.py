@@ -9,7 +9,7 @@ from tyro.conf import Positional, UseAppendAction
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import FlowFlags, FlowOptions, ObjectFlags, check_object_options
-from semraft.cli.options import Arch, DatasetName, Json, Kernels, Overwrite, UnscaledMask, print_table
+from semraft.cli.options import Arch, DatasetName, Json, Kernels, Names, Overwrite, UnscaledMask, print_table
 from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.runs.find import spell_weights
@@ -43,6 +43,7 @@ def evaluate(
     classes: ScoredClasses = "auto",
     overwrite: Overwrite = False,
     unscaled_mask: UnscaledMask = None,
+    names: Names = "",
 ) -> None:
     """Score checkpoints, studies, classical methods or existing flow files on a dataset.
 
@@ -96,11 +97,16 @@ def evaluate(
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
     check_object_options(objects, object_options)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
-    names = order_by_step([spell_weights(name, BASELINES) for name in checkpoints])
+    ordered = order_by_step([spell_weights(name, BASELINES) for name in checkpoints])
     files = ScoreFiles(
-        json, per_sample, [*names, *map(str, flow), f"{dataset} {split}", root, objects], overwrite, out, ids
+        json,
+        per_sample,
+        [*ordered, *map(str, flow), f"{dataset} {split}", root, objects],
+        overwrite,
+        out,
+        ids,
     )
-    methods, runs = expand_folders({name: name for name in names}, arch)
+    methods, runs = expand_folders({name: name for name in ordered}, arch, names)
     runtime.keep_freed_memory()
     with use_kernels(kernels):
         evaluations = evaluate_command.score(

@@ -29,6 +29,13 @@ UnscaledMask = Annotated[
         "files, folders or patterns such as 'v1*'. Without a value, it means all files of other code.",
     ),
 ]
+Names = Annotated[
+    str,
+    arg(
+        metavar="PATTERN",
+        help="How the paths of other code's runs state their seeds, as in '{variant}_{seed}'.",
+    ),
+]
 Overwrite = Annotated[
     FlagCreatePairsOff[bool],
     arg(help="Replace an existing output, even if you have changed it or it comes from another input."),

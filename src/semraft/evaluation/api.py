@@ -70,6 +70,7 @@ def evaluate(
     out: PathName = "",
     ids: Sequence[str] = (),
     unscaled_mask: bool | PathName | Sequence[PathName] = False,
+    names: str = "",
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -120,6 +121,7 @@ def evaluate(
         ids: Score only the pairs with these ids.
         unscaled_mask: The checkpoints that were trained without RAFT's factor 0.25 on the mask of the
             upsampling, as files, folders or patterns such as "v1*". True means all files of other code.
+        names: How the paths of other code's checkpoints state their seeds, as in "{variant}_{seed}".
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
@@ -161,7 +163,7 @@ def evaluate(
         files = ScoreFiles(
             expand_home(json), expand_home(per_sample), inputs, overwrite, expand_home(out), ids
         )
-        methods, runs = expand_folders(named, arch)
+        methods, runs = expand_folders(named, arch, names)
         results = evaluate_command.score(
             methods,
             dataset,

@@ -21,7 +21,7 @@ NOT_A_STEP = re.compile(
 """A number after one of these words distinguishes runs, and not the checkpoints of one run."""
 STEP_WORD = re.compile(r"(?<![a-z])(step|it|iter|iteration|epoch|ep|e|ckpt|checkpoint|model)s?[-_=]?$")
 USUAL_SEEDS = {42, 1234}
-SCORE_OR_EPOCH = re.compile(r"(epoch|epe|loss)[-_=]?$")
+SCORE_OR_EPOCH = re.compile(r"(?<![a-z])(epoch|epe|fl|val|(val|train).loss)[-_=]?$|loss=$")
 """A number after one of these words changes with the step."""
 
 
@@ -56,14 +56,12 @@ def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointF
     """Group checkpoints into series, each in the order of its steps. One without a step stands alone.
 
     A series consists of a run's checkpoints, or of files of one architecture whose paths differ only in the
-    step and in scores. A file that stores no step gets the number that varies most between such paths.
+    step and in named scores. A file that stores no step gets the number that varies most between such paths.
     """
     parts = {checkpoint: _split_numbers(checkpoint.file) for checkpoint in checkpoints}
-    step_places = {}
     groups: dict[Hashable, list[CheckpointFile]] = {}
     for checkpoint, path_parts in parts.items():
         place = _find_step([other for other in parts.values() if other[::2] == path_parts[::2]])
-        step_places[checkpoint.file] = place
         step = checkpoint.step
         if step is None and place is not None:
             step = _parse_step(path_parts[place])
@@ -71,33 +69,13 @@ def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointF
         if step is not None:
             key = checkpoint.run or (checkpoint.arch, _name_series(path_parts, place))
         groups.setdefault(key, []).append(replace(checkpoint, step=step))
-    series = [run for group in groups.values() for run in _split_runs(group, step_places[group[0].file])]
-    return [sorted(run, key=lambda checkpoint: checkpoint.step or 0) for run in series]
+    return [sorted(run, key=lambda checkpoint: checkpoint.step or 0) for run in groups.values()]
 
 
 def order_by_step(names: Sequence[str]) -> list[str]:
     """Order the files of each series among some names by their step, which a shell's pattern does not."""
     named = [CheckpointFile(name=name, file=Path(name), arch="", step=None) for name in names]
     return [checkpoint.name for series in group_series(named) for checkpoint in series]
-
-
-def _split_runs(group: list[CheckpointFile], step_place: int | None) -> list[list[CheckpointFile]]:
-    """Split a group whose steps repeat, because a number that was taken for a score is then a setting."""
-    if len({checkpoint.step for checkpoint in group}) == len(group) or group[0].run:
-        return [group]
-    paths = [_split_numbers(checkpoint.file) for checkpoint in group]
-    counts = [len(set(values)) for values in zip(*paths, strict=True)]
-    varying = [place for place, count in enumerate(counts) if count > 1 and place != step_place]
-    if not varying:
-        return [group]
-    # A setting has fewer values than a score, which changes with every checkpoint.
-    setting = min(
-        varying, key=lambda place: (bool(SCORE_OR_EPOCH.search(paths[0][place - 1])), counts[place])
-    )
-    by_value: dict[str, list[CheckpointFile]] = {}
-    for checkpoint, parts in zip(group, paths, strict=True):
-        by_value.setdefault(parts[setting], []).append(checkpoint)
-    return [run for part in by_value.values() for run in _split_runs(part, step_place)]
 
 
 def _split_numbers(file: Path, fold: Callable[[str], str] = str.lower) -> list[str]:
@@ -124,8 +102,8 @@ def _are_steps(numbers: set[int | None], before: str) -> bool:
     steps = {number for number in numbers if number is not None}
     if steps != numbers or NOT_A_STEP.search(before):
         return False
-    if STEP_WORD.search(before):
-        return True
+    if STEP_WORD.search(before):  # RAFT calls its flow updates `iters`.
+        return max(steps) >= 100 or not re.search(r"iter(ation)?s[-_=]?$", before)
     if len(steps) == 1:
         return min(steps) % 500 == 0 and min(steps) > 0
     may_count_seeds = max(steps) <= 5 and re.search(r"[-_]$", before)
@@ -158,7 +136,6 @@ def _name_series(parts: list[str], step_place: int | None) -> tuple[str, ...]:
     """Return the parts of a path that stay the same during a training run."""
     fixed = list(parts)
     for place in range(1, len(parts), 2):
-        is_score = "." in parts[place] and not NOT_A_STEP.search(parts[place - 1])
-        if place == step_place or is_score or SCORE_OR_EPOCH.search(parts[place - 1]):
+        if place == step_place or SCORE_OR_EPOCH.search(parts[place - 1]):
             fixed[place] = ""
     return tuple(fixed)

@@ -87,7 +87,7 @@ class ComparedRuns(NamedTuple):
         }
         if series:
             content |= {
-                "checkpoints": {run.name: files for run, files in series},
+                "checkpoints": {run.name: files for run, files, _ in series},
                 "by_step": numbers["by_step"],
             }
         return content
@@ -95,12 +95,12 @@ class ComparedRuns(NamedTuple):
     @property
     def has_curves(self) -> bool:
         """Whether a run has several checkpoints."""
-        return any(len(files) > 1 for _, files in self.folders.series)
+        return any(len(files) > 1 for _, files, _ in self.folders.series)
 
     @property
     def run_names(self) -> dict[str, str]:
         """The name of each evaluation that belongs to a run."""
-        of_series = {file: file for _, files in self.folders.series for file in files.values()}
+        of_series = {file: file for _, files, _ in self.folders.series for file in files.values()}
         return of_series or {str(run.path): run.name for run in self.runs}
 
     @property
@@ -109,16 +109,19 @@ class ComparedRuns(NamedTuple):
         return {name: each for name, each in self.evaluations.items() if name not in self.run_names}
 
     def list_checkpoints(self) -> Grid:
-        """Return a row of scores for each file of a series, in the order of the steps."""
+        """Return a row of scores for each method, with the files of a series in the order of their steps."""
         (table,) = tables(self.numbers)
         metrics = list(dict.fromkeys([*paper_metrics(table), *({"1px"} & set(table.metrics))]))
         short = shorten_names(self.evaluations)
+        labels: dict[str, list[str]] = {}
+        for run, files, beside in self.folders.series:
+            steps = {file: step for step, file in files.items()} | dict.fromkeys(beside, 0)
+            labels |= {file: [run.variant, str(run.seed), str(step or "")] for file, step in steps.items()}
         rows = []
-        for run, files in self.folders.series:
-            for step, file in files.items():
-                scores = logged_metrics(self.evaluations[file])
-                cells = [format_value(metric, scores.get(metric, math.nan)) for metric in metrics]
-                rows.append([short[file], run.variant, str(run.seed), str(step or "-"), *cells])
+        for file in labels | self.evaluations:
+            scores = logged_metrics(self.evaluations[file])
+            cells = [format_value(metric, scores.get(metric, math.nan)) for metric in metrics]
+            rows.append([short[file], *labels.get(file, [""] * 3), *cells])
         heading = [
             "checkpoint",
             "variant",
@@ -180,7 +183,9 @@ def _median_costs(evaluations: Sequence[Evaluation]) -> dict[str, float]:
     return {"parameters": costs[0].parameters, "time_ms": median(each.time_ms for each in costs)}
 
 
-def expand_folders(methods: Mapping[str, Any], arch: str = "") -> tuple[dict[str, Any], Folders]:
+def expand_folders(
+    methods: Mapping[str, Any], arch: str = "", names: str = ""
+) -> tuple[dict[str, Any], Folders]:
     """Replace the studies, the folders of runs and the folders of checkpoints among some methods by files.
 
     A run of semraft is named after its folder, and another checkpoint after its file.
@@ -201,8 +206,8 @@ def expand_folders(methods: Mapping[str, Any], arch: str = "") -> tuple[dict[str
     series: list[Series] = []
     if foreign:
         checkpoints = read_checkpoints(list(dict.fromkeys(foreign)), arch)
-        series = find_series(checkpoints)
-        files |= {file: file for _, by_step in series for file in by_step.values()}
+        series = find_series(checkpoints, names)
+        files |= {file: file for _, by_step, _ in series for file in by_step.values()}
         files |= {checkpoint.name: checkpoint.name for checkpoint in checkpoints}
     return files | {name: others[name] for name in others if name not in files}, Folders(
         chosen, [] if semraft_folders else series

@@ -1,6 +1,6 @@
 """The identity of the scores that `evaluate` writes."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
 from pathlib import Path
@@ -8,11 +8,13 @@ from pathlib import Path
 from torch import nn
 
 from semraft.models.tensor_files import digest_of
-from semraft.sample import FlowDataset
+from semraft.sample import FlowDataset, Pair
 from semraft.storage.checksums import FRAME_ROLES, file_checksum
 from semraft.storage.digests import digest
 from semraft.storage.identity import Identity, identify_inputs, locate_input, state_request
 from semraft.storage.own_code import Edits
+
+COMPRESSED = (".png", ".jpg", ".jpeg", ".webp")
 
 
 @dataclass(frozen=True)
@@ -27,21 +29,24 @@ class Scored:
 
     @cached_property
     def _pair_digests(self) -> list[str]:
-        """Hash each pair's id, its ground truth and the sizes of its frames, which are slow to read."""
+        """Hash each pair's id and the content of its files, and then the same as release 0.22.0 knew it.
 
-        @cache
-        def describe(path: Path, is_frame: bool) -> object:
-            return path.is_file() and (path.stat().st_size if is_frame else file_checksum(path))
+        That release recorded only the sizes of frames, which identify a compressed one.
+        """
+        checksum = cache(file_checksum)
 
-        pairs = (self.dataset.pairs[index] for index in self.indices)
-        return [
-            digest(pair.id, [describe(path, role in FRAME_ROLES) for role, path in pair.files.items()])
-            for pair in pairs
-        ]
+        def describe(pair: Pair, by_size: bool) -> Iterator[object]:
+            for role, path in pair.files.items():
+                is_sized = by_size and role in FRAME_ROLES and path.suffix.lower() in COMPRESSED
+                yield path.is_file() and (path.stat().st_size if is_sized else checksum(path))
+
+        pairs = [self.dataset.pairs[index] for index in self.indices]
+        return [digest(pair.id, [*describe(pair, by_size)]) for by_size in (False, True) for pair in pairs]
 
     def identify(self, inputs: Sequence[str], out: Path) -> Identity:
         """Return the identity of the file `out`. `inputs` name the methods, the dataset and its folder."""
-        data = identify_inputs(inputs, out, are_weights=True) | {"other pairs": self._pair_digests}
+        weights = [method for method in self.methods.values() if isinstance(method, str)]
+        data = identify_inputs(inputs, out, True, weights) | {"other pairs": self._pair_digests}
         files = [file.resolve() for pair in self.dataset.pairs[:1] for file in pair.files.values()]
         for folder in (name for name in inputs if name and Path(name).is_dir()):
             if any(file.is_relative_to(Path(folder).resolve()) for file in files):

@@ -107,12 +107,21 @@ def state_request(options: Mapping[str, object]) -> dict[str, Any]:
     return dict(json.loads(json.dumps(stated, default=str)))
 
 
-def identify_inputs(names: Iterable[PathName], out: Path, are_weights: bool = False) -> Inputs:
+def identify_inputs(
+    names: Iterable[PathName], out: Path, are_weights: bool = False, contents: Iterable[PathName] = ()
+) -> Inputs:
     """Describe files, runs, folders or plain names as the inputs of the file `out`, which may move with them.
 
     A run stands for its last checkpoint if `are_weights`, and otherwise for records that stay as it trains.
+    Another folder stands for those of `contents` that it holds, so that it includes its subfolders.
     """
-    return {locate_input(name, out): _digest_input(os.fspath(name), are_weights) for name in names if name}
+    paths = list(map(absolute_path, contents))
+    inputs = {}
+    for name in (os.fspath(name) for name in names if name):
+        held = (str(path) for path in paths if path.is_relative_to(absolute_path(name)) and path.exists())
+        digests = (digest for path in held for digest in _digest_input(path, are_weights))
+        inputs[locate_input(name, out)] = _digest_input(name, are_weights) or sorted(digests)
+    return inputs
 
 
 def locate_input(name: PathName, out: Path) -> str:

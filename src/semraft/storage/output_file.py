@@ -137,14 +137,16 @@ def open_output(
     argument: str = "out",
     options: Mapping[str, object] | None = None,
     code: Edits | None = None,
+    contents: Iterable[PathName] = (),
 ) -> OutputFile:
     """Return a checked output whose inputs are files, runs, folders or plain names.
 
     Args:
         options: All arguments that change the result, by their names.
         code: The result of `present_code`, if the command runs a network.
+        contents: What the command reads in the folders among its inputs.
     """
-    read = identify_inputs(inputs, path, are_weights=kind != "report")
+    read = identify_inputs(inputs, path, are_weights=kind != "report", contents=contents)
     weights, data = (read, {}) if kind in ("weights", "graph") else ({}, read)
     identity = Identity(edits=code or {}, weights=weights, data=data, request=state_request(options or {}))
     output = OutputFile(path, kind, overwrite, identity, argument=argument)

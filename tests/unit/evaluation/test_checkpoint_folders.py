@@ -41,9 +41,9 @@ def save(name, shift=0.0, mask_times=1.0):
     return name
 
 
-def series_of(names):
+def series_of(names, pattern=""):
     files = [CheckpointFile(name=name, file=Path("old", name), arch="large", step=None) for name in names]
-    return {named.name: list(by_step) for named, by_step in find_series(files)}
+    return {named.name: list(by_step) for named, by_step, _ in find_series(files, pattern)}
 
 
 @pytest.mark.parametrize(
@@ -62,9 +62,19 @@ def test_the_names_give_the_runs_and_their_steps(pattern):
     assert series_of(names) == CURVES
 
 
-@pytest.mark.parametrize("pattern", ["{}-seed{}.pth", "{}_{}.pth", "{}/{}/raft-viper.pth", "{}_s{}.pt"])
+@pytest.mark.parametrize("pattern", ["{}-seed{}.pth", "{}_s{}.pt"])
 def test_seeds_are_not_taken_for_steps(pattern):
     assert series_of(pattern.format(variant, seed) for variant in ("v1", "base") for seed in (0, 42)) == SEEDS
+
+
+@pytest.mark.parametrize(("stem", "rest"), [("{variant}_{seed}", ".pth"), ("{variant}/{seed}", "/raft.pth")])
+def test_a_bare_number_is_a_seed_only_by_a_pattern(stem, rest):
+    names = [stem.format(variant=variant, seed=seed) + rest for variant in ("v1", "base") for seed in (0, 42)]
+    assert (series_of(names), series_of(names, stem)) == ({}, SEEDS)
+
+
+def test_the_number_of_iterations_is_no_step():
+    assert series_of(["base_iters_12.pth", "base_iters_32.pth"]) == {}
 
 
 def test_a_file_without_a_step_belongs_to_no_series():
@@ -82,10 +92,12 @@ def test_the_chosen_checkpoints_of_seeds_are_compared_at_any_steps():
 def test_a_folder_gives_a_curve_in_the_order_of_its_steps(capsys):
     files = [save(f"old/{step}_raft-viper.pth", step / 1e5) for step in (100000, 5000, 50000)]
     Path("old/55000_raft-viper.pth").write_bytes(Path(files[0]).read_bytes()[:999])
+    save("old/raft-viper.pth")
     assert run(["evaluate", "old", *QUICK, "--pairs", "1", "--out", "curve.csv"]) == 0
     assert "55000_raft-viper.pth" in capsys.readouterr().err
     rows = list(csv.DictReader(Path("curve.csv").read_text("utf-8").splitlines()))
-    assert [row["step"] for row in rows] == ["5000", "50000", "100000"]
+    assert [row["step"] for row in rows] == ["5000", "50000", "100000", ""]
+    assert {row["variant"] for row in rows} == {"raft-viper"}
     alone = semraft.evaluate(files[2], "shapes", size=(64, 64), num_updates=1, pairs=1)
     assert float(rows[1]["EPE (px)"]) == pytest.approx(alone.metrics["epe"], abs=1e-3)
     assert run(["evaluate", "old", *QUICK, "--pairs", "1", "--out", "curve.svg"]) == 0

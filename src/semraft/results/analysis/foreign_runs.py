@@ -16,9 +16,9 @@ WINDOWS = 20
 """The number of parts into which the training error is divided if a run has no validations."""
 
 
-def load_curves(files: Sequence[Path]) -> list[Run]:
-    """Load the runs in event files and CSV exports."""
-    return list(map(make_run, read_curves(files)))
+def load_curves(files: Sequence[Path], names: str = "") -> list[Run]:
+    """Load the runs in event files and exports. `names` is the pattern of `rename_places`."""
+    return list(map(make_run, read_curves(files, names)))
 
 
 def make_run(curves: Curves) -> Run:
@@ -40,6 +40,7 @@ def make_run(curves: Curves) -> Run:
         notes=curves.notes,
         _variant=named.variant,
         _foreign_name=named.name,
+        other_curves=curves.others,
     )
     errors = {step: {EPE: error} for step, error in smooth_training(run, EPE).items()}
     return replace(run, steps=max(validated_steps(run), default=run.last_step), fixed_pairs=errors)

@@ -76,6 +76,8 @@ class Run:
     """The step after which the run's records have been left out, if any."""
     fixed_pairs: dict[int, dict[str, float]] = field(default_factory=dict)
     """The scores on the fixed training pairs, by step."""
+    other_curves: dict[int, dict[str, float]] = field(default_factory=dict)
+    """The values of other code's tags that semraft does not know, by step."""
     _whole: Run | None = None
     _variant: str = ""
     """The name of the run's variant, if it is compared with the runs of another study."""
@@ -217,7 +219,8 @@ def is_finished(run: Run) -> bool:
     """Return whether a run has completed its last step and its last validation."""
     if run.environment.get("data", {}).get("validation") and not run.splits:
         return False
-    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
+    splits = run.splits[:1] if run.is_foreign else run.splits
+    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in splits)
 
 
 def load_step_scores(run: Run, step: int) -> PairTables | None:

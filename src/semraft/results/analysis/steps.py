@@ -18,6 +18,8 @@ ONLY_SEEDS: Basis = "only-seeds"
 def validated_steps(run: Run) -> set[int]:
     """Return the steps after the start at which a run was validated on all of its validation sets."""
     steps = [set(run.logged[split]) for split in run.splits]
+    if run.is_foreign:  # Other code may score a test set only once.
+        steps = [logged for logged in steps if len(logged) > 1] or steps
     return set.intersection(*steps) - {0} if steps else set()
 
 
@@ -37,6 +39,10 @@ def at_step(run: Run, step: int) -> Run:
     scores per pair for their earlier validations.
     """
     require_step([run], step)
+    if lacking := {split for split in run.splits if step not in run.logged[split]}:
+        run = replace(
+            run, logged={it: run.logged[it] for it in run.logged if it not in lacking}, _whole=run.whole
+        )
     is_last = all(run.final(split)[0] == step for split in run.splits)
     if is_last and step == run.steps:
         return run

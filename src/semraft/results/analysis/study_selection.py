@@ -75,12 +75,16 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
 
 
 def select_folders(
-    folders: Sequence[Path], step: int | None = None, metric: str | None = None, only_finished: bool = False
+    folders: Sequence[Path],
+    step: int | None = None,
+    metric: str | None = None,
+    only_finished: bool = False,
+    pattern: str = "",
 ) -> Selection:
     """Select the runs of several studies or of other folders. The first variant is the base.
 
     A run outside a study counts with its last validation, unless `only_finished` is set. The paths without
-    runs of semraft may hold the curves of other code.
+    runs of semraft may hold the curves of other code, whose names follow `pattern`.
     """
     studies = {folder: read_study(folder) for folder in folders if (folder / STUDY).is_file()}
     planned = {path: job for study in studies for path, job in _planned_runs(study).items()}
@@ -91,7 +95,7 @@ def select_folders(
         for folder in folders
         if not find_own_runs(folder) and (files := find_curve_files(folder))
     }
-    foreign = load_curves(list(chain(*curve_files.values()))) if curve_files else []
+    foreign = load_curves(list(chain(*curve_files.values())), pattern) if curve_files else []
     if len(curve_files) == len(set(folders)):
         return select_foreign(foreign, step, metric)
     for folder in folders:
@@ -101,6 +105,8 @@ def select_folders(
             loaded += sorted(
                 begun_runs(folder), key=lambda run: planned[run.path][0] != studies[folder]["base"]
             )
+        elif folder.is_file():
+            raise ValueError(f"{folder} holds no curves: pass a run, or a file of TensorBoard or ClearML")
         elif not find_own_runs(folder) and find_foreign_weights(folder):
             raise ValueError(f"{folder} holds checkpoints, but no curves: score them with `semraft evaluate`")
         else:

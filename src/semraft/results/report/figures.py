@@ -17,6 +17,7 @@ from semraft.results.analysis.variants import definition, variants
 from semraft.runs.outcome import TRAINING
 from semraft.storage.pages.charts import Chart, Curve, Mark
 
+OTHERS = "other tags"
 MAX_POINTS = 240
 """The maximum number of points per curve. Longer curves are averaged in windows to keep the page small."""
 
@@ -61,7 +62,7 @@ def plot_runs(runs: Sequence[Run], numbers: Summary) -> Plotted:
 def step_curves(groups: Plotted, split: str, metric: str, scored: Sequence[Run] = ()) -> list[Curve]:
     """Return a metric's curve for every run, and the mean of each variant's matched runs at common steps.
 
-    The split may be TRAINING. A validation set's curves begin with the scores of the initial weights.
+    The split may be TRAINING or OTHERS. A validation set's curves begin with the initial weights' scores.
     """
     curves: list[Curve] = []
     for color, (variant, group) in enumerate(groups.items()):
@@ -69,7 +70,9 @@ def step_curves(groups: Plotted, split: str, metric: str, scored: Sequence[Run] 
         for plotted in group:
             run = from_start(plotted.run, split, scored)
             flaw = plotted.flaw
-            x, y = replace(run, logged={TRAINING: run.fixed_pairs} | run.logged).curve(split, metric)
+            x, y = replace(
+                run, logged={TRAINING: run.fixed_pairs, OTHERS: run.other_curves} | run.logged
+            ).curve(split, metric)
             name = variant if len(group) == 1 else f"{variant} seed {run.seed}"
             curve = Curve(f"{name} ({flaw})" if flaw else name, color, x, y, "seed", is_dotted=bool(flaw))
             if x.size:

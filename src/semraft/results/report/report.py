@@ -39,7 +39,7 @@ from semraft.results.analysis.variants import (
 from semraft.results.report import forest
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import change_tables, describe_controls, describe_evidence
-from semraft.results.report.figures import INITIAL_COLOR, Plotted, make_chart, plot_runs, step_curves
+from semraft.results.report.figures import INITIAL_COLOR, OTHERS, Plotted, make_chart, plot_runs, step_curves
 from semraft.results.report.health import health_rows, outcome_marks
 from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.iteration_section import errors_by_iteration, losses_at_iterations
@@ -91,6 +91,7 @@ def write_report(
     step: int | None = None,
     details: bool = True,
     served_from: Path | None = None,
+    names: str = "",
 ) -> str:
     """Write the page, the tables or the figure that compares runs, and return the report as text.
 
@@ -108,6 +109,7 @@ def write_report(
             unfinished runs, and leaves its summary.json unchanged. Every run keeps its outcome.
         details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
         served_from: The folder of the viewer that will serve the page, and with it each run's diagnosis.
+        names: The pattern that gives the variants and the seeds of other code's runs.
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
@@ -133,7 +135,7 @@ def write_report(
         selection = select_runs(paths[0], step)
         runs, numbers = summarize_selection(paths[0], selection, suffix in PAGE_SUFFIXES and step is None)
     else:
-        selection = select_folders(paths, step, metric)
+        selection = select_folders(paths, step, metric, pattern=names)
         runs, numbers = selection.runs, summarize_folders(paths, selection)
     scored, unfinished = selection.scored, selection.unfinished
     shown = _without_pictures([*runs, *scored], without_pictures)
@@ -265,8 +267,10 @@ def _training_charts(groups: Plotted, marks: Sequence[Mark]) -> Iterator[Chart]:
         row for group in groups.values() for run, _ in group for row in run.logged.get("train", {}).values()
     ]
     losses = dict.fromkeys(metric for row in rows for metric in row if metric.endswith("_loss"))
-    for metric in dict.fromkeys((*TRAINING_CURVES[:2], *losses, *TRAINING_CURVES[2:])):
-        if chart := make_chart(metric, "step", metric, step_curves(groups, "train", metric), marks):
+    shown = [("train", metric) for metric in (*TRAINING_CURVES[:2], *losses, *TRAINING_CURVES[2:])]
+    others = (row for group in groups.values() for run, _ in group for row in run.other_curves.values())
+    for split, metric in dict.fromkeys([*shown, *((OTHERS, tag) for row in others for tag in row)]):
+        if chart := make_chart(metric, "step", metric, step_curves(groups, split, metric), marks):
             yield chart
 
 

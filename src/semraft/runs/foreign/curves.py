@@ -1,111 +1,182 @@
-"""Assemble the curves of other code's runs from event files and CSV exports."""
+"""Assemble the runs of other code. A curve is identified by its folder and its whole tag."""
 
 import math
-from collections.abc import Iterator, Sequence
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.runs.foreign.clearml import read_clearml
+from semraft.runs.foreign.events import read_events
 from semraft.runs.foreign.files import find_foreign_files, is_event_file
-from semraft.runs.foreign.names import NamedRun, name_runs
-from semraft.runs.foreign.scalars import Scalar, is_export, read_events, read_export
-from semraft.runs.foreign.tags import parse_tag
-from semraft.system.notices import join_some, warn
+from semraft.runs.foreign.logged import Logged, Point
+from semraft.runs.foreign.names import GENERIC_FOLDER, SEED, NamedRun, Part, name_runs
+from semraft.runs.foreign.tables import is_table, read_table
+from semraft.runs.foreign.tags import DATASET, ROLE, parse_tag
+from semraft.system.notices import inform, join_some, warn
 
 MAX_NAMED = 6
 ROUNDING = 1e-2
 """The relative difference between two copies of a value, one of which a spreadsheet may have rounded."""
+_SPLIT_FOLDER = re.compile(rf"({ROLE})([-_/]({DATASET}))*", re.I)
+
+type Rows = dict[int, dict[str, float]]
+type Meaning = tuple[str, str] | None
 
 
 class Curves(NamedTuple):
-    """The values of a run by split, step and metric, and what a reader must know about them."""
+    """The values of a run by split, step and metric, those of its unknown tags, and notes on them."""
 
     run: NamedRun
-    logged: dict[str, dict[int, dict[str, float]]]
+    logged: dict[str, Rows]
+    others: Rows
     notes: list[str]
 
 
 def find_curve_files(path: Path) -> list[Path]:
     """Return the event files and the exports in a folder, or a file if it may be one of these."""
-    if path.is_dir():
-        return [file for file in find_foreign_files(path) if is_event_file(file) or is_export(file)]
-    return (
-        [path] if path.is_file() and (is_event_file(path) or path.suffix.lower() in (".csv", ".tsv")) else []
-    )
+    files = find_foreign_files(path) if path.is_dir() else filter(Path.is_file, [path])
+    return [file for file in files if is_event_file(file) or _is_export(file, is_named=file == path)]
 
 
-def read_curves(files: Sequence[Path]) -> list[Curves]:
-    """Read the runs in some of `find_curve_files`.
+def _is_export(file: Path, is_named: bool) -> bool:
+    if file.suffix.lower() == ".json":
+        with file.open("rb") as opened:
+            return bool(re.search(rb'"[xy]"\s*:\s*\[', opened.read(4096).replace(b"\0", b"")))
+    return file.suffix.lower() in (".csv", ".tsv") and (is_named or is_table(file))
+
+
+def read_curves(files: Sequence[Path], pattern: str = "") -> list[Curves]:
+    """Read the runs in some of `find_curve_files`. `pattern` is that of `rename_places`.
 
     Raises:
-        ValueError: No file has a known tag, or a table cannot be read.
+        ValueError: The files have no scalars, an export cannot be read, or two curves have one name.
     """
-    by_place: dict[Path, list[Scalar]] = {}
-    tags: dict[str, tuple[str, str] | None] = {}
-    for scalar in _read_scalars(files):
-        if scalar.tag not in tags:
-            tags[scalar.tag] = parse_tag(scalar.tag)
-        if tags[scalar.tag]:
-            by_place.setdefault(scalar.place, []).append(scalar)
-    unknown = join_some([tag for tag in tags if not tags[tag]], MAX_NAMED)
-    if not by_place:
-        has = f"only the tags {unknown}" if unknown else "no scalars"
-        raise ValueError(f"{join_some(files, 1)}: found {has}, and none of RAFT's, such as epe or kitti-epe")
-    if unknown:
-        warn(f"these tags are not used: {unknown}")
-    curves = []
-    for run in name_runs({place: {scalar.step for scalar in by_place[place]} for place in by_place}):
-        by_curve: dict[tuple[str, str], list[Scalar]] = {}
-        for scalar in (scalar for place in run.places for scalar in by_place[place]):
-            by_curve.setdefault(tags[scalar.tag] or ("", ""), []).append(scalar)
-        curves.append(_assemble(run, by_curve))
-    return curves
+    if not (by_place := _sort_into_places(list(_read_files(files)))):
+        raise ValueError(f"{files[0]} has no scalars")
+    parts = {}
+    for place, curves in by_place.items():
+        points = [point for curve in curves for point in curve.points]
+        parts[place] = Part({point.step for point in points}, min(points).time_s, curves[0].host)
+    runs = [(run, [by_place[place] for place in run.places]) for run in name_runs(parts, pattern)]
+    meanings = _translate([{curve.tag for curve in chain(*starts)} for _, starts in runs])
+    return [_assemble(run, starts, meanings) for run, starts in runs]
 
 
-def _read_scalars(files: Sequence[Path]) -> Iterator[Scalar]:
-    """Read the files, and refuse two exports of one name whose values differ, which are different runs."""
-    exported: dict[tuple[Path, str, int], tuple[Path, float]] = {}
-    for file in {file.resolve(): file for file in files}.values():
-        if is_event_file(file):
-            yield from read_events(file)
-            continue
+def _read_files(files: Sequence[Path]) -> Iterator[Logged]:
+    """Read the event files by folder, and then the exports. Beside events, a table may be something else."""
+    distinct = {file.resolve(): file for file in files}.values()
+    events = defaultdict(list)
+    for file in filter(is_event_file, distinct):
+        events[file.parent].append(file)
+    yield from chain(*map(read_events, events.values()))
+    for file in (file for file in distinct if not is_event_file(file)):
         try:
-            scalars = list(read_export(file))
+            yield from list(read_clearml(file) if file.suffix.lower() == ".json" else read_table(file))
         except ValueError as error:
-            if not any(map(is_event_file, files)):
+            if not events:
                 raise
             warn(f"skipped: {error}")
-            continue
-        for key, value in {(each.place, each.tag, each.step): each.value for each in scalars}.items():
-            other, other_value = exported.setdefault(key, (file, value))
-            if abs(value - other_value) > ROUNDING * abs(value):
-                raise ValueError(
-                    f"{other} and {file} name the same curve, but differ at step {key[2]}: rename them as in "
-                    "run-base-seed0-tag-kitti-epe.csv"
-                )
-        yield from scalars
 
 
-def _assemble(run: NamedRun, by_curve: dict[tuple[str, str], list[Scalar]]) -> Curves:
+def _sort_into_places(read: Sequence[Logged]) -> dict[Path, list[Logged]]:
+    """Give each curve its whole tag and the folder of its run, and keep one of its copies."""
+    folders: dict[Path, set[str]] = defaultdict(set)
+    tasks: dict[Path, set[str]] = defaultdict(set)
+    for place, task in {(curve.place, curve.task) for curve in read}:
+        tasks[place] |= {task} - {""}
+        for folder in (place, *place.parents):
+            folders[folder.parent].add(folder.name)
+        folders[place].add("")
+    by_place: dict[Path, dict[str, Logged]] = defaultdict(dict)
+    for curve in (curve for curve in read if curve.points):
+        place, tag = _locate(curve.place, curve.tag, folders)
+        curves = by_place[place / curve.task[:6] if len(tasks[curve.place]) > 1 else place]
+        key = tag.replace("/", "_")  # As in the name of an export.
+        curves[key] = _choose_copy(curves[key], curve) if key in curves else curve._replace(tag=tag)
+    return {place: list(curves.values()) for place, curves in by_place.items()}
+
+
+def _locate(place: Path, tag: str, folders: Mapping[Path, set[str]]) -> tuple[Path, str]:
+    """Move the subfolders of a run into the tag. `folders` lists each one's subfolders, and "" for curves."""
+    of_scalars = re.compile(f"{re.escape(tag).replace('/', '[/_]')}[/_](.+)")
+    for parent in (parent for parent in place.parents if "" in folders[parent]):
+        if match := of_scalars.fullmatch(below := place.relative_to(parent).as_posix()):  # `add_scalars`
+            return _locate(parent, f"{tag}/{match[1]}", folders)
+        if re.fullmatch(r"\d{10}\.\d+", below):  # `add_hparams`
+            return _locate(parent, f"{below}/{tag}", folders)
+    beside = folders[place.parent]
+    if GENERIC_FOLDER.fullmatch(place.name) or beside == {place.name} == {"train"}:
+        return _locate(place.parent, tag, folders)
+    is_split = any(_SPLIT_FOLDER.fullmatch("/".join(place.parts[-count:])) for count in (1, 2))
+    runs = (name for name in beside if not (_SPLIT_FOLDER.fullmatch(name) or GENERIC_FOLDER.fullmatch(name)))
+    has_runs_beside = any(runs) and not _SPLIT_FOLDER.fullmatch(place.parent.name)
+    if is_split and ("" in beside or SEED.match(place.parent.name) or not has_runs_beside):
+        return _locate(place.parent, f"{place.name}/{tag}", folders)
+    return place, tag
+
+
+def _choose_copy(first: Logged, second: Logged) -> Logged:
+    """Return the longer of two copies of a curve, and refuse two different curves of one name."""
+    one, other = ({point.step: point.value for point in curve.points} for curve in (first, second))
+    shared = sorted(one.keys() & other.keys())
+    different = [step for step in shared if abs(one[step] - other[step]) > ROUNDING * abs(one[step])]
+    if different or not shared:
+        raise ValueError(
+            f"{first.source} and {second.source} both have {first.tag} of one run, but differ at step "
+            f"{min(different or other)}: give each run its own folder"
+        )
+    return first._replace(points=max(first.points, second.points, key=len))
+
+
+def _translate(tags_by_run: Sequence[set[str]]) -> dict[str, Meaning]:
+    """Return the split and the metric of each tag. Two tags of one run never get the same."""
+    meanings = {tag: parse_tag(tag) for tag in chain(*tags_by_run)}
+    for is_final in (False, True):
+        counts = (Counter(filter(None, map(meanings.get, tags))) for tags in tags_by_run)
+        shared = {meaning for count in counts for meaning in count if count[meaning] > 1}
+        tags = [tag for tag in meanings if meanings[tag] in shared]
+        meanings |= {tag: None if is_final else parse_tag(tag, keeps_val=True) for tag in tags}
+    if unknown := sorted(tag for tag in meanings if not meanings[tag]):
+        inform(f"a report's page draws these unknown or ambiguous tags: {join_some(unknown, MAX_NAMED)}")
+    return meanings
+
+
+def _assemble(run: NamedRun, starts: Sequence[list[Logged]], meanings: Mapping[str, Meaning]) -> Curves:
     """Order each curve by time. A restart replaces the values from its first step on."""
-    logged: dict[str, dict[int, dict[str, float]]] = {}
+    kept: dict[str, list[Point]] = {}
     replaced = []
-    for (split, metric), scalars in by_curve.items():
-        kept: list[Scalar] = []
-        is_timed = all(scalar.time_s for scalar in scalars)
-        for scalar in sorted(scalars, key=lambda scalar: (scalar.time_s * is_timed, scalar.step)):
-            while kept and kept[-1].step >= scalar.step:
-                earlier = kept.pop()
-                if earlier.step > scalar.step or abs(earlier.value - scalar.value) > ROUNDING * scalar.value:
-                    replaced += [scalar.step, earlier.step]
-            kept.append(scalar)
-        for scalar in kept:
-            value = scalar.value if math.isfinite(scalar.value) else math.nan
-            logged.setdefault(split, {}).setdefault(scalar.step, {})[metric] = value
+    for curves in starts:
+        continued = (point.step for curve in curves if curve.tag in kept for point in curve.points)
+        restart = min(filter(None, continued), default=math.inf)
+        replaced += [point.step for point in chain(*kept.values()) if point.step >= restart]
+        kept = {tag: [point for point in points if point.step < restart] for tag, points in kept.items()}
+        for curve in curves:
+            is_timed = all(point.time_s for point in curve.points)
+            added = [point for point in curve.points if point.step or curve.tag not in kept]
+            points = kept.setdefault(curve.tag, [])
+            for point in sorted(added, key=lambda point: (point.time_s * is_timed, point.step)):
+                while points and points[-1].step >= point.step:
+                    earlier = points.pop()
+                    if earlier.step > point.step or abs(earlier.value - point.value) > ROUNDING * point.value:
+                        replaced += [point.step, earlier.step]
+                points.append(point)
+    logged: dict[str, Rows] = {}
+    for tag, points in kept.items():
+        split, metric = meanings[tag] or ("", tag)
+        for _, step, value in points:
+            row = logged.setdefault(split, {}).setdefault(step, {})
+            row[metric] = value if math.isfinite(value) else math.nan
+    splits = sorted(logged, key=lambda split: (split.endswith(("test", "-train")), -len(logged[split])))
+    logged = {split: dict(sorted(logged[split].items())) for split in splits}
     notes = []
     if replaced:
         notes.append(
             f"steps {min(replaced)} to {max(replaced)} were logged again, and the last attempt counts"
         )
     if len(run.places) > 1:
-        notes.append(f"it joins {' and '.join(place.name for place in run.places)}")
-    return Curves(run, {split: dict(sorted(rows.items())) for split, rows in logged.items()}, notes)
+        notes.append(f"it joins {', '.join(place.name for place in run.places)}")
+    others = logged.pop("", {})
+    return Curves(run, logged, others, notes)

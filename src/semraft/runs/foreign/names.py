@@ -1,31 +1,47 @@
 """Read the variant and the seed of other code's runs from their paths."""
 
+import os
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 from semraft.storage.paths import absolute_path
-from semraft.system.notices import warn
+from semraft.system.notices import option, warn
 
 GENERIC_FOLDER = re.compile(
-    r"(lightning_|tb_)?logs?|runs|tb|tensorboard|events|summary|checkpoints?|ckpts?|weights|models|train",
+    r"(lightning_|tb_)?logs?|runs|tb|tensorboard|events|summary|scalars|checkpoints?|ckpts?|weights|models",
     re.I,
 )
 """Matches the folders that do not name a run."""
-_ATTEMPT = re.compile(
-    # The default folder of PyTorch's `SummaryWriter` has the time, the host and any comment.
-    r"[a-z]{3}\d\d_\d\d-\d\d-\d\d(_(?![^_/]*(seed|base))[^_/]*)?"
-    r"|(?<!\d)20\d\d-?\d\d-?\d\d([-_T ]\d\d[-_:.]?\d\d([-_:.]?\d\d)?)?"
-    r"|(?<![a-z])(version_\d+|(resumed?|restart(ed)?|continued)[-_]?\d*)(?![a-z])",
+SEED = re.compile(r"(.*)(?:seed[-_= ]?|(?<![a-z\d])s(?=\d+(?![a-z\d])))(\d+)(?!\.?\d)(.*)", re.I)
+_DEFAULT_FOLDER = r"[A-Z][a-z]{2}\d\d_\d\d-\d\d-\d\d"
+_TIME = re.compile(
+    rf"^version_\d+$|{_DEFAULT_FOLDER}"
+    r"|(?<![a-z\d])20\d\d-?(0[1-9]|1[012])-?[0-3]\d([-_T ]\d\d[-_:.]?\d\d([-_:.]?\d\d)?)?(?!\d)",
     re.I,
 )
-"""Matches what distinguishes two starts of one training."""
-_SEEDS = (
-    re.compile(r"seed[-_= ]?(\d+)", re.I),
-    re.compile(r"(?<![a-z\d])(?:s|run[-_ ]?|rep[-_ ]?)(\d+)(?![a-z\d.])", re.I),
-)
-_LAST_NUMBER = re.compile(r"(.*)[-_/ ](\d+)")
+_RESUMED = re.compile(r"[-_ /]?(?<![a-z])(resumed?|restart(ed)?|continued)([-_]?\d+)?(?![a-z])", re.I)
+
+
+class Part(NamedTuple):
+    """What one place has logged of a run."""
+
+    steps: Collection[int]
+    time_s: float = 0
+    host: str = ""
+    """The machine, which PyTorch's `SummaryWriter` puts into the name of its default folder."""
+
+    @property
+    def first_step(self) -> int:
+        """The first step after 0, at which a restart may log its settings again."""
+        return min(filter(None, self.steps), default=0)
+
+    @property
+    def is_start(self) -> bool:
+        """Whether the first step is so early that the run cannot have logged before it."""
+        return self.first_step <= min((b - a for a, b in pairwise(sorted({*self.steps} - {0}))), default=0)
 
 
 class NamedRun(NamedTuple):
@@ -37,91 +53,108 @@ class NamedRun(NamedTuple):
     places: list[Path]
 
 
-def name_runs(steps: Mapping[Path, Collection[int]]) -> list[NamedRun]:
-    """Group places into runs, given the steps that each has. The variants with `base` in their name lead."""
-    names = _shorten(list(steps))
-    groups: dict[tuple[str, int | None], list[Path]] = {}
-    for place, key in _split_names(names).items():
-        groups.setdefault(key, []).append(place)
+def name_runs(parts: Mapping[Path, Part], pattern: str = "") -> list[NamedRun]:
+    """Group places into runs, after `rename_places`. The variants with `base` in their name lead."""
+    renamed = rename_places(parts, pattern)
+    folders = {place: _clean_folders(renamed[place], parts[place].host) for place in parts}
+    names = {place: _split_seed(name) for place, name in _shorten(folders).items()}
+    families: dict[tuple[str, int | None], list[Path]] = {}
+    for place in sorted(parts, key=lambda place: (parts[place].time_s, parts[place].first_step, place)):
+        families.setdefault((_RESUMED.sub("", names[place][0]), names[place][1]), []).append(place)
+    starts: dict[tuple[str, int | None], list[list[Path]]] = {}
+    for places in families.values():
+        first = min(parts[place].first_step for place in places)
+        chains = {it: [it] for it in places if parts[it].first_step == first or parts[it].is_start}
+        chain = next(iter(chains.values()))
+        for place in places:  # A place that begins at a later step continues the last start before it.
+            chain = chains.get(place, chain)
+            chain += [place] * (place not in chains)
+        for place, chain in chains.items():
+            starts.setdefault(names[place], []).append(chain)
     runs = []
-    for (variant, seed), places in groups.items():
-        chains = list(_chain_places(places, steps))
-        if seed is None and len(groups) == 1 < len(chains):  # Times alone do not tell seeds from variants.
-            titles = (names[chain[0]].removeprefix(f"{variant}/") for chain in chains)
-            return [NamedRun(title, title, 0, chain) for title, chain in zip(titles, chains, strict=True)]
-        if seed is None:
-            for number, chain in enumerate(chains):
-                name = names[chain[0]] if len(chains) > 1 else variant
-                runs.append(NamedRun(name, variant, number, chain))
+    for (variant, seed), attempts in starts.items():
+        if seed is not None:
+            runs.append(NamedRun(f"{variant}-seed{seed}", variant, seed, _choose_longest(attempts, parts)))
             continue
-        *others, longest = sorted(chains, key=lambda chain: max(steps[chain[-1]]))
-        runs.append(NamedRun(f"{variant}-seed{seed}", variant, seed, longest))
-        for chain in others:
-            if max(steps[chain[-1]]) == max(steps[longest[-1]]):
-                raise ValueError(
-                    f"{chain[0]} and {longest[0]} have the same name, seed and length: rename one of them"
-                )
-            warn(
-                f"{chain[0]} is left out, because {longest[0]} has the same name and seed: rename one of them"
+        above = Path(os.path.commonpath([absolute_path(chain[0]) for chain in attempts]))
+        for chain in attempts:  # Nothing calls several starts seeds, so they are variants.
+            below = absolute_path(chain[0]).relative_to(above).as_posix()
+            title = below if variant in below else Path(variant, below).as_posix()
+            runs.append(NamedRun(title, title, 0, chain))
+    variants = [names[place][0] for place in parts]
+    order = {run.name: variants.index(names[run.places[0]][0]) for run in runs}
+    return sorted(runs, key=lambda run: ("base" not in run.variant.lower(), order[run.name], run.seed))
+
+
+def rename_places(places: Collection[Path], pattern: str) -> dict[Path, Path]:
+    """Spell the first names that match a pattern, such as `{variant}/run{seed}`, as `variant-seedK`."""
+    paths = {place: absolute_path(place) for place in places}
+    if not pattern:
+        return paths
+    fields = {"{variant}": "([^/]+)", "{seed}": r"(?P<seed>\d+)", "*": "[^/]*"}
+    pieces = re.split(r"(\{variant\}|\{seed\}|\*)", pattern)
+    if pieces.count("{seed}") != 1 or "{variant}" not in pieces:
+        raise ValueError(f"{option('names', pattern)} must contain {{variant}} and one {{seed}}")
+    names = "".join(fields.get(piece, re.escape(piece)) for piece in pieces)
+    expression = re.compile(rf"(?<=/){names}(?=/|$|\.[a-z])")
+    shared = len(os.path.commonpath(list(paths.values())))
+    renamed = {}
+    for place, path in paths.items():
+        text = path.as_posix()
+        if matches := list(filter(None, (expression.match(text, start) for start in range(len(text))))):
+            match = next((match for match in matches if match.end() > shared), matches[-1])
+            words = [word for at, word in enumerate(match.groups(), 1) if at != expression.groupindex["seed"]]
+            name = f"{'-'.join(words)}-seed{match['seed']}"
+            renamed[place] = Path(text[: match.start()] + name + text[match.end() :])
+    if not renamed:
+        raise ValueError(f"{option('names', pattern)} matches none of the paths, such as {min(places)}")
+    return paths | renamed
+
+
+def _choose_longest(attempts: list[list[Path]], parts: Mapping[Path, Part]) -> list[Path]:
+    ends = {chain[0]: max(parts[chain[-1]].steps) for chain in attempts}
+    *others, longest = sorted(attempts, key=lambda chain: ends[chain[0]])
+    for first, *_ in others:
+        if ends[first] == ends[longest[0]]:
+            raise ValueError(f"{first} and {longest[0]} have the same name, seed and length: rename one")
+        warn(f"{first} is left out, because {longest[0]} has the same name and seed: rename one of them")
+    return longest
+
+
+def _clean_folders(path: Path, host: str) -> tuple[str, ...]:
+    """Return the folders of a path without the generic ones, and without the time and the host of a start."""
+    names: list[str] = []
+    for name in (name for name in path.parts[1:] if not GENERIC_FOLDER.fullmatch(name)):
+        if start := re.fullmatch(f"{_DEFAULT_FOLDER}_(.*)", name):
+            # Without the host, a comment cannot be split off. The folder above may then name the run.
+            is_named = names and SEED.match(names[-1]) and not SEED.match(name)
+            name = (
+                "" if is_named and not (host and start[1].startswith(host)) else start[1].removeprefix(host)
             )
-    order = list(dict.fromkeys(run.variant for run in runs))
-    return sorted(
-        runs, key=lambda run: ("base" not in run.variant.lower(), order.index(run.variant), run.seed)
-    )
+        names += filter(None, [_TIME.sub("", name).strip("-_ .")])
+    return tuple(names) or (path.name,)
 
 
-def _chain_places(places: Sequence[Path], steps: Mapping[Path, Collection[int]]) -> Iterator[list[Path]]:
-    """Join each place that begins at a later step with the one before it, which it continues."""
-    chain: list[Path] = []
-    for place in sorted(places):
-        if chain and min(steps[place]) <= min(steps[chain[-1]]):
-            yield chain
-            chain = []
-        chain.append(place)
-    yield chain
-
-
-def _shorten(places: Sequence[Path]) -> dict[Path, str]:
-    """Remove the generic folders, and the folders at both ends that all places share and that name no run."""
-    parts = [
-        [part for part in absolute_path(place).parts[1:] if not GENERIC_FOLDER.fullmatch(part)]
-        or [place.name]
-        for place in places
-    ]
-    while len(parts) > 1 and all(len(each) > 1 and each[-1] == parts[0][-1] for each in parts):
-        if _split_seed(parts[0][-1])[1] is not None:
+def _shorten(folders: Mapping[Path, tuple[str, ...]]) -> dict[Path, str]:
+    """Remove the folders at both ends that all places share, as far as a variant and the seeds remain."""
+    names = list(folders.values())
+    while len(set(names)) > 1 and all(len(each) > 1 and each[-1] == names[0][-1] for each in names):
+        if SEED.match(names[0][-1]):
             break
-        parts = [each[:-1] for each in parts]
+        names = [each[:-1] for each in names]
     while all(
-        each[0] == parts[0][0] and re.search(r"\D", _split_seed("/".join(each[1:]))[0]) for each in parts
+        each[0] == names[0][0] and re.search(r"\D", _split_seed("/".join(each[1:]))[0]) for each in names
     ):
-        if len(parts) == 1 and len(parts[0]) == 2 and "seed" in parts[0][0] and "seed" not in parts[0][1]:
+        if len(set(names)) == 1 and len(names[0]) == 2 and SEED.match(names[0][0]):
             break
-        parts = [each[1:] for each in parts]
-    return {place: "/".join(each) for place, each in zip(places, parts, strict=True)}
-
-
-def _split_names(names: Mapping[Path, str]) -> dict[Path, tuple[str, int | None]]:
-    """Split off the seeds. A bare number is one if several variants end in the same numbers."""
-    split = {place: _split_seed(name) for place, name in names.items()}
-    unseeded = {place: variant for place, (variant, seed) in split.items() if seed is None}
-    matches = {place: match for place, name in unseeded.items() if (match := _LAST_NUMBER.fullmatch(name))}
-    numbers: dict[str, set[str]] = {}
-    for match in matches.values():
-        numbers.setdefault(match[1], set()).add(match[2])
-    for place, match in matches.items():
-        is_shared = sum(len(numbers[match[1]] & others) > 1 for others in numbers.values()) > 1
-        if is_shared or numbers[match[1]] & {"42", "1234"}:
-            split[place] = match[1], int(match[2])
-    return {place: (variant or names[place], seed) for place, (variant, seed) in split.items()}
+        names = [each[1:] for each in names]
+    return {place: "/".join(each) for place, each in zip(folders, names, strict=True)}
 
 
 def _split_seed(name: str) -> tuple[str, int | None]:
-    """Return a name without its seed and its time, and the seed if it states one."""
-    name = _ATTEMPT.sub("", name)
-    seed = None
-    if match := next(filter(None, (pattern.search(name) for pattern in _SEEDS)), None):
-        seed = int(match[1])
-        name = match.re.sub("", name)
-    parts = (re.sub(r"([-_ ])[-_ ]+", r"\1", part).strip("-_ .") for part in name.split("/"))
-    return "/".join(dict.fromkeys(filter(None, parts))), seed
+    """Return a name without its last seed, and that seed."""
+    seeds = {folder: match for folder in name.split("/") if (match := SEED.match(folder))}
+    seed = int([*seeds.values()][-1][2]) if seeds else None
+    bare = {folder: match[1] + match[3] for folder, match in seeds.items() if int(match[2]) == seed}
+    folders = (re.sub(r"([-_ ])[-_ ]+", r"\1", bare.get(it, it)).strip("-_ .") for it in name.split("/"))
+    return "/".join(dict.fromkeys(filter(None, folders))), seed

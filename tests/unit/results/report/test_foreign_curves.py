@@ -176,15 +176,64 @@ def test_an_export_survives_a_spreadsheet(encoding):
 
 def test_a_table_may_have_a_column_for_each_tag():
     write_export("old/v1.csv", row="{step}\t{value}\t7\tfine", header="Step\tkitti-epe\tkitti-f1\tremark")
-    with pytest.warns(SemraftWarning, match="remark"):
-        assert load()[0].final("kitti")[1] == {"epe_image_mean": 2.25, "fl": 7}
+    assert load()[0].final("kitti")[1] == {"epe_image_mean": 2.25, "fl": 7}
+
+
+def test_a_row_of_sums_is_no_validation():
+    Path("v1.csv").write_text("Step,kitti-epe\n1000,4\n2000,3\n3000,2\n6000,9", "utf-8")
+    assert list(load("v1.csv")[0].logged["kitti"]) == [1000, 2000, 3000]
+
+
+def test_an_export_beside_its_events_is_a_copy():
+    write_events("old/v1", change=lambda values: {"val/kitti-epe": values["kitti-epe"]})
+    write_export("old/run-v1-tag-val_kitti-epe.csv")
+    (loaded,) = load()
+    assert loaded.final("kitti") == (100000, {"epe_image_mean": 2.25})
+
+
+def test_the_test_set_follows_the_validation_set():
+    write_events("old/test", change=lambda values: {"epe": 7})
+    write_events("old/val", change=lambda values: {"epe": 3})
+    (loaded,) = load()
+    assert [(split, loaded.final(split)[1]["epe"]) for split in loaded.splits] == [("val", 3), ("test", 7)]
+
+
+@pytest.mark.parametrize("test_step", [0, 70000, 100000])
+def test_a_single_test_score_does_not_choose_the_compared_step(test_step):
+    write_events("old/base-seed0")
+    write_events("old/v1-seed0", steps=STEPS[:14])
+    with SummaryWriter("old/base-seed0/test") as writer:
+        writer.add_scalar("epe", 9, test_step)
+    assert "kitti at step 70000" in report("old")["v1"]["answer"]
+
+
+def test_a_run_that_is_called_test_is_no_part_of_another():
+    for name in ("base", "test"):
+        write_events(f"old/{name}")
+    assert [loaded.name for loaded in load()] == ["base", "test"]
+
+
+@pytest.mark.extended
+def test_the_page_draws_an_unknown_tag_under_its_name():
+    write_events("old/v1", change=lambda values: {"my/<score>": values["epe"]})
+    assert run(["report", "old"]) == 0
+    assert "my/&lt;score&gt;" in Path("report.html").read_text("utf-8")
+
+
+@pytest.mark.extended
+def test_a_report_on_a_folder_includes_one_on_its_subfolders():
+    for name in ("base_0", "base_1", "v1_0"):
+        write_events(f"old/{name}", seed=int(name[-1]))
+    options = ["--out", "table.csv", "--names", "{variant}_{seed}"]
+    folders = ("old/base_0", "old", "old/base_0")
+    assert [run(["report", folder, *options]) for folder in folders] == [0, 0, 2]
+    assert [row["seeds"] for row in report("old", *options[2:]).values()] == ["2", "1"]
 
 
 @pytest.mark.parametrize(
     ("files", "named"),
     [
         ({"v1.csv": {}}, "run-v1-tag-kitti-epe.csv"),
-        ({"run-v1-tag-accuracy.csv": {}}, "accuracy"),
         ({"run-v1-tag-epe.csv": {"row": "1,{step},2.345.678"}}, "line 2"),
         ({"run-.-tag-epe.csv": {}, "run-.-tag-epe (1).csv": {"slope": 1e-4}}, "differ at step 60000"),
     ],

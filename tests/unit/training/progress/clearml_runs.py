@@ -80,6 +80,21 @@ def offline():
     return results
 
 
+def scalars():
+    """Log as the original study did, and return what the SDK reads back."""
+    from clearml import Task
+    from torch.utils.tensorboard import SummaryWriter
+
+    task = Task.init("flow", "v1-seed3", auto_resource_monitoring=False)
+    with SummaryWriter("logs") as writer:
+        for step in (5000, 10000):
+            for tag, value in {"1px": 0.5, "kitti-epe": 3, "test/kitti-epe": 7, "loss/semantic": 2}.items():
+                writer.add_scalar(tag, value, step)
+            writer.add_scalars("epe", {"train": 1, "val": 4}, step)
+    task.flush(wait_for_uploads=True)
+    return task.get_all_reported_scalars()
+
+
 def upload():
     from clearml import Task
 

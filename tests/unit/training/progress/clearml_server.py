@@ -29,6 +29,9 @@ class Server(ThreadingHTTPServer):
         if service == "auth":
             claims = {"exp": time.time() + 86400, "api_version": "2.23"}
             return {"token": jwt.encode(claims, jwt.Key.load("k" * 32, "HS256"))}
+        if action == "get_task_events":
+            events = [event for event in self.events if event["type"] == request["event_type"]]
+            return {"events": events, "returned": len(events), "total": len(events)}
         if service not in self.tables:
             return {}
         table, kind = self.tables[service], service[:-1]

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from semraft.runs.directory import Tracker
+from semraft.runs.foreign.curves import find_curve_files, read_curves
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.training.progress.clearml_layout import hyperparameters, plot_title, study_tags
@@ -86,6 +87,19 @@ def session_of(run):
     with zipfile.ZipFile(path) as session:
         lines = session.read("metrics.jsonl").decode().splitlines()
         return json.loads(session.read("task.json")), [event for line in lines for event in json.loads(line)]
+
+
+@pytest.mark.slow
+def test_a_report_reads_the_scalars_that_the_sdk_returns(tmp_path):
+    run_scenario("scalars", tmp_path)
+    (curves,) = read_curves(find_curve_files((tmp_path / "codes.json").rename(tmp_path / "v1-seed3.json")))
+    assert (curves.run.name, curves.others[5000]) == ("v1-seed3", {"loss/semantic": 2})
+    assert {split: rows[10000] for split, rows in curves.logged.items()} == {
+        "train": {"1px": 0.5, "epe": 1},
+        "val": {"epe": 4},
+        "kitti": {"epe_image_mean": 3},
+        "kitti-test": {"epe_image_mean": 7},
+    }
 
 
 def test_the_status_follows_the_outcome(online):
