@@ -44,7 +44,8 @@ class Call(NamedTuple):
         with redirect_stdout(io.StringIO()) as printed:
             code = self._call(spelled) if self.in_python else run(self._words(spelled, spelling == "home"))
         if not (self.entry.results and reads_results):
-            return Result(code, re.sub(r"(?m)^.*st: |:\d+/", "", printed.getvalue()))  # A path or a port.
+            path_or_port = r"(?m)^.*st: |\S+/classes\.csv|:\d+/"
+            return Result(code, re.sub(path_or_port, "", printed.getvalue()))
         files = (
             file
             for pattern in self.entry.results

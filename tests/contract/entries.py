@@ -255,13 +255,10 @@ ENTRIES = {
         other={ARGUMENT: OTHER_FRAMES},
     ),
     "data check": Entry(
-        {ARGUMENT: Path("yard"), "dataset": "files", "pairs": 1, "list_bad": Path("bad.txt")},
+        {ARGUMENT: Path("yard"), "dataset": "files", "pairs": 1},
         mistakes=({"dataset": "kitti"}, {"split": "test"}),
-        results=("bad.txt",),
-        files=("list_bad",),
         changes=(workspace.damage_frame,),
         exit_codes=(0, 1),
-        other={ARGUMENT: Path("pack")},
     ),
     "data pack": Entry(
         {ARGUMENT: Path("yard"), "dataset": "files", "out": OUT},

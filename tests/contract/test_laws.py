@@ -60,7 +60,7 @@ def test_every_command_has_an_entry():
     assert ENTRIES.keys() == COMMANDS.keys()
     assert {name for name, entry in ENTRIES.items() if entry.results and not entry.other} == {"demo"}
     # Their options only add to a result, or correct a guess about the input.
-    without_option = {"demo", "diagnose", "data describe", "data check"}
+    without_option = {"demo", "diagnose", "data describe"}
     assert {name for name, entry in ENTRIES.items() if entry.results and not entry.option} == without_option
 
 
@@ -138,9 +138,6 @@ def test_an_edited_output_stays_until_it_is_overwritten(call, home, expected, ca
 def test_the_result_of_another_input_stays_until_it_is_overwritten(call, home, expected, capfd):
     home.restore(call.command)
     workspace.write_other_inputs()
-    if call.command == "data check":  # An empty list holds nothing to keep.
-        workspace.damage_frame()
-        call.send()
     before = snapshot()
     capfd.readouterr()
     assert call.send(call.entry.other).code == 2

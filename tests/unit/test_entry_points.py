@@ -61,7 +61,7 @@ def test_completion(tmp_path: Path) -> None:
     assert {command.split()[0] for command in COMMANDS} == set(completed(script, ""))
     assert set(GROUPS) <= set(completed(script, ""))
     assert completed(script, "data", "ch") == ["check"]
-    assert completed(script, "data", "check", "--list") == ["--list-bad"]
+    assert completed(script, "data", "check", "--label") == ["--label-table"]
     assert completed(script, "predict", "a.png", "--ov") == ["--overlay", "--overlay-scale", "--overwrite"]
     assert "world-base" in completed(script, "train", "world-")
     assert "--model.weights" in completed(script, "train", "world-base", "--model.")
@@ -75,8 +75,8 @@ def test_completion_in_zsh(tmp_path: Path) -> None:
     script = tmp_path / "completion.sh"
     script.write_text(completion_script(COMMANDS))
     before = "autoload -U compinit bashcompinit; compinit -D -u; bashcompinit; setopt ksharrays; "
-    found = completed(script, "data", "check", "--list", shell="zsh", before=before)
-    assert "--list-bad" in found
+    found = completed(script, "data", "check", "--label", shell="zsh", before=before)
+    assert "--label-table" in found
     assert "--overlay" not in found
 
 

@@ -1,7 +1,6 @@
 """The `semraft data` commands, which synthesize, describe, check and pack datasets."""
 
 import math
-import sys
 from functools import partial
 from json import dumps
 from pathlib import Path
@@ -16,11 +15,10 @@ from semraft.config.data import FlowEncoding, IdTable, Split
 from semraft.config.label_models import LabelTable
 from semraft.config.ranges import require
 from semraft.storage.atomic import trial_folder, write_text
-from semraft.storage.identity import Identity, identify_inputs, state_request
+from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.output_tree import VISIBLE, replace_if_asked
-from semraft.storage.paths import STANDARD_OUTPUT
 from semraft.system.notices import warn
 
 TRAIN_PAIRS = 100
@@ -108,8 +106,6 @@ def check(
     read: int | None = None,
     label_table: LabelTable = None,
     json: Json = False,
-    list_bad: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
-    overwrite: Overwrite = False,
 ) -> int:
     """Check a dataset for missing and corrupt files, and test whether flow and labels fit the images.
 
@@ -118,55 +114,24 @@ def check(
         split: The split to check.
         pairs: Number of pairs for the alignment test.
         read: Number of evenly spaced pairs to read. Default: all pairs, which finds every corrupt file.
-        json: Print JSON instead of text.
-        list_bad: Write the ids of unusable pairs to this file, one per line. With `-`, they go to standard
-            output, and the report goes to standard error.
+        json: Print JSON instead of text. Its `bad_ids` are the ids of all unusable pairs.
     """
-    from semraft.data import is_built_in, kind_of, open_dataset
+    from semraft.data import kind_of, open_dataset
     from semraft.data.checks.check import as_text, check_dataset
     from semraft.data.checks.own_splits import check_splits
-    from semraft.data.input_files import input_files
-    from semraft.storage.opened_files import recording_opened_files
     from semraft.system.progress_bar import ProgressBar
 
     where = Path(root) if root else None
-    with recording_opened_files(
-        Path(list_bad).is_file() and (overwrite or not is_built_in(dataset))
-    ) as opened:
-        flow_dataset = open_dataset(
-            dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True
-        )
-    prints_ids = list_bad == STANDARD_OUTPUT
-    output = None
-    if list_bad and not prints_ids:
-        identity = Identity(
-            data=identify_inputs([f"{dataset} {split}", root], Path(list_bad)),
-            request=state_request({"label_table": label_table}),
-            ranges={"pairs": (0, min(read or len(flow_dataset), len(flow_dataset)))},
-        )
-        output = OutputFile(Path(list_bad), "list", overwrite, identity, argument="list_bad")
-        all_ids = {pair.id for pair in flow_dataset.pairs} | {bad.pair_id for bad in flow_dataset.problems}
-        # Release 0.20.0 did not record its lists. Only the result shows whether this is one of them.
-        may_be_same = all_ids.issuperset(_read_list(output.path).splitlines())
-        output._replace(overwrite=overwrite or may_be_same).check(*input_files(flow_dataset), *opened)
+    flow_dataset = open_dataset(
+        dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True
+    )
     report = check_dataset(
         flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(ProgressBar, unit="pair")
     )
     if kind_of(dataset) == "files" and where is not None:
         report = check_splits(report, flow_dataset, where, label_table, read)
-    text = dumps(report.to_json(), indent=2) if json else as_text(report)
-    print(text, file=sys.stderr if prints_ids else sys.stdout)
-    ids = "".join(f"{name}\n" for name in report.bad_ids)
-    if prints_ids:
-        print(ids, end="")
-    elif output is not None:
-        with output._replace(overwrite=overwrite or _read_list(output.path) == ids).writing():
-            write_text(list_bad, ids)
+    print(dumps(report.to_json(), indent=2) if json else as_text(report))
     return 0 if report.sound else 1
-
-
-def _read_list(path: Path) -> str:
-    return path.read_text("utf-8", errors="replace") if path.is_file() else ""
 
 
 def describe(

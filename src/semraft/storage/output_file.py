@@ -25,9 +25,7 @@ from semraft.storage.shipped import hugging_face
 from semraft.system.files import as_only_writer
 from semraft.system.notices import switch, warn
 
-Kind = Literal[
-    "camera", "data", "graph", "image", "list", "overlay", "report", "scores", "submission", "weights"
-]
+Kind = Literal["camera", "data", "graph", "image", "overlay", "report", "scores", "submission", "weights"]
 """What an output file holds. Without `overwrite`, it replaces only a file of its own kind."""
 
 
@@ -73,7 +71,7 @@ class OutputFile(NamedTuple):
                 raise folder.final_refusal(path.name, description)
         # A dataset or a folder of flow has too many files to list them all as inputs.
         is_data = path.suffix.lower() in FILE_SUFFIXES and not is_text(path)
-        if self.overwrite and is_data and self.kind in ("scores", "list"):
+        if self.overwrite and is_data and self.kind == "scores":
             raise folder.final_refusal(path.name, "named like an image, flow or weights")
         if not self.overwrite and (obstacle := self.describe_obstacle()):
             raise folder.refusal(path.name, obstacle)

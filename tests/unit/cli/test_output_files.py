@@ -37,7 +37,6 @@ def test_a_file_that_can_not_be_written_is_refused(tmp_path: Path, name: str, sa
 COMMANDS = [
     ("evaluate", "zero", "--dataset", "world", "--json", "OUT"),
     ("evaluate", "zero", "--dataset", "world", "--per-sample", "OUT"),
-    ("data", "check", "--dataset", "world", "--list-bad", "OUT"),
     ("diagnose", "nowhere", "--out", "OUT"),
     ("report", "nowhere", "--out", "OUT"),
 ]
@@ -50,21 +49,6 @@ def test_commands_refuse_their_output_first(
     out = str(tmp_path / "gone" / "out")
     assert run([out if word == "OUT" else word for word in command]) == 2
     assert f"{tmp_path / 'gone'} does not exist" in capsys.readouterr().err
-
-
-@pytest.mark.extended
-def test_a_dash_lists_the_bad_pairs_on_standard_output(tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    for name in ("a.png", "b.png"):
-        Path(name).write_bytes(b"corrupt")
-    Path("pairs.csv").write_text("image1,image2,split\na.png,b.png,train\n")
-    command = ["data", "check", ".", "--dataset", "files", "--list-bad"]
-    assert run([*command, "-"]) == 1
-    printed = capsys.readouterr().out
-    assert not Path("-").exists()
-    assert run([*command, "bad.txt"]) == 1
-    assert printed == Path("bad.txt").read_text() != ""
-    assert run([*command, "bad.txt"]) == 1
 
 
 @pytest.fixture
