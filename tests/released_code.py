@@ -2,7 +2,14 @@
 
 import json
 
-from semraft.storage.own_code import RELEASED_CODE, TEXT, describe_source, read_sources, text_digest
+from semraft.storage.code_digests import definition_digests
+from semraft.storage.own_code import RELEASED_CODE, TEXT, read_sources, text_digest
+
+
+def describe_source(source):
+    """Return a file's entry of RELEASED_CODE."""
+    return {TEXT: text_digest(source)} | definition_digests(source)
+
 
 if __name__ == "__main__":
     known = {entry[TEXT]: entry for entry in json.loads(RELEASED_CODE.read_bytes()).values()}

@@ -77,11 +77,6 @@ def files_of(definitions: Iterable[str]) -> list[str]:
     return sorted({key.partition(":")[0] for key in definitions})
 
 
-def describe_source(source: bytes) -> dict[str, str]:
-    """Return a file's entry of RELEASED_CODE."""
-    return {TEXT: text_digest(source)} | definition_digests(source)
-
-
 @lru_cache(maxsize=2048)
 def text_digest(source: bytes) -> str:
     """Hash the text of a file."""

@@ -9,14 +9,8 @@ import pytest
 
 from semraft import SemraftWarning
 from semraft.storage import code_digests, own_code
-from semraft.storage.own_code import (
-    RELEASED_CODE,
-    describe_source,
-    files_of,
-    find_edits,
-    migrate_edits,
-    read_sources,
-)
+from semraft.storage.own_code import RELEASED_CODE, files_of, find_edits, migrate_edits, read_sources
+from tests.released_code import describe_source
 from tests.unit.storage.edited_source import UPDATE, edit_source
 
 

@@ -47,13 +47,8 @@ def record_code_changes(
         environment["plugins"] = environment.get("plugins", []) + state.plugins
     if of_semraft or not edits_of(environment):
         environment["edits"] = [*edits_of(environment), CodeEdits(after_step=state.step, files=find_edits())]
-    changes = [
-        f"{subject} has changed since training (the code of {', '.join(files)}) after step {state.step}"
-        for subject, files in (("plugin code", of_plugins), ("semraft's code", of_semraft))
-        if files
-    ]
-    for change in changes:
+    if files := ", ".join(of_plugins + of_semraft):
+        change = f"the program has changed since training (the code of {files}) after step {state.step}"
         warn(change)
-    if changes:
-        add_warnings(environment, changes)
+        add_warnings(environment, [change])
         environment["terms_without_gradient"] = without_gradient
