@@ -158,8 +158,7 @@ def test_fine_tuning_on_150_classes_keeps_the_known_outputs(root, tmp_path, caps
     options = "--data.classes native --optim.micro-batch 1 --optim.head-lr 1e-9 --optim.ema 0.5 --out run"
     assert run(f"{command} {options}".split()) == 0
     printed = "".join(capsys.readouterr())
-    assert f"outputs for 2 classes; new: {NAMES[1]!r}" in printed
-    assert "removed: 'cone'" in printed
+    assert "the decoder learns 150 classes" in printed
     tuned = semraft.load("run")
     assert len(tuned.class_names) == 150
     for before, after in zip(model.decoder.output_layers(), tuned.decoder.output_layers(), strict=True):

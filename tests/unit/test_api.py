@@ -15,7 +15,6 @@ from torch.utils.data import DataLoader
 
 import semraft
 from semraft import losses
-from semraft.cli.messages import command_messages
 from semraft.config import AugmentConfig, load_config
 from semraft.data import DATASETS
 from semraft.data.files.pictures import write_image
@@ -281,11 +280,8 @@ def test_a_gray_image_is_interpolated(rng):
 
 
 @pytest.mark.extended
-def test_more_steps_name_a_call_that_trains_for_longer(tmp_path):
-    """`adapt` resumes its run through this function, and has no option to extend it."""
+def test_a_resumed_run_refuses_more_steps(tmp_path):
     run = semraft.train("world-base", tmp_path / "run", **TINY)
     longer = TINY | {"optim": {"steps": 5, "batch": 1}}
-    with pytest.raises(ValueError, match=r"semraft\.train\(.*resume=True, extend=3\)"):
-        semraft.train("world-base", run, resume=True, **longer)
-    with command_messages(), pytest.raises(ValueError, match=r"semraft train --resume .*run --extend 3"):
+    with pytest.raises(ValueError, match=r"optim\.steps 2, not 5"):
         semraft.train("world-base", run, resume=True, **longer)

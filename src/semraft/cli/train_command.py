@@ -149,7 +149,7 @@ def train(arguments: Sequence[str]) -> None:
     if is_main:
         from semraft.training.progress.score_lines import summary_lines
 
-        print(*summary_lines(run, config), f"run: {run}", sep="\n")
+        print(*summary_lines(run), f"run: {run}", sep="\n")
         require_success(run)
 
 

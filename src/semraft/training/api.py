@@ -17,7 +17,7 @@ from semraft.config.values import plain_value
 from semraft.models.weights import resolve_arch
 from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
-from semraft.plugins.records import plugin_options_of, recorded_plugins, require_parts
+from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG, has_results
@@ -28,8 +28,6 @@ from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.paths import PathName, is_same_path, user_path
 from semraft.storage.protected import RUN_ENTRIES
 from semraft.storage.records import DamagedFile, validate_schema
-from semraft.system import notices
-from semraft.system.quoting import shell_command
 from semraft.training import loop
 from semraft.training.failure import require_success
 from semraft.training.faults import altered_training
@@ -189,22 +187,6 @@ def _recorded_config(run: Path, wanted: RunConfig, stated_fields: set[str]) -> R
     for name in [*differing_fields(asked, stored), "seed"]:
         # A run records what "auto" resolved to.
         if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", stored[name]):
-            added_steps = asked[name] - stored[name] if name == "optim.steps" else 0
-            remedy = (
-                _describe_extension(run, added_steps)
-                if added_steps > 0
-                else "resume it with the same options"
-            )
             change = f"{run} was started with {name} {stored[name]}, not {asked[name]}"
-            raise OutputExists(f"{change}: {remedy}, choose another output")
+            raise OutputExists(f"{change}: resume it with the same options, choose another output")
     return recorded
-
-
-def _describe_extension(run: Path, steps: int) -> str:
-    """Name the call that trains a run for longer. The caller may be `adapt`, which has no such option."""
-    call = f"semraft.train({str(run)!r}, resume=True, extend={steps})"
-    if notices.is_command_line:
-        call = shell_command(
-            "semraft", "train", "--resume", run, "--extend", str(steps), *plugin_options_of(run)
-        )
-    return f"train for longer with `{call}`"

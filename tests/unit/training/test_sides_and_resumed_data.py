@@ -105,8 +105,7 @@ def test_training_keeps_the_side_of_a_class(
     np.testing.assert_array_equal(
         [samples[-1].class_ids1 == 0, samples[-1].class_ids2 == 0], [first_class] * 2
     )
-    summary, printed = capsys.readouterr()
-    assert "semraft predict IMAGES --weights" in summary
+    printed = capsys.readouterr().err
     assert message in printed
     assert ("mirrored" in printed) == bool(message)
 

@@ -13,7 +13,6 @@ from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_p
 from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
-from semraft.models.network import FlowNetwork
 from semraft.ops.class_lists import (
     COMMON_LIST,
     background_of,
@@ -65,7 +64,7 @@ def settle_classes(
         model.decoder.set_classes(classes, config.seed)
     _extend_moments(state.optimizer)
     if reports:
-        _report(state.model, before, datasets)
+        _report(classes, datasets)
     if classes == COMMON_LIST:
         return datasets
     datasets = [replace(dataset, target_classes=classes) for dataset in datasets]
@@ -127,8 +126,7 @@ def _extend_moments(optimizer: torch.optim.Optimizer) -> None:
                 moments[name] = torch.cat([values, *[values.mean(dim=0, keepdim=True)] * added])
 
 
-def _report(model: FlowNetwork, before: ClassList, datasets: Sequence[FlowDataset]) -> None:
-    classes = model.class_list
+def _report(classes: ClassList, datasets: Sequence[FlowDataset]) -> None:
     if classes != COMMON_LIST:
         inform(f"the decoder learns {len(classes)} classes: {quote_names(classes)}")
     elif any(
@@ -138,13 +136,6 @@ def _report(model: FlowNetwork, before: ClassList, datasets: Sequence[FlowDatase
         inform(
             f"the decoder learns the {len(classes)} common classes: a run with "
             f"{option('data.classes', 'native')} learns those of classes.csv"
-        )
-    if classes != before and set(model.untrained_heads).isdisjoint(DECODERS):
-        new = missing_from(before, classes)
-        removed = missing_from(classes, before)
-        inform(
-            f"the decoder keeps its outputs for {len(classes) - len(new)} classes; "
-            f"new: {quote_names(new) or 'none'}; removed: {quote_names(removed) or 'none'}"
         )
     for dataset in datasets:
         for line in _describe_conversion(dataset.classes or COMMON_LIST, classes):

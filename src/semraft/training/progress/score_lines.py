@@ -4,8 +4,6 @@ import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from semraft.config import DECODERS, RunConfig
-from semraft.config.formats import IMAGE_FORMATS
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.checkpoints import CHECKPOINTS
 from semraft.runs.directory import VERDICT
@@ -21,7 +19,6 @@ from semraft.runs.scores import (
 )
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
-from semraft.training.head_training import supervised_heads
 
 
 def validation_line(scores: Mapping[int, Sequence[ValidationScore]], step: int) -> str:
@@ -32,7 +29,7 @@ def validation_line(scores: Mapping[int, Sequence[ValidationScore]], step: int) 
     return f"step {step}: {' | '.join(_score_text(score, first.get(score.split)) for score in scores[step])}"
 
 
-def summary_lines(run: Path, config: RunConfig) -> list[str]:
+def summary_lines(run: Path) -> list[str]:
     """Summarize a finished run: its last and best scores, its checkpoints, and the command to run next."""
     scores = read_scores(run)
     best, last_file = best_score(scores.values()), run / CHECKPOINTS / "last.pt"
@@ -45,10 +42,6 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
         elif best.step != max(scores):
             checkpoint += f" (best.pt holds step {best.step})"
     lines.append(f"checkpoint: {checkpoint}")
-    if config.model.has_frozen_flow and not supervised_heads(config).isdisjoint(DECODERS):
-        predict = ["semraft", "predict", "IMAGES", "--weights", str(run), "--out", "classes"]
-        predict += ["--formats", *IMAGE_FORMATS, *plugin_options_of(run)]
-        lines.append(f"segment an image or a folder: {shell_command(*predict)}")
     return [*lines, f"next: {_next_command(run)}"]
 
 

@@ -7,7 +7,6 @@ import torch
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, changed, load_config, to_json
-from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
 from semraft.runs.schema import Environment
@@ -62,17 +61,7 @@ def record_extension(
     if study:  # The study compares the micro-batches of its planned steps.
         config = changed(config, optim={"micro_batch": known.optim.micro_batch})
     write_text(run / directory.CONFIG, to_json(config))
-    rollbacks = read_rollbacks(run)
-    optim = apply_rollbacks(config, rollbacks).optim
-    peak = optim.cycles[-1].peak
-    rate = f"{peak:g}"
-    if optim.head_lr:
-        rate += f" ({peak * optim.head_lr / optim.learning_rate:g} for the heads)"
-    lowered = ", lowered by the run's rollbacks" if rollbacks else ""
-    inform(
-        f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "
-        f"rate rises again, to {rate}{lowered}"
-    )
+    inform(f"{run} is extended from {planned} to {config.optim.steps} steps, in a new learning-rate cycle")
     if study:
         inform(
             f"the study {study} keeps comparing the scores of its planned step; `semraft study run` with "
