@@ -90,7 +90,9 @@ STEPS = {
     "heading from lane lines": {
         "semraft.inference.estimator.camera.heading.find_lane_direction": lambda *_: None
     },
-    "landmarks": {"semraft.inference.estimator.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
+    "landmarks": {
+        "semraft.inference.estimator.camera.measurements.count_still_landmarks": lambda *_: (0, 0, False)
+    },
     "fixed parts": {
         "semraft.inference.estimator.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before
     },

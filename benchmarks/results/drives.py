@@ -56,7 +56,7 @@ def solve(
     steps.feed.pinhole_for(frames[0])
     pairs = to_pairs(frames, rate)
     if steps.feed.is_drive:
-        steps.warm_up(pairs)
+        steps.warm_up(pairs[0], pairs)
     for number, pair in enumerate(pairs[: max(wanted) + 1]):
         task = steps.track(steps.observe(pair))
         if number in wanted:

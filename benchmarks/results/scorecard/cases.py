@@ -326,6 +326,17 @@ def score_vehicles(frames: Frames, clip: str) -> Measures:
     return {"EPE, px": np.mean(errors_px), "not marked as moving, %": 100 * np.mean(is_missed)}
 
 
+def score_in_stream(frames: Frames, name: str, earlier: int, fast: bool) -> Measures:
+    """Score the roads or the moving vehicles of a pair that follows some frames of a stream."""
+    pairs = [*planes.read_pairs(frames.data), *planes.read_pairs(frames.data, "vehicles")]
+    pair = next(pair for pair in pairs if pair.name == name)
+    images, rate = read_video(pair.clip, pair.frame - earlier, pair.frame + 2)
+    flow = frames.stream(images, rate, fast=fast)[-1].flow
+    if roads := [region.score(flow)[0] for region in pair.regions if region.kind == "road"]:
+        return {"Fl of the road, %": np.mean(roads)}
+    return {"EPE of the vehicles, px": np.mean([region.score(flow)[1] for region in pair.regions])}
+
+
 class Group(NamedTuple):
     """Cases whose mean is guarded too, because it has less noise."""
 
@@ -337,7 +348,12 @@ CLIPS = ["2012/000027", "2012/000151", "2015/000002", "2015/000003", "2015/00001
 DDAD = ["front", "front_left", "front_right", "rear", "rear_left", "rear_right", "standing_front_left"]
 VIEWS = ["30 pair", "60 pair", "90 pair", "75 stream"]
 FIXED_FRAMES = {"road": (210, 532), "crowd": (12, 190, 261)}
+VEILED = ["city-780", "gentle_bend-838", "reflections-180", "reflections-440", "city-130"]
+"""Three pairs with vehicles that keep pace, and two with a road behind reflections or a watermark."""
 GROUPS = {
+    # The search for reflections begins at the tenth frame, when the mean image is least reliable.
+    "tenth-frame": Group(partial(score_in_stream, earlier=8, fast=False), VEILED),
+    "after-30-frames": Group(partial(score_in_stream, earlier=30, fast=True), VEILED),
     "vehicles": Group(score_vehicles, ["hills", "reflections", "city", "gentle_bend", "freeway"]),
     "longest-flow": Group(score_longest_flow, ["reflections 335 347", "reflections 245 258"]),
     "worst-background": Group(score_worst_background, list(FIXED_FRAMES)),

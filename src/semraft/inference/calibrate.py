@@ -130,7 +130,7 @@ def calibrate(
     elif options.objects:
         warn(f"{option('objects')} is not used, because the height is {calibration.height_certainty.source}")
     if known_speed is not None:
-        calibration = apply_known_speed(calibration, sequences[0].footage, known_speed, fixed)
+        calibration = apply_known_speed(calibration, sequences[0].footage, known_speed, fixed) or calibration
     elif stated_camera.measured_scale_std is not None and stated_camera.scale_std < calibration.scale_std:
         calibration = with_known_scale(
             calibration, scale_of(stated_camera) / scale_of(calibration), stated_camera.scale_std

@@ -10,7 +10,6 @@ from torch import nn
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePair
 from semraft.inference.arguments import FlowArguments, read_arguments
-from semraft.inference.estimator.description import find_moving_regions
 from semraft.inference.estimator.step import StepResult
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.clips import Clip
@@ -25,7 +24,6 @@ from semraft.models.running.network import naming_max_side
 from semraft.models.running.settings import Finish
 from semraft.sample import Estimate
 from semraft.sample.geometry.camera import Camera
-from semraft.sample.instances import Instances
 from semraft.storage.paths import PathName, absolute_path, expand_home, user_paths
 from semraft.system.notices import inform, join_some
 
@@ -116,18 +114,17 @@ def _predict_pairs(pipeline: Pipeline, pairs: Iterable[FramePair]) -> Generator[
         if pipeline.is_drive and not camera.has_scale:
             inform(describe_unknown_scale(camera))
 
-    def solve(numbered_tasks: tuple[int, list[Task]]) -> tuple[Task, Estimate, Instances | None]:
+    def solve(numbered_tasks: tuple[int, list[Task]]) -> tuple[Task, Estimate]:
         _, (task,) = numbered_tasks
-        estimate = steps.solve(task)
-        return task, estimate, find_moving_regions(task.seen, estimate)
+        return task, steps.solve(task)
 
     observed = pipeline.observe(pairs, [steps], report_camera)
     with (
         naming_max_side(pipeline.network),
         closing(pipeline.solve_in_order(solve, observed, [steps], pipeline.count_workers())) as solved,
     ):
-        for task, estimate, regions in solved:
-            motions = steps.conclude(task, estimate, regions)
+        for task, estimate in solved:
+            motions = steps.conclude(task, estimate)
             frame_number, _ = clip.position(task.pair)
             yield results.build(frame_number, StepResult(task.seen, estimate, motions))
     if pipeline.source is not None:

@@ -48,7 +48,7 @@ class Hints:
     veiled: Region | None = None
     """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
     is_stationary: bool = False
-    """Whether the sequence shows that the camera is stationary, regardless of the traffic's motion."""
+    """Whether the sequence shows that the camera is stationary. Only a clear drive on a road refutes it."""
     bodies: tuple[Body | None, ...] = ()
     """The predicted motion of each labeled object, starting with object 1."""
     incomplete: frozenset[int] = frozenset()

@@ -6,7 +6,8 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.inference.lens.pinhole import Pinhole
-from semraft.sample import Estimate
+from semraft.sample import Estimate, Image
+from semraft.sample.geometry.sizes import reduced_size, shrink
 from semraft.sample.geometry.types import SceneOptions
 from semraft.sample.instances import Instances
 
@@ -38,11 +39,19 @@ class DrivePair(NamedTuple):
     may_be_carried: bool = False
     """Whether the scene of the preceding pair may be carried to this one, instead of solving it."""
     needs_large_flow: bool = True
-    """Otherwise the flow is only drawn, so it may stay on its grid, and a scene may be carried further."""
+    """Otherwise the flow is only drawn, so a scene may be carried further, and needs no confidence."""
+    originals: tuple[Image, Image] | None = None
+    """The images before their reduction to `frames`, which hides their compression."""
+
+    @property
+    def tracked_image(self) -> Image:
+        """The first frame at the size at which objects are tracked, which is that of the matching."""
+        image = self.frames.image1
+        return image if self.is_alone else shrink(image, reduced_size(image.shape, self.options.max_pixels))
 
 
 class FrameLabels(NamedTuple):
-    """The labeled objects of a pair, in the pixels of its frames."""
+    """The labeled objects of a pair, in the pixels of `DrivePair.tracked_image`."""
 
     objects: Instances | None = None
     """The objects of the first frame."""
@@ -51,7 +60,7 @@ class FrameLabels(NamedTuple):
     incomplete: frozenset[int] = frozenset()
     """The objects whose masks may be incomplete, because they were detected or propagated."""
     objects2: Instances | None = None
-    """The objects of the second frame, for the backward flow. Default: `objects`, moved along the flow."""
+    """The objects of the second frame at its own size, for the backward flow. Default: `objects`, moved."""
 
 
 class InputFlow(NamedTuple):

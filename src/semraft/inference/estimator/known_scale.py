@@ -10,16 +10,20 @@ from semraft.inference.estimator.camera.state import STD_ALLOWANCE_M_S, Step
 from semraft.inference.estimator.camera.travel import Travel
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.sample.geometry.camera import MAX_SCALE_STD, Camera
+from semraft.sample.geometry.types import Scene
 
 
-def measured_travel(step: Step) -> Travel:
+def measured_travel(step: Step, scene: Scene | None = None) -> Travel:
     """Return the travel of a pair. It is unknown for a cut or a repeated frame.
 
-    The distance is left out if the lens and the height make it too uncertain. A stop needs no scale.
+    The distance is left out if the lens and the height make it too uncertain. A stop needs no scale, but
+    the pair's scene must not be in doubt.
     """
     if step.is_cut or step.is_repeated:
         return Travel()
     travel = step.travel
+    if travel.distance_m == 0 and scene is not None and scene.status == "unknown":
+        return Travel(duration_s=travel.duration_s)
     if not (travel.distance_m and travel.scale_std):
         return travel
     limit_m_s = STD_ALLOWANCE_M_S + MAX_SCALE_STD * (travel.speed_m_s or 0)

@@ -1,9 +1,11 @@
 """What a pair's images and labels show before any dense flow is known."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
-from itertools import chain, takewhile
+from functools import partial
+from itertools import takewhile
 from typing import NamedTuple
 
 import numpy as np
@@ -14,6 +16,7 @@ from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.lenses import convert_state, restore_step
 from semraft.inference.estimator.camera.state import MAX_ROAD_STD_FRAC, DriveState, Step
 from semraft.inference.estimator.carrying.schedule import Schedule
+from semraft.inference.estimator.hints import Hints
 from semraft.inference.estimator.imaging.levels import Levels
 from semraft.inference.estimator.inputs import DrivePair, FrameLabels
 from semraft.inference.estimator.scene.cropping import precompute
@@ -24,7 +27,7 @@ from semraft.inference.estimator.tracking.reading import Reading
 from semraft.inference.estimator.tracking.tracks import ObjectTracks, follow_objects
 from semraft.inference.lens.pinhole import Pinhole, measure_pinhole
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
-from semraft.sample import required
+from semraft.sample import Image, required
 from semraft.sample.geometry.derived import enable_cache
 from semraft.sample.geometry.sizes import limit_side, shrink
 from semraft.sample.instances import Instances
@@ -49,7 +52,7 @@ class Observation(NamedTuple):
     """Whether the pair continues the preceding pair, without a gap or a cut."""
     labels: FrameLabels = FrameLabels()
     objects: Instances | None = None
-    """The rectified objects of `labels`."""
+    """The rectified objects of `labels`, in the pixels of `tracking`, as are their readings."""
     readings: tuple[Reading, ...] = ()
     """The tracks' estimates for `objects`. A pair that is alone or a cut has none."""
     must_solve: bool = True
@@ -66,31 +69,45 @@ class Observation(NamedTuple):
         return self.pinhole.rectifier is not None or self.levels.noisiness > 0
 
     @property
-    def facts(self) -> CameraFacts:
-        """The calibration and the ego-motion that the tracks of objects need."""
-        motion = self.motion
-        camera = self.pinhole.camera
-        road = motion.hints.road
-        frame_s = self.rectified.duration_s
-        return CameraFacts(
-            travel=replace(motion.travel, duration_s=motion.travel.duration_s or frame_s),
-            intrinsics=required(self.pinhole.hints.intrinsics),
-            down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
-            height_m=camera.height_m,
-            is_height_stated=camera.height_certainty.source != "assumed",
-            fixed=motion.hints.fixed,
-            is_repeated=motion.is_repeated,
-            frame_s=frame_s,
+    def tracking(self) -> Pinhole:
+        """The pinhole at the size at which objects are tracked."""
+        return self.pinhole.resized(self.pair.tracked_image.shape[:2])
+
+    @property
+    def tracked_images(self) -> tuple[Image, Image]:
+        """The rectified images at that size."""
+        return shrink(self.rectified.image1, self.tracking.size), shrink(
+            self.rectified.image2, self.tracking.size
         )
 
     @property
+    def facts(self) -> CameraFacts:
+        """The calibration and the ego-motion that the tracks of objects need."""
+        return self._to_facts(self.motion, self.pinhole.size, self.tracking.size)
+
+    @property
     def outlook(self) -> Outlook:
-        """The ego-motion that guides a detector, in the pixels of the frames."""
-        motion = self.frame_motion
-        intrinsics = self.pinhole.camera.intrinsics
-        return self.facts._replace(
-            travel=motion.travel, intrinsics=intrinsics, fixed=motion.hints.fixed
-        ).outlook
+        """The ego-motion that guides a detector, in the pixels of the tracked frames."""
+        sizes = self.pair.frames.image1.shape, self.pair.tracked_image.shape
+        return self._to_facts(self.frame_motion, *sizes).outlook
+
+    def _to_facts(self, motion: Step, old_size: tuple[int, ...], size: tuple[int, ...]) -> CameraFacts:
+        camera = self.pinhole.camera
+        road = self.motion.hints.road
+        hints = Hints(intrinsics=motion.hints.intrinsics, fixed=motion.hints.fixed).resized(old_size, size)
+        frame_s = self.rectified.duration_s
+        return CameraFacts(
+            travel=replace(
+                motion.travel.resized(old_size, size), duration_s=motion.travel.duration_s or frame_s
+            ),
+            intrinsics=required(hints.intrinsics),
+            down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
+            height_m=camera.height_m,
+            is_height_stated=camera.height_certainty.source != "assumed",
+            fixed=hints.fixed,
+            is_repeated=motion.is_repeated,
+            frame_s=frame_s,
+        )
 
 
 def follow_levels(observer: Observer, pair: DrivePair) -> Levels:
@@ -101,12 +118,18 @@ def follow_levels(observer: Observer, pair: DrivePair) -> Levels:
     if not pair.has_geometry:
         return Levels()
     if known is None or pair.is_alone or not observer.leads_to(pair.frames.name):
-        return measure_picture(*images)
+        return _measure_levels(pair, measure_picture)
     is_compared = known.pairs < FIRST_PAIRS or known.pairs % COMPARED_EVERY == 0
-    levels = measure_apart(*images)
+    levels = _measure_levels(pair, measure_apart)
     if is_compared or (levels.compression and known.copying is None):
-        levels = measure_picture(*images)
+        levels = _measure_levels(pair, measure_picture)
     return known.followed_by(levels)
+
+
+def _measure_levels(pair: DrivePair, measure: Callable[[Image, Image], Levels]) -> Levels:
+    levels = measure(pair.frames.image1, pair.frames.image2)
+    encoded = levels if pair.originals is None else measure(*pair.originals)
+    return replace(levels, compression=encoded.compression, copying=encoded.copying)
 
 
 def find_pinhole(pair: DrivePair, levels: Levels) -> Pinhole:
@@ -166,7 +189,9 @@ def follow_schedule(schedule: Schedule, seen: Observation) -> tuple[Observation,
     schedule = schedule if seen.follows else Schedule()
     if not (seen.pair.may_be_carried and seen.is_in_drive):
         return seen, schedule
-    schedule = schedule.followed_by(seen.facts.travel.duration_s, not seen.pair.needs_large_flow)
+    schedule = schedule.followed_by(
+        seen.motion.travel.duration_s or seen.rectified.duration_s, not seen.pair.needs_large_flow
+    )
     return seen._replace(must_solve=schedule.must_solve), schedule
 
 
@@ -175,32 +200,27 @@ def follow_labels(
 ) -> tuple[Observation, ObjectTracks]:
     """Add the labeled objects to an observation, and update their tracks."""
     tracks = tracks if seen.follows else {}
-    objects = None if labels.objects is None else seen.pinhole.rectify_objects(labels.objects)
+    objects = None if labels.objects is None else seen.tracking.rectify_objects(labels.objects)
     seen = seen._replace(labels=labels, objects=objects)
     if objects is None or seen.pair.is_alone or seen.motion.is_cut:
         return seen, tracks
-    images = seen.rectified.image1, seen.rectified.image2
     facts = seen.facts._replace(carried=labels.carried, is_brief=not seen.must_solve)
-    readings, tracks = follow_objects(tracks, objects, images, facts)
+    readings, tracks = follow_objects(tracks, objects, seen.tracked_images, facts)
     return seen._replace(readings=tuple(readings)), tracks
 
 
 def warm_up(
-    observer: Observer,
-    pinhole: Pinhole,
-    max_side: int | None,
-    pairs: Iterable[FramePair],
-    earlier: Iterable[FramePair] = (),
+    observer: Observer, first: DrivePair, pairs: Iterable[FramePair], earlier: Iterable[FramePair]
 ) -> Observer:
-    """Start a drive with what its first pairs show, and if they are few, the `earlier` pairs before them."""
-    size = pinhole.camera.size
-    pairs = takewhile(lambda pair: pair.image1.shape[:2] == size, pairs)
-    if (first := next(pairs, None)) is None:
-        return replace(observer, camera=None)
-    follower = CameraFollower.of(pinhole, max_side=max_side)
-    follower.levels = measure_picture(first.image1, first.image2)
-    earlier = (pair for pair in earlier if pair.image1.shape[:2] == size)
-    follower.warm_up(map(pinhole.rectify_pair, chain([first], pairs)), map(pinhole.rectify_pair, earlier))
+    """Start a drive with what its `pairs` from the first on show, and if they are few, the `earlier` ones."""
+    pinhole = first.pinhole
+    pairs = takewhile(lambda pair: pair.image1.shape[:2] == pinhole.camera.size, pairs)
+    earlier = (pair for pair in earlier if pair.image1.shape[:2] == pinhole.camera.size)
+    follower = CameraFollower.of(pinhole, max_side=first.max_side)
+    follower.levels = follow_levels(Observer(), first)
+    rectify = partial(pinhole.rectify_pair, levels=follower.levels)
+    with ThreadPoolExecutor(1) as spare_core:
+        follower.warm_up(spare_core.map(rectify, pairs, buffersize=2), map(rectify, earlier))
     return replace(observer, camera=follower.state, is_warm=True)
 
 

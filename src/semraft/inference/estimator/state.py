@@ -11,6 +11,7 @@ from semraft.inference.estimator.carrying.schedule import Schedule
 from semraft.inference.estimator.imaging.levels import Levels
 from semraft.inference.estimator.scene.cars.car_state import KnownCar
 from semraft.inference.estimator.scene.traffic.seeds import KnownObject
+from semraft.inference.estimator.tracking.motions import MovingTimes
 from semraft.inference.estimator.tracking.tracker import FIRST_DISCOVERED_ID, Tracker
 from semraft.inference.estimator.tracking.tracks import ObjectTracks
 from semraft.sample.geometry.types import Scene
@@ -51,10 +52,11 @@ class Memory:
 
 @dataclass(frozen=True)
 class Discovered:
-    """The ids and the tracks of the moving objects that no label covers."""
+    """The ids and the tracks of the moving objects that no label covers, and how long the others moved."""
 
     tracker: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
     tracks: ObjectTracks = field(default_factory=dict)
+    moving_times: MovingTimes = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

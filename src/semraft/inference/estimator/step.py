@@ -22,8 +22,9 @@ import numpy as np
 
 from semraft.inference.estimator.camera.agreement import adopt_travel
 from semraft.inference.estimator.carrying.stage import carry_scene, carry_traffic
+from semraft.inference.estimator.confidence import doubt_contradicted
 from semraft.inference.estimator.depth_map import keep_measured_depth
-from semraft.inference.estimator.description import describe_motions, find_moving_regions
+from semraft.inference.estimator.description import describe_motions
 from semraft.inference.estimator.history import (
     Corrected,
     apply_known_depth,
@@ -90,7 +91,7 @@ def step(
     seen, tracks = follow_labels(state.tracks, seen, find_labels(seen.outlook))
     outgoing = Link()
     estimate = estimate_flow(Link().close(state), outgoing, seen, predict_flow)
-    objects, discovered = describe_motions(state, seen, estimate, find_moving_regions(seen, estimate))
+    objects, discovered = describe_motions(state, seen, estimate)
     return StepResult(seen, estimate, objects), outgoing.to_state(observer, tracks, discovered)
 
 
@@ -227,7 +228,7 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
 
 
 def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimate:
-    """Keep only the depths that were measured, and return to the pixels of the frames."""
+    """Keep only the depths and the confidence that the images support, and return to the frames' pixels."""
     scene, own_flow, sources = corrected
     if sources is not None:
         # The drive knows the camera's motion better than one pair does, and gives the depth its scale.
@@ -237,6 +238,8 @@ def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimat
         # A vehicle's shadow has its flow and no depth, but is no part of it.
         outline_objects(scene.moving, sources.objects, sources.readings)
         scene.moving[sources.fixed] = False
+    if views.seen.pair.needs_large_flow:
+        scene = doubt_contradicted(scene, views.working.image1, views.working.image2)
     backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None
     return views.restore(input_flow, scene, backward)
 

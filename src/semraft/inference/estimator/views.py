@@ -33,6 +33,7 @@ class Views(NamedTuple):
     fixed: Mask | None
     """The pixels of the frames that the user has marked as fixed, or that lie outside the picture."""
     rectified: SceneInputs
+    """Its objects have the size at which they are tracked."""
     working: SceneInputs
     """The rectified pair at the size at which it is solved."""
 
@@ -88,10 +89,7 @@ class Views(NamedTuple):
         if (height, width) != size and estimate.scene is None:
             estimate = resize_estimate(estimate, size)
         elif (height, width) != size and estimate.scene is not None:
-            keeps_grid = not self.seen.pair.needs_large_flow and (rectifier is None or border_flow is None)
-            scene = estimate.scene.resized(
-                size, self.rectified.hints.fixed, on_demand=True, keeps_grid=keeps_grid
-            )
+            scene = estimate.scene.resized(size, self.rectified.hints.fixed, on_demand=True)
             others = resize_estimate(replace(estimate, flows=estimate.flows[:-1]), size)
             estimate = with_scene(replace(others, flows=[*others.flows, scene.flow]), scene)
         if rectifier is None:
@@ -115,6 +113,7 @@ def build_views(seen: Observation) -> Views:
 
     _, hints = split_objects(seen.objects, seen.motion.hints)
     ids = useful_labels(seen.objects, seen.readings)
+    tracked = Hints(bodies=tuple(reading.expected_body for reading in seen.readings))
     masks = [mask for mask in (hints.fixed, stated.fixed) if mask is not None]
     hints = replace(
         hints,
@@ -122,7 +121,7 @@ def build_views(seen: Observation) -> Views:
         unseen=stated.unseen,
         levels=seen.levels,
         is_small_step=seen.is_in_drive and (seen.rectified.duration_s or np.inf) < MAX_SMALL_STEP_S,
-        bodies=tuple(reading.expected_body for reading in seen.readings),
+        bodies=tracked.resized(seen.tracking.size, pinhole.size).bodies,
         incomplete=seen.labels.incomplete if seen.readings else frozenset(),
         dropped=None if seen.objects is None or ids is None else seen.objects.ids != ids,
     )

@@ -27,6 +27,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import in_order
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.data.objects.files.matching import InputFrames
+from semraft.inference.estimator.camera.repeats import find_repeats
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.chapters import group_chapters
 from semraft.inference.jobs.clip_names import parse_clip_name
@@ -43,6 +44,8 @@ from semraft.system.notices import inform, option, warn
 
 SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""
+SCALE_RUN = 3
+"""This many consecutive pairs are read for each, because a raised frame rate repeats most frames."""
 SCALE_PIXELS = 130_000
 """These pairs are reduced to this size."""
 STILL_WORDS = re.compile(
@@ -219,14 +222,19 @@ class Clip:
         else:
             frames = len(range(0, video.frames, cut.every))
             whole = replace(self.frame_pairs, frames=frames, count=frames - 1)
-        places = np.unique(np.linspace(0, whole.count - 1, SCALE_PAIRS).astype(int)).tolist()
-        flows = []
+        starts = np.linspace(0, whole.count - 1, SCALE_PAIRS).astype(int)
+        places = np.unique(np.minimum(starts[:, None] + np.arange(SCALE_RUN), whole.count - 1)).tolist()
+        pairs, zooms = [], []
         for image1, image2 in sample_images(whole, cut, places):
-            if min(image1.shape[:2]) >= MIN_SIZE_PX and not is_scene_change(image1, image2):
+            if min(image1.shape[:2]) >= MIN_SIZE_PX:
                 small = reduced_size(image1.shape, SCALE_PIXELS)
-                flow = opencv_flow(shrink(image1, small), shrink(image2, small))
-                flows.append(flow * np.float32(image1.shape[1] / small[1]))
-        return choose_scale(flows)
+                pairs.append((shrink(image1, small), shrink(image2, small)))
+                zooms.append(np.float32(image1.shape[1] / small[1]))
+        fresh = np.flatnonzero(~find_repeats(pairs))
+        chosen = (
+            at for at in fresh[:: 1 + len(fresh) // (SCALE_PAIRS + 1)] if not is_scene_change(*pairs[at])
+        )
+        return choose_scale(zooms[at] * opencv_flow(*pairs[at]) for at in chosen)
 
 
 def videos_below(folder: Path) -> list[Path]:

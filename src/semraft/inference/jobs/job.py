@@ -11,7 +11,6 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.objects.files.file_source import FileSource
-from semraft.inference.estimator.description import find_moving_regions
 from semraft.inference.estimator.known_scale import measured_travel
 from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.against import Against
@@ -46,6 +45,7 @@ from semraft.models.running.segmentation import has_decoder, has_occlusion_head
 from semraft.models.running.settings import Settings
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.sizes import resize_mask
 from semraft.system.notices import inform, option
 
 
@@ -290,12 +290,10 @@ class Job:
         task = tasks[0]
         estimate = network_steps[0].solve(task)
         is_drawn = options.overlay is not None or options.stored_flow is not None
-        shows_objects = is_drawn or not {"objects", "report"}.isdisjoint(options.formats)
-        regions = find_moving_regions(task.seen, estimate) if shows_objects else None
         moving = estimate.moving1 if is_drawn and not task.seen.motion.is_cut else None
         outlines = find_outlines(moving, task.zoom)
         files: dict[str, Path] = {}
-        solved = Solved(task, estimate, files, outlines, None, regions)
+        solved = Solved(task, estimate, files, outlines, None)
 
         comparison = None
         if self.against is not None:
@@ -309,7 +307,7 @@ class Job:
 
         if options.out is not None:
             objects = task.seen.labels.objects
-            ids = None if objects is None else objects.ids
+            ids = None if objects is None else resize_mask(objects.ids, task.pair.image1.shape)
             travel = measured_travel(task.seen.frame_motion)
             fixed = task.seen.frame_motion.hints.fixed
             output = PairOutput(task.pair, estimate, ids, travel, fixed, comparison, self._color_scale_px)

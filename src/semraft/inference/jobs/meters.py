@@ -28,8 +28,10 @@ def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOpt
         raise ValueError(f"{option('known_speed')} needs a drive, but {paths[0]} has no pair of frames")
     footage = Footage.of(clip, clip.sequence_of(first), beyond_cut=True)
     check_known_speed(options.known_speed, footage, paths[0])
-    camera = find_camera(clip, first, options, is_drive=True)
-    camera = apply_known_speed(camera, footage, options.known_speed, options.mask_for(first.image1.shape[:2]))
+    fixed = options.mask_for(first.image1.shape[:2])
+    camera = apply_known_speed(find_camera(clip, first, options, True), footage, options.known_speed, fixed)
+    if camera is None:
+        return replace(options, known_speed=None)
     # A user who states the whole camera for all inputs has declared them to be of one camera.
     is_one_camera = options.camera is not None or (options.lens.focal_options and options.camera_height)
     stated = {name: getattr(options, name) for name in CAMERA_OPTIONS}

@@ -169,7 +169,9 @@ class Pipeline:
         footage = Footage.of(self.clip, sequence, beyond_cut=True)
         start = footage.chosen.start + self.clip.index_of(first_pair) - sequence.start
         later_pairs = () if self._is_single_pair(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
-        steps.warm_up(later_pairs, () if is_new_scene else footage.read_earlier(start, ENOUGH_PAIRS))
+        steps.warm_up(
+            first_pair, later_pairs, () if is_new_scene else footage.read_earlier(start, ENOUGH_PAIRS)
+        )
 
 
 def _look_ahead(observed: Iterable[list[Observed]], span_s: float) -> Iterator[list[list[Observed]]]:

@@ -34,7 +34,6 @@ from semraft.inference.writers.tables import TABLES, PairFacts
 from semraft.inference.writers.trajectory import Waypoint, extend_path
 from semraft.sample import Estimate
 from semraft.sample.geometry.camera import Camera
-from semraft.sample.instances import Instances
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
 from semraft.storage.identity import Identity
@@ -61,7 +60,6 @@ class Solved(NamedTuple):
     """The name of each file in the output folder, and its place in the workspace."""
     outlines: Outlines
     picture: Drawing | None
-    regions: Instances | None
     against: tuple[Task, Estimate] | None = None
     """The task and the result of a second network."""
     comparison: Comparison | None = None
@@ -110,11 +108,11 @@ class Publisher:
 
     def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        task, estimate, files, outlines, picture, regions, against, comparison = solved
+        task, estimate, files, outlines, picture, against, comparison = solved
         progress = self.progress
-        motions = steps.conclude(task, estimate, regions)
+        motions = steps.conclude(task, estimate)
         if against_steps is not None and against is not None:
-            against_steps.conclude(*against, None)
+            against_steps.conclude(*against)
         outcomes = ["cut"] if task.seen.frame_motion.is_cut else []
         if estimate.scene is None and not np.isfinite(estimate.flows[-1]).all():
             outcomes.append("not finite")

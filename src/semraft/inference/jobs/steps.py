@@ -17,7 +17,6 @@ from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.estimator.tracking.tracks import ObjectTracks
 from semraft.inference.stream.feed import FedPair, Feed, FeedState
 from semraft.sample import Estimate
-from semraft.sample.instances import Instances
 
 
 @dataclass(frozen=True)
@@ -81,11 +80,12 @@ class Steps:
         """Whether the last observed pair is a cut, so that the next pair begins another scene."""
         return self._observer.was_cut
 
-    def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
-        """Start a sequence of the feed's camera with a look at its first pairs, and at those before them."""
-        feed = self.feed
-        pairs, earlier = map(feed.reduce, pairs), map(feed.reduce, earlier)
-        self._observer = warm_up(self._observer, feed.pinhole, feed.settings.max_side, pairs, earlier)
+    def warm_up(
+        self, first: FramePair, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()
+    ) -> None:
+        """Start a sequence with a look at its pairs from the first on, and at those before them."""
+        pairs, earlier = map(self.feed.reduce, pairs), map(self.feed.reduce, earlier)
+        self._observer = warm_up(self._observer, self.feed.to_drive_pair(first), pairs, earlier)
 
     def observe(self, frames: FramePair, is_single_pair: bool = False) -> Observed:
         """Follow the camera through the next pair. A single pair has no other in its sequence."""
@@ -115,9 +115,9 @@ class Steps:
         finally:
             task.release()
 
-    def conclude(self, task: Task, estimate: Estimate, regions: Instances | None) -> list[ObjectMotion]:
-        """Advance `state`. Given the result of `find_moving_regions`, return the motions of all objects."""
-        motions, discovered = describe_motions(self.state.estimator, task.seen, estimate, regions)
+    def conclude(self, task: Task, estimate: Estimate) -> list[ObjectMotion]:
+        """Advance `state`, and return the motions of all objects."""
+        motions, discovered = describe_motions(self.state.estimator, task.seen, estimate)
         self.feed.note_flow(estimate)
         classes = None if task.fed.classes is None else task.fed.classes.second.result()
         self.state = StepsState(

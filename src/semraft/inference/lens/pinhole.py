@@ -14,8 +14,7 @@ from semraft.inference.lens.rectification import Rectifier
 from semraft.sample import Image, Mask, required
 from semraft.sample.geometry.camera import Camera
 from semraft.sample.geometry.derived import enable_cache
-from semraft.sample.geometry.sizes import scale_vectors
-from semraft.sample.geometry.types import CameraMotion
+from semraft.sample.geometry.sizes import resize_mask, scale_vectors, scaling
 from semraft.sample.instances import Instances
 
 
@@ -38,6 +37,16 @@ class Pinhole:
         self.hints = Hints(intrinsics=camera.intrinsics, fixed=fixed)
         if self.rectifier is not None:
             self.hints = self.rectifier.complete_hints(Hints(), fixed)
+        self._resized: dict[tuple[int, ...], Pinhole] = {}
+
+    def resized(self, size: tuple[int, ...]) -> Pinhole:
+        """Return the pinhole of the same camera, for frames of another height and width."""
+        if size != self.camera.size and size not in self._resized:
+            camera = self.camera.warped(scaling(required(self.camera.size), size), size)
+            self._resized[size] = Pinhole(
+                camera, None if self.fixed is None else resize_mask(self.fixed, size)
+            )
+        return self._resized.get(size, self)
 
     def rectify_pair(self, pair: FramePair, levels: Levels | None = None) -> FramePair:
         """Return the pair with the pinhole's images, without their noise. By default, that is measured."""
@@ -68,10 +77,6 @@ class Pinhole:
     def rectify_flow(self, flow: Field, max_pixels: float = np.inf) -> Field:
         """Convert a flow of the frames, on a grid of at most `max_pixels`."""
         return flow if self.rectifier is None else self.rectifier.flow_to_pinhole(flow, max_pixels)
-
-    def rectify_motion(self, motion: CameraMotion) -> CameraMotion:
-        """Give a motion of the frames the pinhole's matrix K."""
-        return motion if self.rectifier is None else replace(motion, intrinsics=self.rectifier.intrinsics)
 
     def restore_flow(self, flow: Field, size: tuple[int, ...]) -> Field:
         """Convert a flow of the pinhole, which may be reduced, to the vectors of frames of this size."""

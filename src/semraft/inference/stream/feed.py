@@ -106,8 +106,7 @@ class Feed:
         self._needs_large_flow = (
             options.needs_large_flow or self._classes is not None or options.start == "previous"
         )
-        is_reduced = source is not None and not (self._needs_large_flow or needs_network)
-        self._max_pixels = options.max_matched_pixels if is_reduced else np.inf
+        self._max_pixels = np.inf if self._needs_large_flow or needs_network else options.max_matched_pixels
         if state.camera is not None:
             self.use_camera(state.camera)
 
@@ -124,7 +123,7 @@ class Feed:
         self._pinhole = Pinhole(camera, self.options.mask_for(size))
 
     def reduce(self, frames: FramePair) -> FramePair:
-        """Reduce frames whose objects are only drawn to the size at which they are matched."""
+        """Reduce frames whose results are only drawn to the size at which they are matched."""
         if (size := reduced_size(frames.image1.shape, self._max_pixels)) == frames.image1.shape[:2]:
             return frames
         enable_cache(frames.image1, frames.image2)
@@ -149,8 +148,9 @@ class Feed:
         pinhole = self.pinhole_for(frames.image1)
         is_alone = is_single_pair or not self.is_drive
         options = SceneOptions(car_shape=self.settings.car_shape)
+        reduced = self.reduce(frames)
         return DrivePair(
-            self.reduce(frames),
+            reduced,
             pinhole,
             options if is_alone else replace(options, max_pixels=self.options.max_matched_pixels),
             self.settings.max_side,
@@ -159,6 +159,7 @@ class Feed:
             has_geometry=self.settings.finish == "rigid",
             may_be_carried=self._may_carry,
             needs_large_flow=self._needs_large_flow,
+            originals=None if reduced is frames else (frames.image1, frames.image2),
         )
 
     def open_pair(
@@ -177,7 +178,7 @@ class Feed:
         settings = self.settings
         if self.start is not None and observer.leads_to(frames.name):
             settings = replace(settings, start=self.start)
-        find_labels = partial(self.labels.find, frames, pair.frames.image1, detections, classes, upcoming)
+        find_labels = partial(self.labels.find, frames, pair.tracked_image, detections, classes, upcoming)
         return FedPair(pair, find_labels, settings, classes)
 
     def flow_source(self, fed: FedPair) -> FlowSource:

@@ -75,7 +75,7 @@ class LabelFollower:
             objects = tracker.update(image, source.instances(pair.source, pair.image1))
         elif isinstance(source, ModelSource) and source.follows_traffic:
             following = takewhile(lambda seen: seen.follows, upcoming)
-            later = ((seen.pair.frames.image1, seen.outlook) for seen in following)
+            later = ((seen.pair.tracked_image, seen.outlook) for seen in following)
             objects, self.key_frames = follow_traffic(
                 source, tracker, self.key_frames, image, outlook, self.budget, later
             )
@@ -104,4 +104,4 @@ class LabelFollower:
                 for number, reading in readings.items()
                 if reading.expected_body is not None
             }
-            self.tracker.expect(bodies, seen.pinhole.camera)
+            self.tracker.expect(bodies, seen.tracking.camera)

@@ -104,7 +104,7 @@ class ResultBuilder:
         """Return the result of a pair. A pair without a rigid scene warns, unless the one before it did."""
         seen, estimate, motions = step_result
         motion = seen.frame_motion
-        travel = measured_travel(motion)
+        travel = measured_travel(motion, estimate.scene)
         scene = estimate.scene
         was_rejected = self._was_rejected
         self._was_rejected = scene is not None and scene.is_rejected

@@ -18,6 +18,7 @@ from semraft.data.files.masks import write_mask
 from semraft.data.files.pictures import read_ids
 from semraft.data.frames import WHOLE
 from semraft.data.labels.class_table import write_classes
+from semraft.inference.estimator.confidence import MIN_CONFIDENCE
 from semraft.inference.job_options import JobOptions
 from semraft.inference.lens.calibration.automatic import find_camera
 from semraft.inference.predict_files import run_jobs
@@ -34,7 +35,6 @@ from semraft.system.notices import inform
 TABLE = "pairs.csv"
 _FORMATS = ("kitti", "confidence", "pairs")
 MIN_PAIRS = 20
-MIN_CONFIDENCE = 0.6
 MIN_CONFIDENT_FRAC = 0.3
 """A pair with fewer confident pixels shows too little to be trusted anywhere."""
 MIN_MOTION_PX = 1.0

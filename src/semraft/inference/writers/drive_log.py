@@ -42,7 +42,7 @@ CAUSES = {
 
 @dataclass(frozen=True)
 class Encounter:
-    """An object at the time at which it was closest."""
+    """A labeled object in its largest view."""
 
     row: int
     """The index of the pair's row."""
@@ -54,18 +54,13 @@ class Encounter:
     time_to_collision_s: float | None
     is_on_collision_course: bool
     is_moving: bool | None
-    apparent_m: float
-    """The distance at which a car or a person would look as large."""
+    ground_m: float
+    """The distance at which the road has the row of the object's foot."""
+    area_px: int
     picture: bytes
     """A JPEG file of the frame with the object's box."""
 
     @property
     def farness(self) -> float:
-        """The key that sorts the closest first: the distance, or else the apparent size."""
-        return self.distance_m or self.apparent_m
-
-    def is_closer_than(self, other: Encounter) -> bool:
-        """Compare two encounters. An object's own sizes tell which of its moments is the closer one."""
-        if self.object_id == other.object_id and None in (self.distance_m, other.distance_m):
-            return self.apparent_m < other.apparent_m
-        return self.farness < other.farness
+        """The key that sorts the closest first."""
+        return self.distance_m or self.ground_m

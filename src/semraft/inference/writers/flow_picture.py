@@ -66,12 +66,11 @@ def find_outlines(moving: Mask | None, zoom: float = 1.0) -> Outlines:
     """Return the outlines of the moving regions that are large enough for an object, enlarged by `zoom`."""
     if moving is None:
         return ()
-    if zoom != 1:  # Enlarged corners would show the steps of the pixels.
-        moving = cv2.resize(moving * np.uint8(255), None, fx=zoom, fy=zoom) > 127
     contours, _ = cv2.findContours(moving.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+    tolerance_px = 0 if zoom == 1 else 1  # Enlarged corners would show the steps of the pixels.
     # A contour runs through the centers of its pixels, so it encloses only half of them.
     return tuple(
-        contour.ravel().astype(int).tolist()
+        (zoom * (cv2.approxPolyDP(contour, tolerance_px, closed=True) + 0.5)).ravel().astype(int).tolist()
         for contour in contours
         if cv2.contourArea(contour) + cv2.arcLength(contour, True) / 2 >= MIN_REGION_FRAC * moving.size
     )

@@ -1,7 +1,7 @@
 """Record each pair of a drive for its page, in constant memory."""
 
 import math
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from operator import attrgetter
 from pathlib import Path
 
@@ -10,7 +10,6 @@ import numpy as np
 
 from semraft.data.frames import FramePairs
 from semraft.inference.estimator.camera.mounting import REMEDIES, Fault
-from semraft.inference.estimator.tracking.kinds import kind_of
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.lens.calibration.stated import describe_missing_distances, describe_unknown_scale
 from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter
@@ -20,7 +19,7 @@ from semraft.inference.writers.tables import PairFacts
 from semraft.inference.writers.trajectory import Waypoint
 from semraft.sample import Image
 from semraft.sample.geometry.camera import Camera
-from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.sample.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.sample.geometry.sizes import interpolate, limit_side, resize, resize_mask
 from semraft.storage.pages.page import printable
 
@@ -28,19 +27,10 @@ LOG = "log"
 """The file of the rows in a job's workspace."""
 MAX_ENCOUNTERS = 12
 MAX_CAMERAS = 20
-MIN_SIGHTINGS = 4
-"""An object must be seen in this many pairs in a row, because a false one rarely lasts."""
-SAME_ENCOUNTER_S = 2.0
-"""Of the objects within this time, only the nearest is kept, because a track may change its id."""
-UNTIMED_PAIR_S = 0.1
-"""The duration that this rule assumes for a pair without times."""
-USUAL_SIZE_M = 1.6
-"""The height of a person, and the side of the square that has the area of a car's outline."""
 PICTURE_SIDE_PX = 720
 MIN_BRIGHTNESS = 0.35
 """A darker picture of an encounter is brightened to this mean."""
 PICTURE_QUALITY = 75
-_by_farness = attrgetter("farness")
 
 
 @dataclass(frozen=True)
@@ -48,8 +38,6 @@ class Logbook:
     """The state that is accumulated over the pairs, in addition to their rows."""
 
     rows: int = 0
-    sightings: dict[int, int] = field(default_factory=dict)
-    """For each object of the last pair, the number of consecutive pairs in which it was seen."""
     encounters: tuple[Encounter, ...] = ()
     """The closest so far, from the nearest."""
     cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -136,15 +124,17 @@ def log_pair(book: Logbook, facts: PairFacts, fastest_px: float) -> Logbook:
     has_scene = facts.status in MOTIONS
     if has_scene and (book.overlay is None or book.rows > 2 * book.overlay[0]):
         book = replace(book, overlay=(book.rows, _draw_overlay(facts, fastest_px)))
-    sightings = {int(motion.id): book.sightings.get(motion.id, 0) + 1 for motion in facts.objects}
-    lasting = [motion for motion in facts.objects if sightings[motion.id] >= MIN_SIGHTINGS]
-    met = [motion for motion in lasting if _is_met(motion, facts)]
-    encounters = _add_encounter(book, met, facts) if met else book.encounters
-    return replace(book, rows=book.rows + 1, sightings=sightings, encounters=encounters)
+    encounters = book.encounters
+    for motion in facts.objects:
+        if motion.is_labeled and _is_met(motion, facts):
+            encounters = _add_encounter(encounters, motion, book.rows, facts)
+    return replace(book, rows=book.rows + 1, encounters=encounters)
 
 
 def _cause(facts: PairFacts) -> str:
     """Return the key of `CAUSES` for a pair."""
+    if facts.step.is_repeated:
+        return "repeated"
     if not facts.has_scale:
         return "unscaled"
     if facts.is_too_uncertain:
@@ -180,29 +170,31 @@ def _is_met(motion: ObjectMotion, facts: PairFacts) -> bool:
     """Return whether an object moves or is straight ahead. Parked cars would hide all other encounters."""
     focus = None if facts.camera is None else facts.camera.focus_of_expansion
     ahead_px = facts.pair.image1.shape[1] / 2 if focus is None else focus[0]
-    is_object = motion.is_labeled or motion.distance_m is not None
-    return bool(motion.is_moving or (is_object and motion.box[0] <= ahead_px < motion.box[2]))
+    return bool(motion.is_moving or motion.box[0] <= ahead_px < motion.box[2])
 
 
-def _add_encounter(book: Logbook, motions: list[ObjectMotion], facts: PairFacts) -> tuple[Encounter, ...]:
-    """Return the closest encounters, with the closest of these objects if it is among them."""
-    boxes = {_describe(motion, book.rows, facts): motion.box for motion in motions}
-    new = min(boxes, key=_by_farness)
-    near_rows = SAME_ENCOUNTER_S / (facts.pair.duration_s or UNTIMED_PAIR_S)
-    same = [old for old in book.encounters if old.object_id == new.object_id or new.row - old.row < near_rows]
-    others = [old for old in book.encounters if old not in same]
-    to_beat = [*same, *others[MAX_ENCOUNTERS - 1 :]]
-    if not all(new.is_closer_than(old) for old in to_beat):
-        return book.encounters
-    new = replace(new, picture=_draw_box(facts.pair.image1, boxes[new]))
-    return tuple(sorted([*others, new], key=_by_farness)[:MAX_ENCOUNTERS])
+def _add_encounter(
+    encounters: tuple[Encounter, ...], motion: ObjectMotion, row: int, facts: PairFacts
+) -> tuple[Encounter, ...]:
+    """Return the closest encounters, with this view of an object if it is its largest, and among them."""
+    new = _describe(motion, row, facts)
+    others = [old for old in encounters if old.object_id != new.object_id]
+    # An object still approaches along the camera's axis while only a strip of it is left in the frame.
+    views = [old for old in encounters if old.object_id == new.object_id]
+    if any((old.area_px, new.farness) >= (new.area_px, old.farness) for old in views):
+        return encounters
+    if any(old.farness <= new.farness for old in others[MAX_ENCOUNTERS - 1 :]):
+        return encounters
+    new = replace(new, picture=_draw_box(facts.pair.image1, motion.box))
+    return tuple(sorted([*others, new], key=attrgetter("farness"))[:MAX_ENCOUNTERS])
 
 
 def _describe(motion: ObjectMotion, row: int, facts: PairFacts) -> Encounter:
-    # The box of a vehicle says little if it is mostly hidden.
-    is_vehicle = kind_of(motion.class_name, is_slender=False).is_vehicle
-    size_px = np.count_nonzero(motion.mask) ** 0.5 if is_vehicle else len(motion.mask)
     intrinsics = centered_intrinsics(facts.pair.image1.shape) if facts.lens is None else facts.lens.intrinsics
+    height_m = CAMERA_HEIGHT_M if facts.lens is None else facts.lens.height_m
+    focus = None if facts.camera is None else facts.camera.focus_of_expansion
+    is_inside = focus is not None and 0 <= focus[1] < len(facts.pair.image1)
+    dip_px = motion.box[3] - (focus[1] if focus and is_inside else intrinsics[1, 2])
     time_s = motion.time_to_collision_s
     return Encounter(
         row=row,
@@ -213,7 +205,8 @@ def _describe(motion: ObjectMotion, row: int, facts: PairFacts) -> Encounter:
         time_to_collision_s=None if time_s is None else float(time_s),
         is_on_collision_course=bool(motion.is_on_collision_course),
         is_moving=motion.is_moving,
-        apparent_m=float(intrinsics[1, 1] * USUAL_SIZE_M / size_px),
+        ground_m=float(intrinsics[1, 1] * height_m / max(dip_px, 1)),
+        area_px=int(np.count_nonzero(motion.mask)),
         picture=b"",
     )
 

@@ -9,6 +9,7 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.inference.estimator.camera.state import Step
 from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.confidence import MIN_CONFIDENCE
 from semraft.inference.estimator.known_scale import measured_travel
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.sample.geometry.camera import MAX_SCALE_STD, Camera
@@ -41,7 +42,7 @@ class PairFacts(NamedTuple):
     @property
     def travel(self) -> Travel:
         """The camera's travel."""
-        return measured_travel(self.step)
+        return measured_travel(self.step, self.scene)
 
     @property
     def has_scale(self) -> bool:
@@ -51,7 +52,7 @@ class PairFacts(NamedTuple):
     @property
     def is_too_uncertain(self) -> bool:
         """Whether the uncertainty of the lens and the height has cost the pair its distance."""
-        is_measured = self.step.travel.distance_m is not None and self.status not in ("cut", "repeated")
+        is_measured = bool(self.step.travel.distance_m) and self.status not in ("cut", "repeated")
         return is_measured and self.travel.distance_m is None
 
     @property
@@ -148,7 +149,10 @@ def _pair_rows(facts: PairFacts) -> list[Row]:
     moving_frac = None if scene.is_rejected else np.count_nonzero(scene.moving) / scene.moving.size
     reason = REPEATED if facts.step.is_repeated else scene.reason
     speeds = travel.speed_m_s, travel.speed_std_m_s
-    return [[facts.status, scene.has_road, *focus, *angles, mean_px, moving_frac, reason, *speeds]]
+    confident_frac = None if facts.step.is_repeated else np.mean(scene.confidence > MIN_CONFIDENCE)
+    return [
+        [facts.status, scene.has_road, *focus, *angles, mean_px, moving_frac, reason, *speeds, confident_frac]
+    ]
 
 
 TABLES = {
@@ -159,7 +163,7 @@ TABLES = {
     ),
     "pairs": Table(
         "status road focus_x focus_y yaw_deg pitch_deg roll_deg mean_flow_px moving_frac reason "
-        "speed_m_s speed_std_m_s",
+        "speed_m_s speed_std_m_s confident_frac",
         _pair_rows,
     ),
 }

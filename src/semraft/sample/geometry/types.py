@@ -10,7 +10,7 @@ from semraft.sample.geometry.camera import Camera
 from semraft.sample.geometry.deferred import Deferring
 from semraft.sample.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.sample.geometry.matrix import Matrix
-from semraft.sample.geometry.sizes import interpolate, resize_flow, resize_mask, scale_vectors, scaling
+from semraft.sample.geometry.sizes import interpolate, resize_flow, resize_mask, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
 type Region = Bool[np.ndarray, "_ _"]
@@ -137,25 +137,15 @@ class Scene(Deferring):
         """Whether the pair shows no rigid scene, so that its flow has no geometry."""
         return self.camera is None
 
-    def resized(
-        self,
-        size: tuple[int, ...],
-        fixed: Region | None = None,
-        on_demand: bool = False,
-        keeps_grid: bool = False,
-    ) -> Scene:
+    def resized(self, size: tuple[int, ...], fixed: Region | None = None, on_demand: bool = False) -> Scene:
         """Resize the scene to another height and width, and set the flow of the pixels `fixed` to zero.
 
         Few callers read the confidence, the depth and the static flow. With `on_demand`, these are resized
-        when they are first read, so the result keeps this scene alive, which must not change. With
-        `keeps_grid`, the vectors of the flows are scaled, but stay on their grid.
+        when they are first read, so the result keeps this scene alive, which must not change.
         """
 
         def convert(values: np.ndarray, on_fixed: float = 0) -> np.ndarray:
-            if values.ndim == 3 and keeps_grid:
-                resized = scale_vectors(values, size)
-            else:
-                resized = resize_flow(values, size) if values.ndim == 3 else interpolate(values, size)
+            resized = resize_flow(values, size) if values.ndim == 3 else interpolate(values, size)
             if fixed is None:
                 return resized
             filled = resized.copy() if resized is values else resized

@@ -3,6 +3,7 @@
 import csv
 from itertools import pairwise
 
+import cv2
 import numpy as np
 import pytest
 from benchmarks.results import dashcams, planes
@@ -13,6 +14,7 @@ from semraft.data.frames import Cut
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.heading import find_lane_direction
 from semraft.inference.estimator.camera.measurements import MIN_LANDMARKS
+from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
 from tests.helpers import REAL_DATA, needs_real_data
 
@@ -46,7 +48,8 @@ def test_one_pair_with_barely_enough_landmarks_stops_no_car_in_the_rain(monkeypa
     frames, rate = read_video(REAL_DATA / "dashcams/rain.mp4", 55, 60)
     counts = iter([3, MIN_LANDMARKS, 3, 3])
     monkeypatch.setattr(
-        "semraft.inference.estimator.camera.measurements.count_still_landmarks", lambda *_: (next(counts), 0)
+        "semraft.inference.estimator.camera.measurements.count_still_landmarks",
+        lambda *_: (next(counts), 0, False),
     )
     monkeypatch.setattr("semraft.inference.estimator.camera.state.find_likely_road", lambda *_: None)
     follower = CameraFollower()
@@ -69,3 +72,42 @@ def test_trees_are_not_marked_as_moving_while_the_camera_jolts():
     stream = semraft.Stream(semraft.load(), frames_per_s=rate)
     results = list(map(stream.push, frames))[-3:]
     assert max(result.scene.moving.mean() for result in results) < 0.01
+
+
+ALTERED = {
+    "narrow": ("rain", 0, lambda frame: frame[:, 190:392]),
+    "letterboxed": ("reflections", 200, lambda frame: np.pad(frame, [(60, 60), (0, 0), (0, 0)])),
+    "upside down": ("reflections", 200, lambda frame: frame[::-1, ::-1]),
+}
+
+
+@needs_real_data
+@pytest.mark.parametrize("name", ALTERED)
+def test_a_drive_does_not_stand(name):
+    clip, first, alter = ALTERED[name]
+    frames, rate = read_video(REAL_DATA / f"dashcams/{clip}.mp4", first, first + 10)
+    follower = CameraFollower()
+    for images in pairwise(np.ascontiguousarray(alter(frame)) for frame in frames):
+        assert follower.observe(*images, True, 1 / rate).travel.distance_m != 0
+
+
+@needs_real_data
+def test_a_vehicle_that_keeps_pace_is_no_reflection():
+    pair = next(pair for pair in planes.read_pairs(REAL_DATA, "vehicles") if pair.name == "city-780")
+    frames, rate = read_video(pair.clip, pair.frame - 8, pair.frame + 2)
+    follower = CameraFollower(levels=measure_picture(*frames[:2]))
+    veiled = [follower.observe(*images, True, 1 / rate) for images in pairwise(frames)][-1].hints.veiled
+    assert veiled[pair.regions[0].ground_truth(veiled.shape)[1]].mean() < 0.05
+
+
+@needs_real_data
+def test_a_sticker_does_not_move_with_confidence():
+    frames, rate = read_video(REAL_DATA / "dashcams/gentle_bend.mp4", 0, 14)
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=rate)
+    for frame in frames:
+        frame = cv2.resize(frame, (640, 360), interpolation=cv2.INTER_AREA)
+        cv2.rectangle(frame, (470, 250), (570, 300), (0, 128, 0), -1)
+        cv2.putText(frame, "4 AB", (480, 288), cv2.FONT_HERSHEY_SIMPLEX, 1, (255, 255, 255), 2)
+        result = stream.push(frame)
+    moves = np.linalg.norm(result.flow, axis=2) > 3
+    assert (moves & (result.scene.confidence > 0.6))[255:295, 475:565].mean() < 0.05

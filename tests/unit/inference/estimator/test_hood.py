@@ -9,7 +9,7 @@ import pytest
 from benchmarks.results.real_pairs import read_video
 
 from semraft.inference.estimator.camera.exposure import expose
-from semraft.inference.estimator.camera.fixed_parts import FixedParts, find_fixed_parts
+from semraft.inference.estimator.camera.fixed_parts import KEPT_SEARCHES, FixedParts, find_fixed_parts
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
@@ -97,3 +97,13 @@ def test_a_dark_dashboard_is_fixed_from_the_sixth_pair_of_a_stream(first, is_mir
 def test_a_dark_road_and_a_shadow_are_no_hood(name, first):
     for hints in follow_clip(name, first):
         assert hints.fixed is None or not hints.fixed[len(hints.fixed) // 2 : -40, 80:-80].any()
+
+
+def test_a_part_stays_found_until_its_outline_is_gone():
+    wiper = (np.abs(X - 80) < 30) & (np.abs(Y - 150) < 8)
+    parts = FixedParts(wiper, NOTHING.reflection, wiper.astype(np.float32))
+    resting = cv2.GaussianBlur(np.where(wiper, 160, 100).astype(np.uint8), (0, 0), 1)
+    for gray, is_kept in ((resting, True), (BLANK, False)):
+        for _ in range(KEPT_SEARCHES + 1):
+            parts = search(20 * [gray], before=parts)
+        assert parts.fixed[150, 80] == is_kept

@@ -80,7 +80,7 @@ def test_the_memory_outlasts_a_repeated_frame_but_no_gap_or_cut(event):
         FramePair("5" if event == "gap" else "1", second, third, "6"),
     ):
         task = sequence.track(sequence.observe(pair))
-        sequence.conclude(task, sequence.solve(task), None)
+        sequence.conclude(task, sequence.solve(task))
         counts.append(len(sequence.state.estimator.traffic))
     assert counts[0] > 0
     assert counts[1] == (counts[0] if event == "repeat" else 0)

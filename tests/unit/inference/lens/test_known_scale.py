@@ -16,7 +16,11 @@ from semraft.inference.estimator.camera.state import Step
 from semraft.inference.estimator.camera.travel import Travel
 from semraft.inference.estimator.hints import Hints
 from semraft.inference.estimator.known_scale import measured_motions, measured_travel
+from semraft.inference.job_options import JobOptions
 from semraft.inference.jobs.chapters import find_same_camera
+from semraft.inference.jobs.clips import Clip
+from semraft.inference.lens.calibration import known_speed
+from semraft.inference.lens.calibration.scale import MeasuredSpeed
 from semraft.inference.lens.measuring.height import with_known_scale
 from semraft.inference.writers.captions import caption_pair
 from semraft.inference.writers.tables import TABLES
@@ -273,3 +277,24 @@ def test_cars_settle_how_a_known_speed_is_split_between_the_lens_and_the_height(
         distances_m.append({car.id: car.distance_m or 0 for car in cars})
     assert sum(map(bool, distances_m[0].values())) >= 3
     assert distances_m[1] == pytest.approx(distances_m[0], rel=0.1)
+
+
+def test_a_known_speed_that_is_too_uncertain_changes_nothing(frames, tmp_path, monkeypatch):
+    monkeypatch.setattr(known_speed, "measure_speed", lambda *_: MeasuredSpeed(5.0, 1.0))
+    options = {"formats": ["pairs"], "fast": True, "frames_per_s": 10}
+    semraft.predict_files(semraft.load(), frames, tmp_path / "plain", **options)
+    with pytest.warns(semraft.SemraftWarning, match="known_speed is not used"):
+        semraft.predict_files(semraft.load(), frames, tmp_path / "known", known_speed=(0.2, 90), **options)
+    plain, known = (read_table(next(tmp_path.glob(f"{out}/*_pairs.csv"))) for out in ("plain", "known"))
+    assert list(known) == list(plain)
+
+
+def test_repeated_frames_do_not_set_the_scale_of_the_colors(tmp_path):
+    images = [pair.sample.image1 for pair in drive_pairs()]
+    scales_px = [
+        Clip(
+            [write_clip(tmp_path / f"{count}.mp4", np.repeat(images, count, axis=0))], JobOptions()
+        ).color_scale_px
+        for count in (1, 3)
+    ]
+    assert scales_px[1] == pytest.approx(scales_px[0], rel=0.2)

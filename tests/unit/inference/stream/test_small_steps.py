@@ -1,5 +1,7 @@
 """A drive at a video's frame rate is searched briefly, and samples of a video are decoded once."""
 
+from functools import partial
+
 import cv2
 import numpy as np
 import pytest
@@ -75,3 +77,32 @@ def test_a_flow_on_a_coarse_grid_stays_on_one_when_it_is_converted_to_a_distorte
     assert coarse.shape == (180, 320, 2)
     exact = cv2.resize(rectifier.flow_to_frame(flow), (320, 180))
     assert np.percentile(np.abs(coarse - exact), 95) < 0.05
+
+
+@pytest.mark.extended
+def test_an_overlay_through_a_distorted_lens_only_reduces_its_large_frames(tmp_path, monkeypatch):
+    frames = [cv2.resize(image, (1920, 1080)) for image in corridor("clean", 13).frames[:3]]
+    camera = with_bending(assume_camera(FrameShape.of(frames[0]), is_fisheye=False), 12)
+    video = write_clip(tmp_path / "a.mp4", frames)
+    sizes = []
+
+    def record(resample, *arguments, **options):
+        result = resample(*arguments, **options)
+        sizes.append(result.shape[0] * result.shape[1])
+        return result
+
+    for name in ("resize", "remap"):
+        monkeypatch.setattr(cv2, name, partial(record, getattr(cv2, name)))
+    semraft.predict_files(semraft.load(), video, overlay=tmp_path / "b.mp4", fast=True, camera=camera)
+    assert max(sizes) < 1920 * 1080 / 2
+
+
+@pytest.mark.extended
+def test_a_stream_tracks_at_the_matched_size_and_reports_in_its_frames():
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=30)
+    for image in corridor("clean", 13).frames[:2]:
+        result = stream.push(cv2.resize(image, (1920, 1080)), objects=[[400, 500, 700, 800]])
+    assert stream._feed.labels.tracker.gray.shape == (540, 960)
+    assert (result.objects[0].box, result.objects[0].mask.shape) == ((400, 500, 700, 800), (300, 300))
+    flow = np.median(result.flow[560:740, 460:640], axis=(0, 1))
+    assert result.objects[0].flow == pytest.approx(flow, rel=0.1, abs=0.5)

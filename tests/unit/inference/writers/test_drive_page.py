@@ -41,7 +41,7 @@ def lose_speed(rows, where, cause):
 
 
 def encounter(row, name="a_000001", picture=b"jpeg", distance_m=4.25):
-    return Encounter(row, name, 1, name, distance_m, 1.5, False, True, 10, picture)
+    return Encounter(row, name, 1, name, distance_m, 1.5, False, True, 10, 400, picture)
 
 
 def write(path, rows, name="a", encounters=(), **facts):

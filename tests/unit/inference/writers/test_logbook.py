@@ -9,7 +9,6 @@ import pytest
 
 import semraft
 from semraft.data.frames import Cut, FramePairs
-from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.writers import logbook
 from semraft.inference.writers.drive_log import CAUSES, ROW
 from semraft.inference.writers.trajectory import Waypoint, extend_path
@@ -22,24 +21,8 @@ from semraft.system.notices import SemraftWarning
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.inference.jobs.drives import drive_frames
-from tests.unit.inference.jobs.pair_facts import facts_of
+from tests.unit.inference.jobs.pair_facts import car, facts_of
 from tests.unit.results.analysis.page import Page
-
-
-def car(number, distance_m, is_moving=True, left=40, side=10):
-    return ObjectMotion(
-        id=number,
-        is_labeled=True,
-        class_name="car",
-        box=(left, 10, left + side, 10 + side),
-        mask=np.ones((side, side), bool),
-        flow=(0.0, 0.0),
-        relative_flow=None,
-        is_moving=is_moving,
-        time_to_collision_frames=None,
-        time_to_collision_s=None,
-        distance_m=distance_m,
-    )
 
 
 def log(objects_by_pair):
@@ -53,17 +36,31 @@ def encounters_of(objects_by_pair):
     return [(one.object_id, one.row, one.distance_m) for one in log(objects_by_pair).encounters]
 
 
-def test_an_encounter_is_a_lasting_object_at_its_least_distance():
-    passing = [
-        [car(1, distance), car(2, 1.0, is_moving=False), car(3, None)]
-        for distance in (9.0, 8.0, 7.0, 6.0, 5.0, 6.0)
-    ]
-    flicker = 3 * [[car(4, 0.5)]]
-    ahead = 5 * [[car(5, 3.0, is_moving=False, left=-5)]]  # The test's focus of expansion is at x = 0.
-    renumbered = 4 * [[car(6, 2.0)]]
-    assert encounters_of([*passing, *flicker, *ahead]) == [(5, 12, 3.0), (1, 4, 5.0)]
-    overlapping = [[*one, *other] for one, other in zip([*ahead, []], [[], [], *renumbered], strict=True)]
-    assert encounters_of(overlapping) == [(6, 5, 2.0)]
+def test_an_encounter_is_a_labeled_object_that_moves_or_is_ahead():
+    region = replace(car(4, 0.5, left=-5), is_labeled=False)
+    passing = [[car(1, distance), car(2, 1.0, is_moving=False), region] for distance in (9.0, 5.0, 6.0)]
+    ahead = car(5, 3.0, is_moving=False, left=-5)  # The test's focus of expansion is at x = 0.
+    assert encounters_of([*passing, [ahead]]) == [(5, 3, 3.0), (1, 1, 5.0)]
+
+
+def test_objects_at_one_time_are_separate_encounters():
+    assert encounters_of([[car(1, 5.0), car(2, 4.0, left=10)]]) == [(2, 0, 4.0), (1, 0, 5.0)]
+
+
+def test_the_strip_of_a_vehicle_that_leaves_does_not_replace_its_whole_view():
+    assert encounters_of([[car(1, 6.0, side=20)], [car(1, 3.0, side=5)]]) == [(1, 0, 6.0)]
+
+
+def test_without_distances_the_lower_foot_is_closer_than_the_taller_object():
+    person = replace(car(2, None, side=25), class_name="person", box=(0, 0, 25, 25))
+    assert [number for number, _, _ in encounters_of([[person, car(1, None, side=20)]])] == [1, 2]
+
+
+def test_a_repeat_is_logged_as_one_without_a_scale():
+    lens = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
+    facts = facts_of(is_repeated=True)._replace(lens=replace(lens, height_certainty=ASSUMED_HEIGHT))
+    (row,) = np.frombuffer(logbook.format_row(facts, 1, Waypoint(), Waypoint(), []), ROW)
+    assert list(CAUSES)[row["cause"]] == "repeated"
 
 
 def test_only_the_closest_encounters_are_kept():
@@ -96,7 +93,10 @@ def test_a_sideways_step_is_positive_to_the_right():
 def test_a_large_vehicle_without_a_distance_is_closer_than_a_small_one_that_approaches(distance_m):
     approaching = replace(car(2, distance_m, side=6), time_to_collision_s=0.9)
     pairs = [[car(1, None, left=30, side=side), approaching] for side in (20, 22, 24, 26, 30, 28)]
-    assert encounters_of([*pairs, [car(1, distance_m, side=12)]]) == [(1, 4, None)]
+    assert encounters_of([*pairs, [car(1, distance_m, side=12)]]) == [
+        (1, 4, None),
+        (2, 0, distance_m),
+    ]
 
 
 def test_a_truck_keeps_the_distance_of_its_largest_view():
@@ -107,7 +107,7 @@ def test_a_truck_keeps_the_distance_of_its_largest_view():
 def test_the_picture_of_a_dark_encounter_is_brightened():
     facts = facts_of(objects=[car(1, 5.0)])
     facts.pair.image1[:] = 35
-    (encounter,) = logbook.log_pair(logbook.Logbook(sightings={1: 9}), facts, 10.0).encounters
+    (encounter,) = logbook.log_pair(logbook.Logbook(), facts, 10.0).encounters
     assert np.median(cv2.imdecode(np.frombuffer(encounter.picture, np.uint8), cv2.IMREAD_COLOR)) > 80
 
 
@@ -170,4 +170,5 @@ def test_a_drive_in_rain_reports_only_what_was_measured(tmp_path):
     assert {row[column] for row in rows for column in ("moving", "distance_m", "time_to_collision_s")} == {""}
     page = Page((tmp_path / "rain_report.html").read_text("utf-8"))
     assert "drivingunknown" in page.text
+    assert "--objects detect gives them" in page.text
     assert [tag.get("class") for name, tag in page.tags if name == "img"] == ["overlay"]

@@ -225,14 +225,12 @@ def test_the_planes_keep_the_brightness_and_the_colors_in_each_format(tmp_path, 
 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
-def test_an_overlay_alone_needs_no_large_flow_and_resumes_to_the_same_bytes(tmp_path, monkeypatch):
+def test_an_overlay_alone_equals_that_of_a_stored_flow_and_resumes_to_the_same_bytes(tmp_path, monkeypatch):
     monkeypatch.setattr("semraft.inference.writers.overlay.PART_FRAMES", 3)
     frames = [cv2.resize(image, None, fx=3, fy=3) for image in drive_frames(frames=7)]
     video = clips.write_clip(tmp_path / "in.mp4", [*frames[:3], *frames[2:]], options={"crf": "0"}, rate=30)
     predict = partial(semraft.predict_files, semraft.load(), video, fast=True, max_side=160)
-    with mock.patch.object(overlay_layout, "draw_planes", wraps=overlay_layout.draw_planes) as draw:
-        predict(overlay=tmp_path / "whole.mp4")
-    assert max(call.args[1].shape[1] for call in draw.call_args_list) <= 160
+    predict(overlay=tmp_path / "whole.mp4")
     with stopped_after(5), pytest.raises(KeyboardInterrupt):
         predict(overlay=tmp_path / "resumed.mp4")
     predict(overlay=tmp_path / "resumed.mp4")
@@ -262,7 +260,8 @@ def test_an_overlay_alone_detects_in_reduced_frames_ahead_and_resumes_to_the_sam
     with mock.patch.object(OverlayParts, "append", autospec=True, side_effect=OverlayParts.append) as append:
         predict(overlay=tmp_path / "whole.mp4")
     assert widths == [160, 160]
-    assert append.call_args_list[0].args[2].captions[0].box == pytest.approx((192, 96, 256, 134), abs=2)
+    boxes = [caption.box for caption in append.call_args_list[0].args[2].captions]
+    assert pytest.approx((192, 96, 256, 134), abs=2) in boxes
     with stopped_after(3), pytest.raises(KeyboardInterrupt):
         predict(overlay=tmp_path / "resumed.mp4")
     predict(overlay=tmp_path / "resumed.mp4")

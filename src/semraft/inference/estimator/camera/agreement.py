@@ -22,10 +22,9 @@ def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
     """
     if scene.camera is None:
         return scene
-    if scene.status == "standing" and travel.distance_m != 0:
-        scene = replace(
-            scene, status="unknown", reason="there is no evidence whether the camera is stationary"
-        )
+    if (scene.status == "standing") != (travel.distance_m == 0):
+        reason = "the evidence does not decide whether the camera is stationary"
+        scene = replace(scene, status="unknown", reason=reason, inverse_depth=None)
     elif scene.status == "standing" and travel.camera is not None:
         scene = replace(scene, camera=travel.camera)
     elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():

@@ -27,24 +27,20 @@ from semraft.inference.estimator.scene.correspondence.corners import GrayPair
 from semraft.inference.estimator.scene.correspondence.matching import Gray, Map, Region, dilate
 from semraft.inference.lens.rectification import Rectifier
 from semraft.sample.geometry.types import CameraMotion
-from semraft.sample.instances import connected_parts
+from semraft.sample.instances import connected_parts, number_parts
 
 FIXED_EVERY = 8
 """The fixed parts are searched for in one of this many pairs."""
 FIRST_SEARCHES = 3, 4, MIN_FRAMES
 """They are also searched for at these numbers of frames, and when the road is first known."""
 KEPT_SEARCHES = 4
-"""A fixed part is forgotten when this many searches in a row have missed it."""
+"""A fixed part is forgotten when this many searches in a row have missed both it and its outline."""
 TRIAL_FRAMES = 16
 """Up to this number of frames, a part is forgotten at once if a lane mark shows that it is a reflection."""
 FOUND_AGAIN_FRAC = 0.75
 """Until then, a search that finds this fraction of the earlier parts replaces their less exact outlines."""
 WINDOW_PX = 21
 """The side of the window in which reflections are measured."""
-MIN_REFLECTION = 0.1
-"""Reflections count where their mean squared gradient is above this value."""
-MIN_VEILED_DIP = 0.05
-"""The minimum angle below the horizon at which reflections can obscure the road, in radians."""
 DARK_LEVEL = 45
 """The largest mean gray level of a bar or a matte part."""
 DARK_SPREAD = 4.0
@@ -116,6 +112,8 @@ def find_fixed_parts(
         is_found_again = fixed[support > 0].mean() > FOUND_AGAIN_FRAC
         if is_found_again or shows_road(support > 0, exposure.agreement):
             support[:] = 0
+    elif (missed := (before.support > 0) & ~fixed).any() and not shows_road(missed, exposure.agreement):
+        support[_keep_outlined(missed, outlines)] = 1
     # The first search has seen too little of the road to recognize a reflection.
     if exposure.frames > FIRST_SEARCHES[0]:
         support[fixed] = 1
@@ -136,20 +134,6 @@ def _direction_of_flow(camera: CameraMotion, size: tuple[int, ...]) -> tuple[Map
     return focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
 
 
-def find_veiled_road(parts: FixedParts, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
-    """Find the road pixels of image 1 in which reflections dominate."""
-    veiled = parts.reflection > MIN_REFLECTION
-    if not veiled.any():
-        return None
-    x, y = gradient(cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1))
-    veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + parts.reflection
-    # A car that keeps its distance persists as well, but near the horizon.
-    slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane))
-    rows, columns = np.arange(len(veiled))[:, None], np.arange(veiled.shape[1])
-    veiled &= slope[0] * columns > MIN_VEILED_DIP - slope[1] * rows - slope[2]
-    return veiled if veiled.mean() > 0.005 else None
-
-
 def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Region:
     """Find the dark and constant regions at the image's border whose outline is a persistent edge.
 
@@ -157,15 +141,20 @@ def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Reg
     """
     level = min(DARK_LEVEL, 0.4 * float(exposure.gray.mean()))  # At night, most of the image is dark.
     dark = (exposure.gray < level) & (exposure.squares - exposure.gray**2 < DARK_SPREAD**2)
-    dark = dilate(~dilate(~dark, 3), 3)
-    count, parts = connected_parts(dark)
-    outline = dark & dilate(~dark, 3)
+    parts = number_parts(_keep_outlined(dilate(~dilate(~dark, 3), 3), edges, min_border_frac=0.3))
+    return np.asarray((parts > 0) & ~np.isin(parts, parts[is_ahead]))
+
+
+def _keep_outlined(region: Region, edges: Region, min_border_frac: float = 0.0) -> Region:
+    """Keep the parts of a region whose long outline lies on edges, and that touch the border along enough."""
+    count, parts = connected_parts(region)
+    outline = region & dilate(~region, 3)
     length = np.bincount(parts[outline], minlength=count)
     sharp = np.bincount(parts[outline & dilate(edges, 5)], minlength=count)
     at_border = np.bincount(np.r_[parts[0], parts[-1], parts[:, 0], parts[:, -1]], minlength=count)
-    is_fixed = (sharp > 0.75 * length) & (at_border > 0.3 * length) & (length > 30)
-    is_fixed[parts[is_ahead]] = False
-    return np.asarray(is_fixed[parts])
+    return np.asarray(
+        ((sharp > 0.75 * length) & (at_border >= min_border_frac * length) & (length > 30))[parts]
+    )
 
 
 def _may_hold_text(gray: Map, camera: CameraMotion) -> Region:

@@ -34,6 +34,7 @@ from semraft.inference.estimator.scene.correspondence.matching import Gray
 from semraft.inference.lens.pinhole import Pinhole
 from semraft.inference.lens.rectification import Rectifier
 from semraft.sample import Image
+from semraft.sample.geometry.bars import mark_bars
 from semraft.sample.geometry.derived import to_gray
 from semraft.sample.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.sample.geometry.matrix import Matrix
@@ -212,7 +213,8 @@ class CameraFollower:
             state = _initial_state(size)
         if not follows:
             state = _reset_after_gap(state, grays[0], is_cut=False)
-        ignored = state.parts.fixed | (False if self.fixed is None else resize_mask(self.fixed, size))
+        stated = mark_bars(image1, image2, self.fixed)
+        ignored = state.parts.fixed | (False if stated is None else resize_mask(stated, size))
         intrinsics = centered_intrinsics(full_size) if self.intrinsics is None else self.intrinsics
         tracks = track_corners(grays[0], grays[1], ignored)
         step_s = duration_s or ASSUMED_STEP_S

@@ -43,6 +43,8 @@ class Measurements(NamedTuple):
     """The log-likelihood of each of `LEVELS`, whose three terms the module `speed` describes."""
     may_be_traffic: bool
     """Whether nothing but the road could show a drive. Traffic imitates that, so the road is not matched."""
+    contradicts_stop: bool
+    """Whether nearly all landmarks move."""
 
 
 def measure_pair(
@@ -59,9 +61,11 @@ def measure_pair(
     still = moving = 0
     if odometry is None or prior.may_reverse:
         rotation, residuals_px = fit_rotation(pair)
-        still, moving = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
+        still, moving, is_doubtful = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
         if pair.is_blocked:  # The hidden landmarks are stationary too.
             still, moving = max(still, MIN_LANDMARKS), 0
+        elif is_doubtful and not was_slow:  # Such landmarks can confirm a stop, but prove none.
+            still = min(still, MIN_LANDMARKS - 1)
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
 
@@ -87,7 +91,8 @@ def measure_pair(
         may_be_drag = odometry is None and not has_landmarks
         evidence += _weigh_road(road, pair, lowest, may_be_drag)
     stationary = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
-    return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic)
+    contradicts_stop = still < KEPT_LANDMARKS and moving >= max(MIN_LANDMARKS, 2 * still)
+    return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic, contradicts_stop)
 
 
 def _weigh_landmarks(still: int, moving: int, was_slow: bool) -> float:

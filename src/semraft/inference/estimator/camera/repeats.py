@@ -1,12 +1,15 @@
 """Detection of repeated frames, and their effect on the duration of the other pairs."""
 
 from dataclasses import dataclass, replace
+from itertools import repeat
 
 import cv2
 import numpy as np
 
-from semraft.inference.estimator.scene.correspondence.corners import GrayPair
+from semraft.inference.estimator.scene.correspondence.corners import CornerTracks, track_corners
 from semraft.inference.estimator.scene.correspondence.matching import Gray
+from semraft.sample import Image
+from semraft.sample.geometry.derived import to_gray
 
 ASSUMED_STEP_S = 1 / 15
 """The duration that is assumed for a pair without timestamps. It only scales the allowed accelerations."""
@@ -60,12 +63,25 @@ def measure_change(gray1: Gray, gray2: Gray) -> float:
     return float(np.partition(differences, rank)[rank])
 
 
-def is_repeat(repeats: Repeats, pair: GrayPair, change: float, is_stationary: bool) -> bool:
-    """Return whether image 2 is a copy of image 1. Equal images of a stationary camera are not copies."""
-    if not is_stationary and cv2.norm(pair.grays[0], pair.grays[1], cv2.NORM_INF) <= SAME_LEVELS:
+def is_repeat(
+    grays: list[Gray], tracks: CornerTracks, change: float, usual_change: float, is_stationary: bool = False
+) -> bool:
+    """Return whether image 2 is a copy of image 1. Equal images of a stationary camera are not copies.
+
+    The changes are the results of `measure_change` for this pair, and for a neighbor that is not a repeat.
+    """
+    if not is_stationary and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
     strictness = 4 if is_stationary else 1  # Traffic that leaves the image also ends the change.
-    was_changing = repeats.change > strictness * MIN_CHANGE
-    is_frozen = strictness * change < REPEAT_FRAC * repeats.change
-    moves = np.linalg.norm(pair.tracks.ends - pair.tracks.starts, axis=1) > NOISE_PX
+    was_changing = usual_change > strictness * MIN_CHANGE
+    is_frozen = strictness * change < REPEAT_FRAC * usual_change
+    moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
     return bool(was_changing and is_frozen and 4 * moves.sum() <= len(moves))
+
+
+def find_repeats(pairs: list[tuple[Image, Image]]) -> np.ndarray:
+    """Mark the repeats among reduced pairs from all over a video."""
+    grays = [list(map(to_gray, images)) for images in pairs]
+    changes = [measure_change(*pair) for pair in grays]
+    tracks = (track_corners(first, second, np.zeros(first.shape, bool)) for first, second in grays)
+    return np.fromiter(map(is_repeat, grays, tracks, changes, repeat(max(changes, default=0))), bool)

@@ -9,12 +9,13 @@ from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.cadence import Cadence
 from semraft.inference.estimator.camera.credibility import Credibility, could_show_support
 from semraft.inference.estimator.camera.exposure import Exposure
-from semraft.inference.estimator.camera.fixed_parts import FixedParts, find_veiled_road, learn_fixed_parts
+from semraft.inference.estimator.camera.fixed_parts import FixedParts, learn_fixed_parts
 from semraft.inference.estimator.camera.heading import Heading, observe_heading
 from semraft.inference.estimator.camera.likely_road import find_likely_road
 from semraft.inference.estimator.camera.measurements import Measurements, measure_pair
 from semraft.inference.estimator.camera.mounting import Fault, Mounting, check_mounting
 from semraft.inference.estimator.camera.odometry import Odometry, Prior, distance_ratio
+from semraft.inference.estimator.camera.reflections import find_veiled_road
 from semraft.inference.estimator.camera.repeats import Repeats, is_repeat, measure_change
 from semraft.inference.estimator.camera.road import LEVELS, Tilt, ground_axes
 from semraft.inference.estimator.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
@@ -90,7 +91,7 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     """Update the state with a pair that is not a cut."""
     # A repeated frame only adds its time to the next pair.
     change = measure_change(*pair.grays)
-    if is_repeat(state.repeats, pair, change, state.is_stationary):
+    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, state.is_stationary):
         return replace(state, repeats=state.repeats.repeat(pair.step_s)), Step(Hints(), is_repeated=True)
 
     distance_m = _rough_distance_m(state, pair.step_s)
@@ -117,9 +118,13 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
         mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, shown, duration_s)
         state = replace(state, mounting=mounting)
     fault = state.mounting.fault
-    if not state.is_stationary and (
-        fault is not None or measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
-    ):
+    if state.is_stationary:
+        is_doubtful = measured.contradicts_stop
+    else:
+        is_doubtful = (
+            bool(fault) or measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
+        )
+    if is_doubtful:
         return state, Step(Hints(), travel=Travel(duration_s=state.duration_s), fault=fault)
 
     # The speed gives the road's flow, which shows where the road ends and the hood begins.
@@ -133,7 +138,7 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
         road = None
     veiled = None
     if road is not None and state.exposure is not None:
-        veiled = find_veiled_road(state.parts, state.exposure, pair.grays[0], road)
+        veiled = find_veiled_road(state.parts, state.exposure, pair.grays, road)
 
     only_rocks = bool(np.trace(measured.stationary.rotation) > 3 - ROCKING**2)
     hints = Hints(road=road, veiled=veiled, is_stationary=state.is_stationary and only_rocks)

@@ -17,10 +17,12 @@ from semraft.inference.estimator.scene.correspondence.corners import (
     Values,
     to_regions,
 )
+from semraft.inference.estimator.scene.correspondence.matching import dilate
 from semraft.inference.estimator.scene.ego_motion.camera import is_across
 from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.inference.estimator.scene.ego_motion.stationary import CLEAR_CORNER, count_stationary_regions
 from semraft.sample.geometry.matrix import Matrix
+from semraft.sample.geometry.sizes import resize_mask
 
 SHRINK = 4
 """Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""
@@ -28,8 +30,13 @@ MIN_GRADIENT = 2.5
 """The minimum gradient of a landmark's outline along the expected flow, in gray levels per reduced pixel."""
 MAX_SHIFT = 0.2
 """The maximum shift of a motionless outline in reduced pixels, estimated from its change in gray levels."""
-MIN_OFF_AXIS = 0.15
-"""Within this angle of the heading, in radians, there is little flow at any speed."""
+MIN_OFF_AXIS_FRAC = 0.09
+"""Within this fraction of the width around the heading, there is little flow at any speed."""
+MIN_ASIDE_FRAC = 0.15
+"""Within this fraction of the longer side beside the heading, a narrow lens shows the traffic ahead."""
+MIN_ASIDE_REGIONS = 3
+MOVING_RATIO = 1.5
+"""A part of the image moves if its moving landmarks outnumber the motionless ones by this factor."""
 SUDDEN_PX = 1.5
 """A vehicle that starts has less flow than this at first."""
 MAX_CREEPING_FRAC = 0.5
@@ -101,9 +108,10 @@ def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) ->
 
 def count_still_landmarks(
     pair: GrayPair, rotation: Matrix, residuals_px: Values, heading: Values
-) -> tuple[int, int]:
+) -> tuple[int, int, bool]:
     """Count the regions of the upper image with motionless landmarks, and the regions with moving ones.
 
+    Also return whether the motionless ones may be a truck ahead, or the hood of a camera that is upside down.
     `rotation` and `residuals_px` are the result of `fit_rotation`.
     """
     gray = pair.grays[0]
@@ -118,7 +126,8 @@ def count_still_landmarks(
     along_x, along_y = focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
     parallax = np.hypot(along_x, along_y) + 1
     slope = (x * along_x + y * along_y) / parallax
-    slope *= (np.abs(slope) > 0.5 * np.hypot(x, y)) & (parallax > MIN_OFF_AXIS * intrinsics[0, 0])
+    slope *= (np.abs(slope) > 0.5 * np.hypot(x, y)) & (parallax > MIN_OFF_AXIS_FRAC * gray.shape[1])
+    slope *= ~dilate(resize_mask(pair.ignored, small.shape), 5)
     column, row = (tracks.starts // SHRINK).astype(int).T
     # The two sides of a cluster of drops cancel in the mean.
     slopes, changes = (
@@ -129,5 +138,9 @@ def count_still_landmarks(
     counts = slopes > MIN_GRADIENT
     is_still = (residuals_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
     regions = to_regions(tracks.starts, gray.shape)
-    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], UPPER_REGIONS)[:UPPER_REGIONS]
-    return int((votes > 0).sum()), int((votes < 0).sum())
+    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], 2 * UPPER_REGIONS)
+    upper, lower = np.sign(votes).reshape(2, -1)
+    is_aside = counts & (np.abs(along_x[row, column]) > MIN_ASIDE_FRAC * max(gray.shape))
+    aside = np.isin(np.flatnonzero(upper > 0), regions[is_aside & is_still]).sum()
+    is_doubtful = aside < MIN_ASIDE_REGIONS or (lower < 0).sum() > MOVING_RATIO * (lower > 0).sum()
+    return int((upper > 0).sum()), int((upper < 0).sum()), bool(is_doubtful)

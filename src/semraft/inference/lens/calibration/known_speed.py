@@ -7,7 +7,7 @@ from pathlib import Path
 from semraft.inference.lens.calibration.footage import Footage
 from semraft.inference.lens.calibration.scale import MeasuredSpeed, fit_known_speed, measure_speed
 from semraft.sample import Mask
-from semraft.sample.geometry.camera import Camera, Certainty
+from semraft.sample.geometry.camera import MAX_SCALE_STD, Camera, Certainty
 from semraft.system.notices import inform, option, warn
 
 SPEED_RANGE_KM_H = (10.0, 300.0)
@@ -40,8 +40,8 @@ def check_known_speed(known_speed: tuple[float, float], footage: Footage, path: 
 
 def apply_known_speed(
     camera: Camera, footage: Footage, known_speed: tuple[float, float], fixed: Mask | None
-) -> Camera:
-    """Rescale a camera to a time in seconds and a speed in km/h.
+) -> Camera | None:
+    """Rescale a camera to a time in seconds and a speed in km/h. Return None if the scale is too uncertain.
 
     Raises:
         ValueError: No speed can be measured at that time, or it contradicts a stated lens and height.
@@ -49,14 +49,17 @@ def apply_known_speed(
     time_s, speed_km_h = known_speed
     name = option("known_speed")
     measured = measure_speed(camera, footage, time_s, fixed)
+    remedy = "choose a time at which the vehicle drives steadily on a straight, dry road with lane markings"
     if measured is None:
-        raise ValueError(
-            f"{name}: no speed can be measured at {time_s:g} s: choose a time at which the vehicle drives "
-            "steadily on a straight, dry road with lane markings"
-        )
-    if not (camera.focal_certainty.std or camera.height_certainty.std):
+        raise ValueError(f"{name}: no speed can be measured at {time_s:g} s: {remedy}")
+    if measured.scale_std <= MAX_SCALE_STD and not (
+        camera.focal_certainty.std or camera.height_certainty.std
+    ):
         return _correct_stated(camera, measured, speed_km_h)
     scaled = fit_known_speed(camera, footage, time_s, speed_km_h / 3.6, fixed, measured)
+    if scaled is None:
+        warn(f"{name} is not used, because the speed measured at {time_s:g} s is too uncertain: {remedy}")
+        return None
     factor = scale_of(scaled) / scale_of(camera)
     inform(f"the known speed multiplies all speeds by {factor:.2f}")
     if abs(math.log(factor)) > 3 * math.hypot(camera.scale_std, scaled.scale_std):

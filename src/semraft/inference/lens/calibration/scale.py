@@ -13,7 +13,7 @@ from semraft.inference.lens.measuring.height import SPEEDOMETER_STD, measure_hei
 from semraft.inference.lens.pinhole import Pinhole
 from semraft.inference.objects.sources import ObjectSource
 from semraft.sample import Mask
-from semraft.sample.geometry.camera import Camera
+from semraft.sample.geometry.camera import MAX_SCALE_STD, Camera
 from semraft.sample.geometry.sizes import resize_mask
 from semraft.sample.geometry.types import CameraMotion
 
@@ -79,18 +79,18 @@ def fit_known_speed(
     time_s: float,
     speed_m_s: float,
     fixed: Mask | None,
-    measured: MeasuredSpeed,
-) -> Camera:
-    """Rescale a camera with which a speed was measured, so that it gives the known speed."""
+    measured: MeasuredSpeed | None,
+) -> Camera | None:
+    """Rescale a camera so that its measured speed becomes the known one. Return None if it is uncertain."""
     for remaining in reversed(range(MAX_ROUNDS)):
+        if measured is None or measured.scale_std > MAX_SCALE_STD:
+            return None
         factor = speed_m_s / measured.speed_m_s
         camera = with_known_scale(camera, factor, measured.scale_std)
         if abs(factor - 1) < 0.02 or not remaining:
             break
         # The speed is only nearly proportional to the focal length and the height.
-        if (repeated := measure_speed(camera, footage, time_s, fixed)) is None:
-            break
-        measured = repeated
+        measured = measure_speed(camera, footage, time_s, fixed)
     return camera
 
 

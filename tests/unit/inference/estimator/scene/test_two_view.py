@@ -78,8 +78,9 @@ def test_rejected_pairs_are_named(rng):
     assert (noisy.status, noisy.motion) == ("not rigid", None)
 
 
-def test_a_camera_that_is_known_to_stand_ignores_traffic_that_fills_the_image():
-    scene, still = street(), street("standing").targets
+@pytest.mark.parametrize(("motion", "status"), [("sideways", "standing"), ("forward", "driving")])
+def test_a_known_stop_outweighs_crossing_traffic_but_no_drive_on_a_road(motion, status):
+    scene, still = street(motion), street("standing").targets
     targets = np.where(np.arange(HEIGHT // 2)[:, None] < HEIGHT // 10, still, scene.targets)
     assert two_view(scene, targets).status == "driving"
-    assert two_view(scene, targets, hints=Hints(is_stationary=True)).status == "standing"
+    assert two_view(scene, targets, hints=Hints(is_stationary=True)).status == status

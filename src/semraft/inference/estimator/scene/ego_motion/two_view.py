@@ -112,10 +112,10 @@ def estimate_two_view(
     flow_px = length(matches - pair.pixels)
     # Traffic may outvote the background, which a stationary camera moves by very little.
     barely_moving = voters & (flow_px < ROCKING_PX)
-    if hints.is_stationary:
+    flowing = voters & (flow_px > MIN_FLOWING_PX)
+    if hints.is_stationary and not _shows_drive(matched, voters, flowing, options):
         stationary = _fit_stationary(matched, barely_moving)
         return stationary._replace(reason="the sequence shows that the camera is stationary")
-    flowing = voters & (flow_px > MIN_FLOWING_PX)
     if known_road:
         return _fit_with_known_road(matched, flowing, known_road)
     if is_only_noise(pair, matches, voters):
@@ -158,16 +158,32 @@ def find_street(pair: ImagePair, geometry: TwoView, matches: Positions, flowing:
     return np.asarray(flowing & on_line & (parallax > 0))
 
 
+def _shows_drive(matched: _Matched, voters: Region, flowing: Region, options: SceneOptions) -> bool:
+    """Return whether the matches show a drive along a road, and no stationary background beside it."""
+    drive = _fit_drive_on_road(matched, voters, flowing, options)
+    if drive is None or is_across(direction := required(drive.motion).translation):
+        return False
+    street = find_street(matched.pair, drive, matched.matches, flowing)
+    return not is_background_stationary(matched.pair, direction, street)
+
+
+def _fit_drive_on_road(
+    matched: _Matched, voters: Region, flowing: Region, options: SceneOptions
+) -> TwoView | None:
+    """Fit a drive to the flowing matches, because a hood, text and reflections can outvote the scene."""
+    if not options.road or flowing.sum() <= MIN_FLOWING_FRAC * voters.sum():
+        return None
+    drive = _fit_drive(matched, flowing)
+    if drive is None or drive.fit_frac <= MIN_DRIVE_FRAC:
+        return None
+    road = find_road(matched.pair, drive.camera, matched.matches, flowing)
+    return None if road is None else drive._replace(road=road)
+
+
 def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: SceneOptions) -> TwoView:
     """Fit a drive on a road, or else the simplest motion that explains most of the matches."""
-    # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
-    if options.road and flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
-        drive = _fit_drive(matched, flowing)
-        if drive and drive.fit_frac > MIN_DRIVE_FRAC:
-            road = find_road(matched.pair, drive.camera, matched.matches, flowing)
-            if road is not None:
-                return drive._replace(road=road)
-
+    if drive := _fit_drive_on_road(matched, voters, flowing, options):
+        return drive
     zero_flow_model = to_parallax_model(matched.intrinsics, np.eye(3), np.zeros(3), matched.pair.pixels)
     drive = _fit_drive(matched, voters)
     if drive is None:

@@ -1,0 +1,62 @@
+"""A result states only what the images and the tracks support."""
+
+from dataclasses import replace
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.inference.estimator.camera.agreement import adopt_travel
+from semraft.inference.estimator.confidence import doubt_contradicted
+from semraft.inference.estimator.tracking.motions import confirm_motions
+from semraft.inference.writers.tables import TABLES
+from tests.unit.inference.jobs.pair_facts import car, facts_of
+
+
+def test_a_contradicted_flow_stays_and_loses_its_confidence(rng):
+    image1 = cv2.GaussianBlur(rng.integers(0, 256, (96, 160, 3), np.uint8), (0, 0), 1)
+    image1[:, 130:] = 100
+    image2 = np.roll(image1, 5, axis=0)
+    image2[30:70, 20:60] = image1[30:70, 20:60]
+    flow = np.full((96, 160, 2), (0, 5), np.float32)
+    ones = np.ones((96, 160), np.float32)
+    scene = doubt_contradicted(
+        replace(facts_of().scene, flow=flow, confidence=ones, moving=ones < 0), image1, image2
+    )
+    assert (scene.flow == (0, 5)).all()
+    assert scene.confidence[36:60, 26:54].mean() < 0.05
+    assert scene.confidence[:80, 75:].all()
+
+
+def test_the_table_has_the_confident_fraction():
+    facts = facts_of()
+    confidence = np.where(np.arange(60) < 15, np.float32(0.9), np.full((40, 1), 0.5, np.float32))
+    table = TABLES["pairs"]
+    (row,) = table.rows(facts._replace(scene=replace(facts.scene, confidence=confidence)))
+    assert dict(zip(table.columns.split(), row, strict=True))["confident_frac"] == 0.25
+
+
+def test_a_stop_that_the_matches_refute_has_no_status_and_no_speed():
+    facts = facts_of(distance_m=0.0)
+    scene = adopt_travel(facts.scene, facts.step.travel, facts.scene.moving)
+    assert (scene.status, facts._replace(scene=scene).travel.speed_m_s) == ("unknown", None)
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "is_moving"),
+    [
+        ("MMM", True),
+        (12 * "m", True),
+        (60 * "." + 15 * "M", True),
+        ("mmm", None),
+        (20 * "." + "MM", None),
+        ("........M...MMmmmmm", None),
+    ],
+)
+def test_an_object_must_move_for_a_while_and_away_from_the_border(verdicts, is_moving):
+    """A lowercase letter is a pair in which the object moves at the border."""
+    times = {}
+    for verdict in verdicts:
+        motion = car(1, None, is_moving=verdict != "." or None, left=0 if verdict == "m" else 40)
+        (motion,), times = confirm_motions([motion], times, 100, 1 / 30)
+    assert motion.is_moving is is_moving
