@@ -71,7 +71,7 @@ def test_a_rounded_softmax_shows_before_its_collapse_and_a_later_run_inherits_it
     assert (before["findings"], before["causes"]) == (["rising-logits"], [SOFTMAX])
     assert (after["findings"], after["causes"]) == (["rising-logits", "saturated-upsampling"], [SOFTMAX])
     (alone,) = diagnose(capsys, "60_raft.pth")["checkpoints"]
-    assert alone["causes"] == [SOFTMAX, "rate-too-high"]
+    assert alone["causes"] == [SOFTMAX]
 
     options = "--weights 60_raft.pth --optim.steps 11 --optim.learning-rate 1e-5 --when-worse lower-rate"
     (cause,) = train(capsys, "tuned", options)["causes"]

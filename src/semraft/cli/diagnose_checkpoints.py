@@ -17,8 +17,8 @@ from semraft.system.quoting import shell_command
 
 COLUMNS = ("checkpoint", "top logit", "mean logit", "top weight", "finding", "step", "unscaled")
 STATES = {
-    rule.RISING: "The mean logit has run away since an earlier checkpoint. This can precede a collapse, in "
-    "which the weights sharpen and the error grows.",
+    rule.RISING: "The mean logit has run away from zero, where healthy training keeps it. This precedes a "
+    "collapse, in which the weights sharpen and the error grows.",
     rule.SATURATED: "One of nine neighbors gets nearly all the weight, so the flow consists of blocks.",
     rule.FLAT: "All nine neighbors get nearly the same weight, so the flow consists of blocks.",
 }
@@ -128,15 +128,6 @@ def _explain_factor(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
 
 def _list_limits(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
     yield from _explain_factor(diagnoses)
-    if alone := [
-        diagnosis.checkpoint.name
-        for diagnosis in diagnoses
-        if diagnosis.upsampling and not diagnosis.is_in_series
-    ]:
-        yield (
-            f"Not checked for rising logits: {shorten(alone, 3)}. That needs several checkpoints of one "
-            "training run, whose names differ only in their step."
-        )
     if left_out := {name for diagnosis in diagnoses for name in diagnosis.left_out}:
         yield (
             f"These tensors were left out, so the figures hold only if the flow does not depend on them: "

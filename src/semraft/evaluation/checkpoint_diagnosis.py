@@ -35,8 +35,6 @@ class CheckpointDiagnosis:
     causes: Sequence[str] = ()
     is_unscaled: bool = False
     """Whether the user has stated that it was trained without RAFT's factor 0.25."""
-    is_in_series: bool = False
-    """Whether checkpoints of the same training run were measured at other steps."""
 
 
 def measure_checkpoint(
@@ -71,10 +69,9 @@ def judge_checkpoints(measured: Sequence[CheckpointDiagnosis]) -> Iterator[Check
     by_name = {diagnosis.checkpoint.name: diagnosis for diagnosis in measured}
     for series in group_series([diagnosis.checkpoint for diagnosis in measured]):
         record = _read_run(series[0])
-        is_in_series = series[0].step != series[-1].step
         by_step: dict[int, Upsampling] = {}
         for checkpoint in series:
-            diagnosis = replace(by_name[checkpoint.name], checkpoint=checkpoint, is_in_series=is_in_series)
+            diagnosis = replace(by_name[checkpoint.name], checkpoint=checkpoint)
             if diagnosis.upsampling is not None:
                 by_step[checkpoint.step or 0] = diagnosis.upsampling
                 curve = _make_curve(by_step)

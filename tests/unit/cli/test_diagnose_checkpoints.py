@@ -39,12 +39,12 @@ def save(name, arch="tiny", shift=0.0, lead=0.0):
 
 @pytest.mark.extended
 def test_only_the_collapsed_checkpoint_of_a_series_is_named(capsys):
-    files = save("50000_raft-viper.pth", "large", shift=900), save("60000_raft-viper.pth", "large", 900, 18)
+    files = save("50000_raft-viper.pth", "large"), save("60000_raft-viper.pth", "large", 900, 18)
     assert run(["diagnose", *files, "--json"]) == 0
     before, after = json.loads(capsys.readouterr().out)["checkpoints"]
     assert (before["findings"], before["causes"]) == (["flat-upsampling"], ["untrained-mask"])
     assert before["upsampling"] == pytest.approx(
-        {"top_logit": 900, "mean_logit": 900, "top_weight": 1 / 9, "unscaled_top_weight": 1 / 9}
+        {"top_logit": 0, "mean_logit": 0, "top_weight": 1 / 9, "unscaled_top_weight": 1 / 9}
     )
     assert after["causes"] == ["upsampling-collapse"]
     assert after["upsampling"] == pytest.approx(
@@ -52,11 +52,17 @@ def test_only_the_collapsed_checkpoint_of_a_series_is_named(capsys):
     )
 
 
-def test_large_logits_alone_are_not_called_a_collapse(capsys):
-    assert run(["diagnose", save("a.pt", shift=2000, lead=2)]) == 0
-    printed = capsys.readouterr().out
-    assert "2002.0" in printed
-    assert "upsampling-collapse" not in printed
+@pytest.mark.parametrize(
+    ("shift", "lead", "causes"),
+    [
+        (600, 2, ["upsampling-collapse"]),
+        (8, 360, ["upsampling-collapse"]),  # The mean is 48, as at step 4000 of the collapse of RAFT large.
+        (-60, 240, ["rate-too-high"]),  # Large updates spread the logits, and lower their mean.
+        (0.2, 2, []),
+    ],
+)
+def test_the_mean_logit_of_one_checkpoint_points_to_the_softmax(capsys, shift, lead, causes):
+    assert diagnose(capsys, save("a.pt", shift=shift, lead=lead))["checkpoints"][0]["causes"] == causes
 
 
 def test_a_collapse_on_own_images_comes_with_its_remedy(capsys, rng):
@@ -64,7 +70,7 @@ def test_a_collapse_on_own_images_comes_with_its_remedy(capsys, rng):
         Image.fromarray(rng.integers(0, 256, (67, 75, 3), dtype="uint8")).save(name)
     assert run(["diagnose", save("a.pt", shift=50, lead=20), "--images", "1.png", "2.png"]) == 0
     printed = capsys.readouterr().out
-    assert all(text in printed for text in ("1.png", "upsampling-collapse", "mask.float()", "learning rate"))
+    assert all(text in printed for text in ("1.png", "upsampling-collapse", "mask.float()"))
 
 
 def test_a_network_without_a_mask_is_not_measured(capsys):
@@ -89,9 +95,9 @@ def diagnose(capsys, *paths):
 
 @pytest.mark.extended
 def test_a_folder_shows_a_runaway_in_the_order_of_its_steps(capsys):
-    for step, shift in {5000: 0.5, 20000: 12, 100000: 37}.items():
+    for step, shift in {5000: 0.5, 20000: 4, 100000: 9}.items():
         save(f"out/checkpoints/{step}_v1.pth", shift=shift, lead=2)
-    save("out/checkpoints/7000_base.pth", shift=90, lead=2)
+    save("out/checkpoints/7000_base.pth", shift=4, lead=2)
     Path("out/config.json").write_text('{"lr": 0.1}', "utf-8")
     rows = diagnose(capsys, "out")["checkpoints"]
     assert [row["step"] for row in rows] == [5000, 20000, 100000, 7000]

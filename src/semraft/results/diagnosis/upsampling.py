@@ -2,7 +2,7 @@
 
 The nine logits of a pixel can rise together without changing their softmax, so no exact gradient pushes them
 that way. docs/findings.md explains why a rounded softmax can. Saturated weights alone prove nothing about
-the softmax, because large updates saturate them too.
+the softmax, because large updates saturate them too, but those have not raised the mean logit in any trial.
 """
 
 from dataclasses import dataclass
@@ -45,6 +45,8 @@ MIN_RISE_FRAC = 0.5
 size of healthy logits differs between networks."""
 MIN_COMMON_FRAC = 0.15
 """A mean logit below this fraction of the top logit is a side effect of logits that have spread apart."""
+DRIFTED_LOGIT = 10
+"""The mean logit that shows a runaway by itself. Training with an exact softmax keeps it below 1."""
 EARLIER_FRAC = 2 / 3
 """A runaway is measured from this fraction of the steps so far, so that slow growth is none."""
 
@@ -106,7 +108,8 @@ def find_rise(curve: UpsamplingCurve) -> int | None:
 
 def find_states(curve: UpsamplingCurve) -> list[str]:
     """Name the states at the end of a curve. A healthy upsampling has none."""
-    holds = {RISING: find_rise(curve) is not None, SATURATED: curve.is_saturated, FLAT: curve.is_flat}
+    has_risen = curve.mean_logit[-1] > DRIFTED_LOGIT or find_rise(curve) is not None
+    holds = {RISING: has_risen, SATURATED: curve.is_saturated, FLAT: curve.is_flat}
     return [state for state in holds if holds[state]]
 
 
@@ -116,9 +119,7 @@ def find_causes(curve: UpsamplingCurve, may_round: bool) -> list[str]:
     Args:
         may_round: Whether the training can have computed the softmax in half precision.
     """
-    if may_round and find_saturation(curve) == 0 and curve.has_high_logits:
-        return [COLLAPSE, HIGH_RATE]  # The curve begins too late to show what came first.
-    if may_round and find_rise(curve) is not None:
+    if may_round and RISING in find_states(curve):
         return [COLLAPSE]
     if curve.is_saturated:
         return [HIGH_RATE]
