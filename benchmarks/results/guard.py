@@ -2,7 +2,7 @@
 
     python -m benchmarks.results.guard [FOLDER ...] [--runs N] [--seed N]
 
-The script replays the runs below each folder, the stored validations of the study `late`, and `--runs`
+The script replays the runs below each folder, the stored validations of runs of 6,000 steps, and `--runs`
 simulated runs of 100,000 steps of each kind. benchmarks/results/outcomes.md has the results.
 """
 
@@ -91,7 +91,7 @@ def find_stop(record: Record) -> tuple[int, Finding] | None:
 
 
 def late_records() -> list[Record]:
-    """Return the runs of the study `late`, of which only the validations are stored."""
+    """Return the runs of 6,000 steps, of which only the validations are stored."""
     config = changed(EMPTY.config, optim={"steps": 6000}, validate_every=500)
     steps = np.arange(500, 6001, 500)
     curves = [np.array(run["validation EPE"]) for run in json.loads(LATE.read_text("utf-8"))["runs"]]
@@ -111,7 +111,7 @@ def main(folders: Positional[tuple[Path, ...]] = (), runs: int = 200, seed: int 
     print("| runs | stopped | median step |", "| --- | --- | --- |", sep="\n")
     for folder in folders:
         print_row(str(folder), [read_record(file.parent) for file in sorted(folder.rglob(PULSE))])
-    print_row("the study `late`", late_records())
+    print_row("the stored runs of 6,000 steps", late_records())
     rng = np.random.default_rng(seed)
     for simulation in SIMULATIONS:
         print_row(str(simulation), [simulation.draw(rng) for _ in range(runs)])

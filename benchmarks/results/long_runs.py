@@ -3,8 +3,8 @@
     python -m benchmarks.results.long_runs [--runs N] [--seed N]
 
 The script prints the rows of a Markdown table for outcomes.md. The noise of single batches is
-taken from the studies `answer` and `late`. A harmful run changes halfway through, and counts as detected only
-if its first half is not flagged.
+taken from the study `answer` and from runs of 6,000 steps. A harmful run changes halfway through, and counts
+as detected only if its first half is not flagged.
 """
 
 from collections.abc import Callable
