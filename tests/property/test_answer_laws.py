@@ -130,7 +130,7 @@ def check_breaks(answer, drawn, summary):
     """Check the sentences on broken runs with which an answer begins, and return its other sentences."""
     expected = {(name, seed) for name in drawn.variants for seed in drawn.broken_seeds(name)}
     assert {(entry["variant"], entry["seed"]) for entry in summary["broken"]} == expected
-    sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
+    sentences = [text for text, _ in sentences_of(answer, drawn) if not re.match(r"In \d+ runs? of", text)]
     counts = {}
     pattern = rf"(?:(\d+) of \d+ seeds|The only seed) of (?:each of )?{NAMES}"
     while sentences and (match := re.match(pattern, sentences[0])):
@@ -144,7 +144,8 @@ def check_breaks(answer, drawn, summary):
     if {drawn.accidents.get(run) for run in runs} & {"missing", "interrupted"}:
         done = sum(len(drawn.finished_seeds(name)) for name in drawn.variants)
         assert f" {done} of {len(runs)} run" in sentences.pop(0)
-    if not expected or not summary["before_break"]["results"]:
+    assert summary["before_break"] or not expected
+    if not (summary["before_break"] and summary["before_break"]["results"]):
         return " ".join(sentences)
     assert re.search(rf"step {drawn.middle_step}\b.*chosen afterwards", sentences[0])
     earlier = [sentence for sentence in sentences if f"at step {drawn.middle_step}," in sentence]
@@ -181,11 +182,11 @@ def check_accidents(answer, drawn, summary):
     sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
     for name, remark in expected:
         assert any(f'"{name}"' in one and remark in one for one in sentences), f"omitted {remark}: {name}"
-    worse = {(entry["variant"], entry["seed"]) for entry in summary["worse_validations"]}
+    worse = {(entry["variant"], entry["seed"]) for entry in summary["run_outcomes"] if entry["worse_scores"]}
     for (name, seed), accident in drawn.accidents.items():
         if accident == "overfitted" and not drawn.study.variants[name].model.has_frozen_flow:
             assert (name, seed) in worse, f"omitted validation: {name}"
-            assert "above its best" in answer
+            assert "got worse from step" in answer
 
 
 def check_tables(drawn, summary, short, page):

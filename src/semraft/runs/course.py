@@ -5,6 +5,9 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
+from semraft.runs.onset import Onset, fit_onset
+from semraft.runs.scores import EPE
+
 CLEAR_RISE = 0.1
 """The rise of an error that counts, as a fraction of its best level."""
 SUDDEN_RISE, LASTING_RISE = 0.25, 0.15
@@ -13,12 +16,12 @@ LARGE_RISE = 0.5
 """The rise that counts even if it passes, or if the high learning rate could explain a smaller one."""
 LUCKY_FRAC = 0.15
 """The lowest of many errors are low by luck. A rise from only this fraction of them must be large too."""
-NOISE = 0.05
-"""A change by this fraction neither begins a rise nor ends a fall."""
-MIN_UNDONE_FRAC = 0.1
-"""The fraction of its rise that a falling error must have undone."""
 MIN_RISE_PX = 0.1
 """The least absolute rise that counts, because the tiny error of a memorized pair wavers."""
+PERCENTAGES = {"1px": "1 px accuracy", "fl": "Fl"}
+"""The titles of the scores whose error is a percentage of wrong pixels. For `1px`, it is 100 (1 - share)."""
+MIN_RISES_PCT = {"1px": 5.0, "fl": 1.0}
+"""Their least rises, in points."""
 NEAR_ZERO_FLOW = 0.9
 """From this fraction of zero flow's error on, an error is no better. A collapsed flow ends just below it."""
 
@@ -30,16 +33,23 @@ class Curve(NamedTuple):
     errors: Sequence[float]
     zero_flow: float = math.nan
     """The error of zero flow on these pairs. It is NaN if it is unknown, or if nothing moves."""
+    metric: str = EPE
+
+    @property
+    def min_rise(self) -> float:
+        """The least absolute rise that counts."""
+        return MIN_RISES_PCT.get(self.metric, MIN_RISE_PX)
+
+    def raise_error(self, error: float, size: float) -> float:
+        """Return the error above which another one has risen by the fraction `size`."""
+        return max((1 + size) * error, error + self.min_rise)
 
 
 class Rise(NamedTuple):
-    """An error that has stayed above its best level from `first_step` to its last validation."""
+    """An error that has stayed above its best level from its onset to its last validation."""
 
-    best_step: int
-    first_step: int
-    best: float
-    last: float
-    is_lasting: bool
+    onset: Onset
+    is_lasting: bool = False
     """Whether the last two validations show it, and the error is not on its way back."""
 
 
@@ -67,32 +77,44 @@ class Course(NamedTuple):
     """Whether the error is still above a large rise."""
     start_step: int = 0
     """The step of `start`. It is later than 0 if the initial weights were not scored."""
+    metric: str = EPE
 
     @property
     def onset(self) -> int | None:
         """The first step of a rise that has not passed."""
         if self.rise:
-            return self.rise.first_step
+            return self.rise.onset.first_step
         return self.spike_step if self.stays_high else None
 
     def __str__(self) -> str:
-        text = describe_start(self.start, self.start_step)
-        text += f", best {self.best:.2f} at step {self.best_step}, last {self.last:.2f}"
+        start, best, last = (format_score(self.metric, error) for error in (self.start, self.best, self.last))
+        text = f"{describe_start(start, self.start_step)}, best {best} at step {self.best_step}, last {last}"
         if self.zero_flow_ratio is not None:
             text += f" or {self.zero_flow_ratio:.2f} times zero flow's"
-        return text if self.onset is None else f"{text}, above its best from step {self.onset} on"
+        if self.rise:
+            text += f", healthy up to step {self.rise.onset.healthy_step}"
+        if self.onset is not None:
+            text += f", worse from step {self.onset} on"
+        return f"{PERCENTAGES[self.metric]} {text}" if self.metric in PERCENTAGES else text
 
 
-def describe_start(error: float, step: int) -> str:
-    """Format the first error of a curve. Only the error of the initial weights is called the start."""
-    return f"first {error:.2f} at step {step}" if step else f"start {error:.2f}"
+def format_score(metric: str, error: float) -> str:
+    """Format the score that an error stands for."""
+    if metric in PERCENTAGES:
+        return f"{100 - error if metric == '1px' else error:.1f} %"
+    return f"{error:.2f}"
+
+
+def describe_start(error: str, step: int) -> str:
+    """Introduce the first error of a curve. Only the error of the initial weights is called the start."""
+    return f"first {error} at step {step}" if step else f"start {error}"
 
 
 def find_course(
     curve: Curve, is_trial: bool = False, is_young: bool = False, settled_step: float = 0
 ) -> Course:
     """Judge a curve. The other arguments are the fields of `Evidence` that excuse a rise."""
-    steps, errors, zero_flow = curve
+    steps, errors, zero_flow, metric = curve
     best = min(errors)
     best_step = max(step for step, error in zip(steps, errors, strict=True) if error == best)
     is_lost = steps[-1] > 0 and is_at_zero_flow(errors[-1], zero_flow)
@@ -103,29 +125,50 @@ def find_course(
         best_step=best_step,
         last=errors[-1],
         zero_flow_ratio=errors[-1] / zero_flow if zero_flow > 0 else None,
-        lost_step=_find_onset(curve, NEAR_ZERO_FLOW * zero_flow) if is_lost else None,
+        lost_step=_find_step_above(curve, NEAR_ZERO_FLOW * zero_flow) if is_lost else None,
+        metric=metric,
     )
     if best == math.inf or (is_trial and errors[-1] == math.inf):
-        rise = Rise(best_step, _find_onset(curve, math.inf), best, math.inf, is_lasting=False)
-        return course._replace(rise=rise)
+        healthy_step = best_step if best < math.inf else 0
+        return course._replace(rise=Rise(Onset(healthy_step, _find_step_above(curve, math.inf))))
     if is_trial or len(errors) < 2:
         return course
+    if metric in PERCENTAGES:
+        return course if is_young else _judge_percentage(course, curve, settled_step)
     if not is_young:
         course = course._replace(
             raised_steps=_find_raised_steps(curve, SUDDEN_RISE),
             spike_step=min(_find_raised_steps(curve, LARGE_RISE), default=None),
-            stays_high=stays_high(errors),
+            stays_high=stays_high(curve),
         )
     # A young run must have lost all that it had learned.
     may_be_grave = not (is_young and errors[-1] < NEAR_ZERO_FLOW * zero_flow)
     is_grave = may_be_grave and _has_risen(curve, SUDDEN_RISE, LASTING_RISE, settled_step)
-    if not (is_grave or _has_risen(curve, CLEAR_RISE, CLEAR_RISE, settled_step)):
+    if is_grave or _has_risen(curve, CLEAR_RISE, CLEAR_RISE, settled_step):
+        return _add_rise(course._replace(is_grave=is_grave), curve, settled_step)
+    return course
+
+
+def _judge_percentage(course: Course, curve: Curve, settled_step: float) -> Course:
+    """Count only a grave rise that the noise cannot explain, so that more scores give no more alarms."""
+    if not _has_risen(curve, LARGE_RISE, LASTING_RISE, settled_step):
         return course
-    may_pass = not is_lost and _may_pass(curve)
-    limit = _find_limit(curve, 2, LASTING_RISE if is_grave else CLEAR_RISE, settled_step)
+    risen = _add_rise(course._replace(is_grave=True), curve, settled_step)
+    return risen if risen.rise and risen.rise.onset.is_significant else course
+
+
+def _add_rise(course: Course, curve: Curve, settled_step: float) -> Course:
+    errors = curve.errors
+    may_pass = course.lost_step is None and _may_pass(curve)
+    limit = _find_limit(curve, 2, LASTING_RISE if course.is_grave else CLEAR_RISE, settled_step)
     is_lasting = errors[-2] > limit and errors[-1] >= (errors[-2] + limit) / 2 and not may_pass
-    rise = Rise(best_step, _find_onset(curve, (1 + NOISE) * best), best, errors[-1], is_lasting)
-    return course._replace(rise=rise, is_grave=is_grave, may_pass=may_pass)
+    return course._replace(rise=Rise(find_onset(curve), is_lasting), may_pass=may_pass)
+
+
+def find_onset(curve: Curve, rivals: int = 1) -> Onset:
+    """Date the rise of a curve, which is one of `rivals` risen curves of its run."""
+    # The fit takes logarithms, in which the changes of a tiny error would look large.
+    return fit_onset(curve.steps, [error + curve.min_rise for error in curve.errors], SUDDEN_RISE, rivals)
 
 
 def is_at_zero_flow(error: float, zero_flow: float) -> bool:
@@ -136,18 +179,18 @@ def is_at_zero_flow(error: float, zero_flow: float) -> bool:
 def _find_raised_steps(curve: Curve, size: float) -> list[int]:
     """Return the steps at which the error exceeds the best earlier one by the fraction `size`."""
     levels = zip(curve.steps, curve.errors, accumulate(curve.errors, min), strict=True)
-    return [step for step, error, best in levels if error > _raised(best, size)]
+    return [step for step, error, best in levels if error > curve.raise_error(best, size)]
 
 
-def stays_high(errors: Sequence[float]) -> bool:
-    """Return whether errors had a large rise, and still end clearly above the level that it began at."""
+def stays_high(curve: Curve) -> bool:
+    """Return whether a curve had a large rise, and still ends clearly above the level that it began at."""
     return any(
-        error > _raised(best, LARGE_RISE) and errors[-1] > _raised(best, CLEAR_RISE)
-        for error, best in zip(errors, accumulate(errors, min), strict=True)
+        error > curve.raise_error(best, LARGE_RISE) and curve.errors[-1] > curve.raise_error(best, CLEAR_RISE)
+        for error, best in zip(curve.errors, accumulate(curve.errors, min), strict=True)
     )
 
 
-def _find_onset(curve: Curve, limit: float) -> int:
+def _find_step_above(curve: Curve, limit: float) -> int:
     """Return the first step after the start from which the errors have stayed at or above a limit."""
     first_step = curve.steps[-1]
     for step, error in zip(reversed(curve.steps), reversed(curve.errors), strict=True):
@@ -168,26 +211,21 @@ def _find_limit(curve: Curve, count: int, size: float, settled_step: float) -> f
     earlier = list(zip(curve.steps[:-count], curve.errors[:-count], strict=True))
     if not earlier:
         return math.inf
-    limits = [_raised(error, LARGE_RISE if step < settled_step else size) for step, error in earlier]
+    limits = [
+        curve.raise_error(error, LARGE_RISE if step < settled_step else size) for step, error in earlier
+    ]
     usual_limit = sorted(limits)[int(LUCKY_FRAC * len(limits))]
-    return min(usual_limit, limits[0], _raised(min(curve.errors[:-count]), LARGE_RISE))
+    return min(usual_limit, limits[0], curve.raise_error(min(curve.errors[:-count]), LARGE_RISE))
 
 
 def _may_pass(curve: Curve) -> bool:
     """Return whether a risen error is falling fast, has fallen since an early jump, or shows no trend yet."""
     errors = curve.errors
-    best = min(errors)
     last = errors[-1]
     if len(errors) == 2:
-        return curve.steps[0] == 0 and last <= _raised(best, LARGE_RISE)
-    if errors[-3] > (1 + NOISE) * errors[-2] and errors[-2] > (1 + NOISE) * last:
+        return curve.steps[0] == 0 and last <= curve.raise_error(errors[0], LARGE_RISE)
+    if errors[-3] > errors[-2] > last and errors[-3] > (1 + CLEAR_RISE) * last:
         return True
-    first = len(errors) - 1
-    while first and (1 + NOISE) * errors[first - 1] >= max(errors[first:]):
-        first -= 1
-    peak = max(errors[first:-2], default=last)
-    return first < len(errors) // 2 and last <= 2 * best and peak - last >= MIN_UNDONE_FRAC * (peak - best)
-
-
-def _raised(error: float, size: float) -> float:
-    return max((1 + size) * error, error + MIN_RISE_PX)
+    peak = max(errors[1 : len(errors) // 2], default=last)
+    is_receding = peak >= max(errors[1:]) and peak > (1 + CLEAR_RISE) * last
+    return is_receding and last <= curve.raise_error(min(errors), LARGE_RISE)

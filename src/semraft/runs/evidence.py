@@ -7,9 +7,9 @@ from typing import Any
 
 from semraft.config.json_files import read_settings
 from semraft.runs.checkpoints import BEST, checkpoints_of, kept_checkpoints
-from semraft.runs.course import Curve
+from semraft.runs.course import PERCENTAGES, Curve
 from semraft.runs.directory import CONFIG, FIXED_PAIRS, METRICS, VERDICT
-from semraft.runs.outcome import BROKEN, Evidence, Halt, explain, find_outcome
+from semraft.runs.outcome import BROKEN, TRAINING, Evidence, Halt, explain, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, MetricsLine, StepLine, VerdictFile
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC, zero_flow_name
 from semraft.storage.records import read_json, read_lines
@@ -74,13 +74,14 @@ def collect_evidence(
     if "flow" in config.get("model.freeze", ()):
         return Evidence(halt=halt)
     scored = {split: rows for split, rows in logged.items() if split != "train"}
-    curves = {split: curve for split, rows in scored.items() if (curve := _curve_of(rows))}
-    validations = {split: curve for split, curve in curves.items() if not split.endswith(TRAIN_SUFFIX)}
-    training = _curve_of(_on_same_pairs(fixed_pairs))
-    validated = [step for curve in curves.values() for step in curve.steps if step]
+    curves = {split: of_split for split, rows in scored.items() if (of_split := _list_curves(rows))}
+    held_out = {split: curves[split] for split in curves if not split.endswith(TRAIN_SUFFIX)}
+    of_training = _list_curves(_on_same_pairs(fixed_pairs))
+    validated = [step for main, *_ in curves.values() for step in main.steps if step]
     # A run that began with an earlier release lacks the scores of its first validations.
-    if training is None or training.steps[0] > min(validated, default=math.inf):
-        training = next((curve for split, curve in curves.items() if split not in validations), None)
+    if not of_training or of_training[0].steps[0] > min(validated, default=math.inf):
+        of_training = next((curves[split] for split in curves if split not in held_out), [])
+    training = next(iter(of_training), None)
     last_step = max([*validated, *(training.steps if training else ())], default=0)
 
     cycle_ends = [*(step for step, _ in config.get("optim.restarts", ())), config.get("optim.steps", 0)]
@@ -91,7 +92,8 @@ def collect_evidence(
     is_old_enough = last_step >= find_fair_step(cycle_ends[0], warm_up_frac)
     return Evidence(
         training=training,
-        validations=validations,
+        validations={split: main for split, (main, *_) in held_out.items()},
+        percentages={name: each[1:] for name, each in {TRAINING: of_training, **held_out}.items()},
         halt=halt,
         is_trial=last_step < (TUNING_TRIAL_STEPS if is_tuned else TRIAL_STEPS),
         is_young=not (is_tuned or is_old_enough),
@@ -130,7 +132,22 @@ def _on_same_pairs(rows: Rows) -> Rows:
     }
 
 
-def _curve_of(rows: Rows) -> Curve | None:
+def _list_curves(rows: Rows) -> list[Curve]:
+    """Return the curves of the logged scores, with the main error first."""
+    curves = [_read_main_error(rows), *(_read_percentage(rows, metric) for metric in PERCENTAGES)]
+    return [curve for curve in curves if curve.steps]
+
+
+def _read_percentage(rows: Rows, metric: str) -> Curve:
+    errors = {step: row[metric] for step, row in rows.items() if math.isfinite(row.get(metric, math.nan))}
+    if metric == "1px":
+        # Above 1, it is no fraction. Other code logs the percentage of either the right or the wrong pixels.
+        is_fraction = all(0 <= share <= 1 for share in errors.values())
+        errors = {step: 100 * (1 - share) for step, share in errors.items() if is_fraction}
+    return Curve(list(errors), list(errors.values()), metric=metric)
+
+
+def _read_main_error(rows: Rows) -> Curve:
     logged = {name for row in rows.values() for name in row}
     metric = next((name for name in (PHOTOMETRIC, EPE) if name in logged), IMAGE_MEAN)
     errors = {}
@@ -141,7 +158,7 @@ def _curve_of(rows: Rows) -> Curve | None:
         if metric in row and (math.isfinite(row[metric]) or has_pixels):
             errors[step] = row[metric] if math.isfinite(row[metric]) else math.inf
             zero_flow = row.get(zero_flow_name(metric), math.nan)
-    return Curve(list(errors), list(errors.values()), zero_flow) if errors else None
+    return Curve(list(errors), list(errors.values()), zero_flow, metric)
 
 
 def _find_settled_step(last_step: int, cycle_ends: list[int], warm_up_frac: float) -> float:

@@ -3,17 +3,19 @@
 The outcome follows from the course of each curve. The curves are measured on the same pairs each time, and
 never on the batches. `tests/property/test_judging_laws.py` checks two laws:
 
-- Multiplying the last errors of any curves by a factor above 1 never gives an earlier entry of KINDS.
+- Multiplying the last values of any EPE curves by a factor above 1 never gives an earlier entry of KINDS.
 - A run that ends no better than zero flow on a validation set is neither `sound` nor `recovered`.
 """
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
+from statistics import median_low
 from typing import Literal, NamedTuple, get_args
 
-from semraft.runs.course import NOISE, Course, Curve, Rise, find_course
+from semraft.runs.course import PERCENTAGES, Course, Curve, find_course, find_onset
+from semraft.runs.onset import Onset
 
 Kind = Literal["sound", "recovered", "suspected", "unlearned", "collapsed", "diverged", "stopped"]
 KINDS: tuple[Kind, ...] = get_args(Kind)
@@ -26,6 +28,8 @@ DOUBTFUL: tuple[Kind, ...] = ("suspected", "unlearned")
 TRAINING = "training pairs"
 """The name of the training error's curve. The space sets it apart from the validation sets."""
 AMBIGUITY = "without scores on training pairs, overfitting and divergence cannot be told apart"
+NOISE = 0.05
+"""A training error that has changed by this fraction has neither risen nor fallen."""
 
 
 class Halt(NamedTuple):
@@ -42,6 +46,8 @@ class Evidence:
     training: Curve | None = None
     """The errors on the fixed training pairs. Runs without ground truth and older runs have none."""
     validations: Mapping[str, Curve] = field(default_factory=dict)
+    percentages: Mapping[str, Sequence[Curve]] = field(default_factory=dict)
+    """The further scores on the pairs of each of the `curves`."""
     halt: Halt | None = None
     is_trial: bool = False
     """Whether the run is so short that its errors may rise."""
@@ -56,6 +62,17 @@ class Evidence:
         """All curves by name, with the training error first."""
         return ({TRAINING: self.training} if self.training else {}) | dict(self.validations)
 
+    def curves_of(self, name: str) -> list[Curve]:
+        """Return the curves of all scores on one set of pairs, with its main error first."""
+        return [self.curves[name], *self.percentages.get(name, ())] if name in self.curves else []
+
+    def select(self, name: str, metric: str) -> Curve:
+        """Return the curve of a percentage, or else of the main error. It is empty if it was not logged."""
+        matches = (
+            each for each in self.curves_of(name) if each.metric == metric or metric not in PERCENTAGES
+        )
+        return next(matches, Curve((), ()))
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Outcome:
@@ -68,40 +85,56 @@ class Outcome:
     """The validation sets that show the kind."""
     reason: str = ""
     """The measured values, as a clause."""
-    rise: Rise | None = None
-    """The earliest of the grave rises that the outcome rests on, if there is one."""
-    courses: Mapping[str, Course] = field(default_factory=dict)
-    """The course of each curve of `Evidence.curves`."""
+    first_rise: Course | None = None
+    """The course with the earliest of the grave rises that the outcome rests on, if there is one."""
+    scores: Mapping[str, Sequence[Course]] = field(default_factory=dict)
+    """The courses of `Evidence.curves_of`, for each of `Evidence.curves`."""
     worsened: Sequence[str] = ()
     """The curves with a rise that overfitting does not explain, whatever the kind is."""
 
     @property
-    def rises(self) -> dict[str, Rise]:
-        """The rise of each validation set that has one. Successful overfitting has them too."""
-        rises = {name: course.rise for name, course in self.courses.items() if name != TRAINING}
-        return {split: rise for split, rise in rises.items() if rise}
+    def courses(self) -> dict[str, Course]:
+        """The course that decides for each set of pairs."""
+        return {name: _choose_course(courses) for name, courses in self.scores.items()}
 
     @property
-    def grave_splits(self) -> list[str]:
-        """The validation sets whose rise is grave."""
-        return [split for split in self.rises if self.courses[split].is_grave]
+    def risen_splits(self) -> list[str]:
+        """The validation sets that have a rise. Successful overfitting has them too."""
+        return [name for name, course in self.courses.items() if course.rise and name != TRAINING]
+
+    @property
+    def worse_scores(self) -> Iterator[tuple[str, Course, Onset]]:
+        """The finite scores that have got worse, each with the name of its pairs and its onset."""
+        for name, courses in self.scores.items():
+            # A training error that no validation has followed may only waver, so it needs both signs.
+            needs = all if name == TRAINING and name not in self.worsened else any
+            for course in courses:
+                rise = course.rise
+                if rise and course.last < math.inf and needs([course.is_grave, rise.onset.is_significant]):
+                    yield name, course, rise.onset
+
+    @property
+    def healthy_step(self) -> int | None:
+        """The last validation before the rise that dates a failure, or before a sound run's grave rise."""
+        onsets = [onset for _, course, onset in self.worse_scores if self.first_step or course.is_grave]
+        first_step = self.first_step or min((onset.first_step for onset in onsets), default=None)
+        steps = [onset.healthy_step for onset in onsets if onset.first_step == first_step]
+        return median_low(steps) if steps else None
 
     @property
     def knows_training(self) -> bool:
         """Whether the training error is known, without which overfitting looks like a divergence."""
-        return TRAINING in self.courses
+        return TRAINING in self.scores
 
 
 def find_outcome(run: Evidence) -> Outcome:
     """Judge a run. The first condition that holds gives its kind."""
-    courses = {
-        name: find_course(curve, run.is_trial, run.is_young, run.settled_step)
-        for name, curve in run.curves.items()
-    }
+    scores = _judge_curves(run)
+    courses = {name: _choose_course(scores[name]) for name in scores}
     worsened = _find_worsened(run, courses)
-    onsets = {name: course.onset for name, course in courses.items() if course.onset is not None}
+    onsets = {name: min(steps) for name in scores if (steps := _list_onsets(scores[name]))}
     lost = {name: course.lost_step for name, course in courses.items() if course.lost_step is not None}
-    grave = [course.rise for name in worsened if (course := courses[name]).is_grave and course.rise]
+    grave = [courses[name] for name in worsened if courses[name].is_grave]
 
     def outcome(kind: Kind, steps: Iterable[int], names: Iterable[str], why: str) -> Outcome:
         shown = list(names)
@@ -111,8 +144,8 @@ def find_outcome(run: Evidence) -> Outcome:
             first_step=min(steps, default=None),
             splits=[name for name in shown if name != TRAINING],
             reason=f"{why} ({values})" if values else why,
-            rise=None if run.halt else min(grave, key=attrgetter("first_step"), default=None),
-            courses=courses,
+            first_rise=None if run.halt else min(grave, key=attrgetter("onset"), default=None),
+            scores=scores,
             worsened=worsened,
         )
 
@@ -143,10 +176,38 @@ def find_outcome(run: Evidence) -> Outcome:
 
 def explain(outcome: Outcome) -> str:
     """Return the reason for an outcome as a clause, with what the records cannot show."""
-    if not outcome.rises or outcome.knows_training or outcome.kind in ("diverged", "stopped"):
+    if not outcome.risen_splits or outcome.knows_training or outcome.kind in ("diverged", "stopped"):
         return outcome.reason
-    values = "; ".join(f"{split}: {outcome.courses[split]}" for split in outcome.rises)
+    values = "; ".join(f"{split}: {outcome.courses[split]}" for split in outcome.risen_splits)
     return f"{outcome.reason or f'its error has risen ({values})'}; {AMBIGUITY}"
+
+
+def _judge_curves(run: Evidence) -> dict[str, list[Course]]:
+    """Return the courses of all scores. Their rises are dated in view of how many there are."""
+    judged = [
+        (name, curve, find_course(curve, run.is_trial, run.is_young, run.settled_step))
+        for name in run.curves
+        for curve in run.curves_of(name)
+    ]
+    rivals = sum(course.rise is not None for *_, course in judged)
+    scores: dict[str, list[Course]] = {name: [] for name in run.curves}
+    for name, curve, course in judged:
+        rise = course.rise
+        if rise and rivals > 1 and course.last < math.inf:
+            rise = rise._replace(onset=find_onset(curve, rivals))
+        scores[name].append(course._replace(rise=rise))
+    return scores
+
+
+def _choose_course(courses: Sequence[Course]) -> Course:
+    """Return the course of the main error, or of a further score that shows a graver failure."""
+    main = courses[0]
+    worst = max(courses, key=lambda course: (course.is_grave, course.is_grave and not course.may_pass))
+    return main if main.last == math.inf else worst._replace(lost_step=main.lost_step)
+
+
+def _list_onsets(courses: Sequence[Course]) -> list[int]:
+    return [course.onset for course in courses if course.onset is not None]
 
 
 def _find_worsened(run: Evidence, courses: Mapping[str, Course]) -> list[str]:

@@ -12,6 +12,7 @@ from typing import Literal
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import (
+    MAX_LISTED,
     METRIC,
     OUTCOMES,
     capitalize,
@@ -24,10 +25,10 @@ from semraft.results.analysis.conclusion import (
 from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
-from semraft.results.analysis.records import JointComparison, RunOutcome, Summary
+from semraft.results.analysis.records import JointComparison, RunOutcome, Summary, WorseScore
 from semraft.results.analysis.run_outcomes import find_worsened, is_broken, is_pending
 from semraft.results.analysis.variants import quoted
-from semraft.runs.course import describe_start
+from semraft.runs.course import describe_start, format_score
 from semraft.runs.outcome import AMBIGUITY, BROKEN, DOUBTFUL, TRAINING
 from semraft.runs.schema import TRAIN_SUFFIX
 
@@ -35,13 +36,13 @@ MAX_ROWS = 10
 """The number of rows beyond which the answer leaves out those without a significant change."""
 
 PREDICATES = {
-    "stopped": "had to be stopped for a finding at step {step}",
-    "diverged": "diverged{where} from step {step} on",
-    "collapsed": "collapsed{where} by step {step}, and did not beat zero flow",
+    "stopped": "had to be stopped for a finding at {steps}",
+    "diverged": "diverged{where} {onset}",
+    "collapsed": "collapsed{where} by {steps}, and did not beat zero flow",
     "unlearned": "did not beat zero flow{where}",
-    "suspected": "got worse{where} from step {step} on",
+    "suspected": "got worse{where} {onset}",
     "regressed": "ended worse than the start{where}",
-    "recovered": "recovered from a large rise of the error at step {step}",
+    "recovered": "recovered from a large rise of the error at {steps}",
 }
 
 FLAWS = {"broke": BROKEN, "had problems": DOUBTFUL, "are not done": ("unfinished", "missing")}
@@ -120,6 +121,7 @@ def answer_lines(numbers: Summary) -> list[str]:
     if outdated := numbers.get("outdated"):
         return [f"There is no answer: {outdated}.", "All scores are from the earlier code."]
     lines = describe_runs(numbers["run_outcomes"], numbers["split_titles"])
+    lines += describe_worse_scores(numbers["run_outcomes"], numbers["split_titles"])
     lines += describe_progress(numbers["run_outcomes"]) if "missing" in numbers else []
     changes = numbers["initial"]["changes"]
     if numbers["verdict"]["checks_fit"]:
@@ -127,7 +129,6 @@ def answer_lines(numbers: Summary) -> list[str]:
     else:
         lines += _describe_earlier_step(numbers)
         lines += _describe_scores(numbers) if len(numbers["variants"]) == 1 else _describe_table(numbers)
-    lines += _describe_worse_validations(numbers)
     # The seeds that survive can flatter a variant.
     for words, runs in group_left_out(numbers).items():
         if names := [outcome["variant"] for outcome in numbers["run_outcomes"] if outcome["run"] in runs]:
@@ -164,7 +165,9 @@ def describe_runs(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> 
             continue
         splits = dict.fromkeys(titles.get(split, split) for _, sets in runs for split in sets)
         where = f" on {list_words(list(splits))}" if all(sets for _, sets in runs) else ""
-        predicate = pattern.format(where=where, step=min(run["first_step"] or 0 for run, _ in runs))
+        first_steps = [run["first_step"] or 0 for run, _ in runs]
+        onset = _describe_onset(first_steps, [run["healthy_step"] for run, _ in runs])
+        predicate = pattern.format(where=where, steps=_format_steps(first_steps), onset=onset)
         count = f"{len(runs)} of {total} seeds" if total > 1 else "the only seed"
         alike.setdefault((count, predicate), []).extend(runs)
     sentences = []
@@ -174,6 +177,17 @@ def describe_runs(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> 
         doubt = f"; {AMBIGUITY}" * any(AMBIGUITY in run["reason"] for run, _ in runs)
         sentences.append(capitalize(f"{subject} {predicate}{_describe_worst_curve(runs, titles)}{doubt}."))
     return sentences
+
+
+def _describe_onset(first_steps: Sequence[int], healthy_steps: Sequence[int | None]) -> str:
+    """State when some runs got worse, with the range of their steps."""
+    text = f"from {_format_steps(first_steps)} on"
+    healthy = [step for step in healthy_steps if step is not None]
+    return f"{text}, last healthy at {_format_steps(healthy)}" if len(healthy) == len(first_steps) else text
+
+
+def _format_steps(steps: Sequence[int]) -> str:
+    return f"step {steps[0]}" if min(steps) == max(steps) else f"steps {min(steps)} to {max(steps)}"
 
 
 def _list_findings(run: RunOutcome) -> dict[str, list[str]]:
@@ -195,12 +209,13 @@ def _describe_worst_curve(runs: Sequence[tuple[RunOutcome, list[str]]], titles: 
         for run, splits in runs
         for name, curve in run["curves"].items()
         if name in (splits or run["curves"].keys() - {TRAINING})
+        and (curve["onset"] is not None or not run["worse_scores"])  # Another score may show the failure.
         and all(curve[key] is not None and math.isfinite(curve[key]) for key in keys)
     ]
     if not curves:
         return ""
     _, name, curve = max(curves, key=itemgetter(0))
-    values = describe_start(curve["start"], curve["start_step"])
+    values = describe_start(f"{curve['start']:.2f}", curve["start_step"])
     values += f", best {curve['best']:.2f}, last {curve['last']:.2f}"
     if ratio := curve["zero_flow_ratio"]:
         values += f" or {ratio:.2f} times zero flow's"
@@ -223,8 +238,10 @@ def _describe_earlier_step(numbers: Summary) -> Iterator[str]:
 
 def _describe_table(numbers: Summary) -> Iterator[str]:
     rows = table_rows(numbers)
-    if not rows:
-        yield "These scores allow no comparison: it needs finite errors with the same seed, step and pairs."
+    if not numbers["splits"]:
+        yield "No run has been validated, so the scores allow no comparison."
+    elif not rows:
+        yield "The last scores allow no comparison: it needs finite errors with equal seeds, steps and pairs."
     shown = select_rows(rows)
     yield from (entry["text"] for entry in shown)
     if len(rows) > len(shown):
@@ -248,12 +265,42 @@ def _describe_scores(numbers: Summary) -> Iterator[str]:
             yield f"On {place}, {list_words(scores)} with {quoted(mean['variant'])}."
 
 
-def _describe_worse_validations(numbers: Summary) -> Iterator[str]:
-    worse = numbers["worse_validations"]
-    for split, knows_training in dict.fromkeys((entry["split"], entry["knows_training"]) for entry in worse):
-        entries = [e for e in worse if (e["split"], e["knows_training"]) == (split, knows_training)]
-        runs = f"{counted(len(entries), 'run')} of {name_variants(entry['variant'] for entry in entries)}"
-        size = f"{'up to ' * (len(entries) > 1)}{max(entry['rise_pct'] for entry in entries):.0f} %"
-        ending = ", but the training error has not risen gravely" if knows_training else f"; {AMBIGUITY}"
-        title = numbers["split_titles"].get(split, split)
-        yield f"In {runs}, the error on {title} ends {size} above its best{ending}."
+def describe_worse_scores(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> Iterator[str]:
+    """Yield a sentence for each variant, or for many together, on which scores got worse and when."""
+    affected = [run for run in outcomes if run["worse_scores"]]
+    are_few = len({run["variant"] for run in affected}) <= MAX_LISTED
+    groups: dict[tuple[str, bool], list[RunOutcome]] = {}
+    for run in affected:
+        has_failed = is_broken(run) or bool(find_worsened(run))
+        groups.setdefault((run["variant"] if are_few else "", has_failed), []).append(run)
+    for (_, has_failed), runs in groups.items():
+        subject = f"{counted(len(runs), 'run')} of {name_variants(run['variant'] for run in runs)}"
+        clauses = "; ".join(_list_worse_scores(runs, titles, states_healthy_step=not has_failed))
+        yield f"In {subject}, {clauses}{'' if has_failed else _explain_sound(runs)}."
+
+
+def _list_worse_scores(
+    runs: Sequence[RunOutcome], titles: Mapping[str, str], states_healthy_step: bool
+) -> list[str]:
+    """Return a clause for the scores of each onset, with the best and the last value in the worst run."""
+    by_score: dict[tuple[str, str], list[WorseScore]] = {}
+    for score in (score for run in runs for score in run["worse_scores"]):
+        by_score.setdefault((score["curve"], score["metric"]), []).append(score)
+    by_onset: dict[str, list[str]] = {}
+    for (curve, metric), scores in by_score.items():
+        worst = max(scores, key=lambda score: score["last"] - score["best"])
+        values = " to ".join(format_score(metric, error) for error in (worst["best"], worst["last"]))
+        values += f", in {counted(len(scores), 'run')}" * (len(scores) < len(runs))
+        label = metric_label(metric).removeprefix("overall ").removeprefix("per-image ")
+        healthy_steps = [score["healthy_step"] for score in scores if states_healthy_step]
+        onset = _describe_onset([score["first_step"] for score in scores], healthy_steps)
+        by_onset.setdefault(onset, []).append(f"the {label} on {titles.get(curve, curve)} ({values})")
+    return [f"{list_words(names)} got worse {onset}" for onset, names in by_onset.items()]
+
+
+def _explain_sound(runs: Sequence[RunOutcome]) -> str:
+    """State why the runs count as sound although a score got worse."""
+    if any(TRAINING not in run["curves"] for run in runs):
+        return f"; {AMBIGUITY}"
+    is_training_worse = any(score["curve"] == TRAINING for run in runs for score in run["worse_scores"])
+    return "" if is_training_worse else ", while the training error did not get worse"

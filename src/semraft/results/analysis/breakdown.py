@@ -7,11 +7,10 @@ from typing import Any, NamedTuple
 
 from semraft.results.analysis.comparability import count_runs
 from semraft.results.analysis.joint_tests import compare_jointly, pair_variants
-from semraft.results.analysis.records import BeforeBreak, JointComparison, RunOutcome, WorseValidation
+from semraft.results.analysis.records import BeforeBreak, JointComparison, RunOutcome
 from semraft.results.analysis.run_outcomes import (
     describe_missing,
     describe_outcome,
-    find_worse_validations,
     is_broken,
     judge_run,
 )
@@ -40,7 +39,6 @@ class Breakdown:
 
     run_outcomes: dict[Path, RunOutcome]
     """The outcome of each planned run, by its folder. `count` decides which of them are counted."""
-    worse_validations: list[WorseValidation]
     planned_base: str | None
     """The base, even if it has no scores. It is None if the user has left it out."""
     planned_settings: Mapping[str, Mapping[str, Any]]
@@ -112,18 +110,15 @@ def find_breakdown(
     groups = variants(runs)
     plan = plan or Plan(base, dict(find_lacking_seeds(groups)))
     outcomes = {path: describe_missing(*planned) for path, planned in plan.runs.items()}
-    worse_validations: list[WorseValidation] = []
     judged = []
     for name, group in groups.items():
         for run in group:
             outcome = judge_run(run.whole)
             judged.append(outcome)
             outcomes[run.path] = describe_outcome(run.whole, name, outcome)
-            worse_validations += find_worse_validations(run.whole, name, outcome)
     is_base_planned = any(entry["variant"] == plan.base for entry in outcomes.values())
     breakdown = Breakdown(
         run_outcomes=outcomes,
-        worse_validations=worse_validations,
         planned_base=plan.base if is_base_planned else None,
         planned_settings=plan.settings,
     )
@@ -152,14 +147,14 @@ def find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]]
 
 def _find_step_before_failures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> int | None:
     """Return the last validation before the first failure at which no curve of any run was in a rise."""
-    onsets = [outcome.first_step or 0 for outcome in outcomes if outcome.kind in BROKEN or outcome.worsened]
-    first_step = min(onsets, default=0)
+    ends = [outcome.first_step or 0 for outcome in outcomes if outcome.kind in BROKEN or outcome.worsened]
+    ends += [outcome.healthy_step + 1 for outcome in outcomes if outcome.healthy_step is not None]
+    first_step = min(ends, default=0)
     # A run that lags behind is left out.
     shared = [validated_steps(run) for run in runs if run.splits and run.last_step >= first_step]
     steps = set.intersection(*shared) if shared else set().union(*map(validated_steps, runs))
-    raised = {
-        step for outcome in outcomes for course in outcome.courses.values() for step in course.raised_steps
-    }
+    courses = [main for outcome in outcomes for main, *_ in outcome.scores.values()]
+    raised = {step for course in courses for step in course.raised_steps}
     return max((step for step in steps - raised if step < first_step), default=None)
 
 

@@ -87,8 +87,10 @@ def describe_foreign(runs: Sequence[Run]) -> list[str]:
         )
     if any(run.fixed_pairs for run in foreign):
         texts.append(
-            "For other code, the error on training pairs is the median logged EPE between two validations."
+            "For other code, a score on training pairs is the median of the logged ones before its step."
         )
+    if any(row.get("1px", 0) > 1 for run in foreign for rows in run.logged.values() for row in rows.values()):
+        texts.append("A curve `1px` with values above 1 is not judged: log it as the fraction within 1 px.")
     return texts
 
 

@@ -151,9 +151,13 @@ def judged(comparisons: list[Effect], deciding: str = METRIC) -> list[Comparison
 
 
 def describe_change(comparison: Change) -> str:
-    """Format a comparison's relative change, followed by the ends of its interval if it has one."""
+    """Format a comparison's relative change, followed by its interval if it has one."""
     change = format_change(comparison, comparison["difference"])
-    return f"{change}, interval {format_interval(comparison)}" if comparison["interval"] else change
+    interval = comparison["interval"]
+    if interval is None:
+        return change
+    limit = " without one scene" if interval["basis"] == "without-best-scene" else ""
+    return f"{change}, {100 * interval['confidence']:.4g} % interval {format_interval(comparison)}{limit}"
 
 
 def format_interval(comparison: Change) -> str:

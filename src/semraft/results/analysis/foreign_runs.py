@@ -9,11 +9,12 @@ from statistics import median
 
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.steps import validated_steps
+from semraft.runs.course import PERCENTAGES
 from semraft.runs.foreign.curves import Curves, read_curves
 from semraft.runs.scores import EPE
 
-WINDOWS = 20
-"""The number of parts into which the training error is divided if a run has no validations."""
+WINDOWS, STEADY_WINDOWS = 20, 50
+"""The number of parts of a training curve without validations, for errors and for steadier percentages."""
 
 
 def load_curves(files: Sequence[Path], names: str = "") -> list[Run]:
@@ -42,8 +43,13 @@ def make_run(curves: Curves) -> Run:
         _foreign_name=named.name,
         other_curves=curves.others,
     )
-    errors = {step: {EPE: error} for step, error in smooth_training(run, EPE).items()}
-    return replace(run, steps=max(validated_steps(run), default=run.last_step), fixed_pairs=errors)
+    scores: dict[int, dict[str, float]] = {}
+    for metric in (EPE, *PERCENTAGES):
+        for step, value in smooth_training(run, metric).items():
+            scores.setdefault(step, {})[metric] = value
+    return replace(
+        run, steps=max(validated_steps(run), default=run.last_step), fixed_pairs=dict(sorted(scores.items()))
+    )
 
 
 def smooth_training(run: Run, metric: str) -> dict[int, float]:
@@ -51,7 +57,8 @@ def smooth_training(run: Run, metric: str) -> dict[int, float]:
     logged = {step: row[metric] for step, row in run.logged.get("train", {}).items() if metric in row}
     ends = sorted({step for split in run.splits for step in run.logged[split]} - {0})
     if not ends:
-        ends = sorted(list(logged)[:: -math.ceil(len(logged) / WINDOWS) or 1])
+        windows = STEADY_WINDOWS if metric in PERCENTAGES else WINDOWS
+        ends = sorted(list(logged)[:: -math.ceil(len(logged) / windows) or 1])
     medians = {}
     for begin, end in pairwise([-1, *ends]):
         if values := [value for step, value in logged.items() if begin < step <= end]:

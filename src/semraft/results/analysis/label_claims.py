@@ -15,7 +15,7 @@ from semraft.results.analysis.run_outcomes import find_worsened
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import Counted, definition, quoted
 from semraft.results.analysis.wording import describe_difference, terms_of
-from semraft.runs.course import stays_high
+from semraft.runs.course import Curve, stays_high
 
 
 class Pairing(NamedTuple):
@@ -168,11 +168,12 @@ def _ends_above_rise(run: Run, split: str, metrics: Collection[str], scored: Seq
             return True
     whole = from_start(run.whole, split, scored)
     for metric in metrics:
-        _, values = whole.curve(split, metric)
+        steps, values = whole.curve(split, metric)
+        steps = steps[np.isfinite(values)]
         values = values[np.isfinite(values)]
         if (known := definition(metric)) and known.better == "higher":
             values = 100 - (100 * values if known.unit == "fraction" else values)
-        if stays_high(values.tolist()):
+        if stays_high(Curve(steps.tolist(), values.tolist())):
             return True
     return False
 

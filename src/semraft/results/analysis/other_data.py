@@ -92,7 +92,7 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
         step=selection.step,
         missing=selection.missing,
         without_checkpoint=without_checkpoint,
-        breakdown=replace(selection.breakdown, before=None, worse_validations=[]),
+        breakdown=replace(selection.breakdown, before=None),
     )
 
 

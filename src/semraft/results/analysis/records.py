@@ -195,6 +195,17 @@ class CurveResult(TypedDict):
     """Whether the error is still above a large rise."""
 
 
+class WorseScore(TypedDict):
+    """A score that has got worse. Its `best` and `last` are errors, so for `1px` the percentage beyond."""
+
+    curve: str
+    metric: str
+    healthy_step: int
+    first_step: int
+    best: float
+    last: float
+
+
 class RunOutcome(TypedDict):
     """The outcome of a planned run."""
 
@@ -203,6 +214,8 @@ class RunOutcome(TypedDict):
     seed: int
     kind: RunKind
     first_step: int | None
+    healthy_step: int | None
+    """The last validation before the rise that `first_step` dates, or before a sound run's grave rise."""
     splits: list[str]
     """The validation sets that show the harm, if only some of them do."""
     finished: bool
@@ -212,6 +225,8 @@ class RunOutcome(TypedDict):
     """Whether the run is in its variant's mean curve. The curves of one study all have the same seeds."""
     curves: dict[str, CurveResult]
     """The error on the fixed training pairs, under the key `training pairs`, and on each validation set."""
+    worse_scores: list[WorseScore]
+    """The scores with a rise that is grave or significant, even if the run only overfits."""
     reason: str
     """The measured values behind a `kind` that is not sound."""
     cause: dict[str, str] | None
@@ -220,18 +235,6 @@ class RunOutcome(TypedDict):
     """The symptoms, each term's share of the loss, and the conclusion of experiments that show no cause."""
     awaits_experiments: bool
     """Whether `semraft diagnose --experiments` has experiments left to run."""
-
-
-class WorseValidation(TypedDict):
-    """A validation set that ends `rise_pct` percent above its best error, in a run that did not break."""
-
-    variant: str
-    seed: int
-    split: str
-    first_step: int
-    rise_pct: float
-    knows_training: bool
-    """Whether the training error is known, so that the rise is not a divergence."""
 
 
 class BeforeBreak(TypedDict):
@@ -322,7 +325,6 @@ class Summary(TypedDict):
     """A line for each run and each of its loss terms that trains nothing."""
     broken: list[dict[str, Any]]
     """The main fields of the `run_outcomes` that broke."""
-    worse_validations: list[WorseValidation]
     before_break: BeforeBreak | None
     run_outcomes: list[RunOutcome]
     warnings: NotRequired[list[dict[str, str]]]

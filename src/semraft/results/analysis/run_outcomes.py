@@ -1,11 +1,10 @@
 """The outcome of each planned run, and the outcomes behind a mean or a comparison."""
 
-import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from semraft.results.analysis.records import Backing, CurveResult, RunKind, RunOutcome, WorseValidation
+from semraft.results.analysis.records import Backing, CurveResult, RunKind, RunOutcome, WorseScore
 from semraft.results.analysis.runs import Run, is_finished
 from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.causes import CAUSES
@@ -38,11 +37,13 @@ def describe_missing(variant: str, seed: int) -> RunOutcome:
         seed=seed,
         kind="missing",
         first_step=None,
+        healthy_step=None,
         splits=[],
         finished=False,
         counted=False,
         matched=False,
         curves={},
+        worse_scores=[],
         reason="",
         cause=None,
         findings=[],
@@ -57,6 +58,7 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
     record["run"] = run.name
     record["kind"] = "unfinished" if outcome.kind == "sound" and not has_finished else outcome.kind
     record["first_step"] = outcome.first_step
+    record["healthy_step"] = outcome.healthy_step
     held_out = [split for split in run.splits if not split.endswith(TRAIN_SUFFIX)]
     every = held_out if outcome.kind in BROKEN else run.splits
     record["splits"] = list(outcome.splits) if len(outcome.splits) < len(every) else []
@@ -73,10 +75,23 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
             worsened=name in outcome.worsened,
             stays_high=course.stays_high,
         )
-        for name, course in outcome.courses.items()
+        for name, (course, *_) in outcome.scores.items()
     }
+    # The high learning rate of an unfinished run explains a mild rise.
+    if has_finished or outcome.worsened:
+        record["worse_scores"] = [
+            WorseScore(
+                curve=name,
+                metric=course.metric,
+                healthy_step=onset.healthy_step,
+                first_step=onset.first_step,
+                best=course.best,
+                last=course.last,
+            )
+            for name, course, onset in outcome.worse_scores
+        ]
     record["reason"] = explain(outcome) if outcome.kind != "sound" else ""
-    if outcome.kind != "sound" or outcome.rises or run.verdict.get("state", "healthy") != "healthy":
+    if outcome.kind != "sound" or outcome.risen_splits or run.verdict.get("state", "healthy") != "healthy":
         _add_diagnosis(record, run)
     return record
 
@@ -93,22 +108,6 @@ def _add_diagnosis(record: RunOutcome, run: Run) -> None:
     # Up to release 0.20.0, a verdict without a violated invariant lists its symptoms as causes.
     if cause := next((cause for cause in run.verdict.get("causes") or () if cause["name"] in CAUSES), None):
         record["cause"] = {"name": cause["name"].replace("-", " "), "evidence": cause.get("evidence", "")}
-
-
-def find_worse_validations(run: Run, variant: str, outcome: Outcome) -> Iterator[WorseValidation]:
-    """Yield the sets of a completed run that end worse than they were, unless its outcome names them."""
-    if outcome.kind in BROKEN or run.last_step < (run.result_step or run.steps):
-        return
-    for split, rise in outcome.rises.items():
-        if math.isfinite(rise.last) and split not in outcome.worsened:
-            yield WorseValidation(
-                variant=variant,
-                seed=run.seed,
-                split=split,
-                first_step=rise.first_step,
-                rise_pct=100 * (rise.last / max(rise.best, 1e-6) - 1),
-                knows_training=outcome.knows_training,
-            )
 
 
 def is_broken(outcome: RunOutcome) -> bool:

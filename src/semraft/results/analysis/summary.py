@@ -291,7 +291,6 @@ def compare(
         "versions": list(describe_versions(runs).values()),
         "dead_terms": [f"{run.name}: {text}" for run in runs for text in _describe_unused_terms(run)],
         "broken": [{key: outcome[key] for key in _BROKEN_KEYS} for outcome in broken],
-        "worse_validations": breakdown.worse_validations,
         "before_break": breakdown.before,
         "run_outcomes": list(run_outcomes.values()),
     }

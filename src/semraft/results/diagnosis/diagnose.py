@@ -92,6 +92,7 @@ class Diagnosis:
             **self.verdict.to_json(),
             "outcome": self.outcome,
             "outcome_reason": explain(self.verdict.outcome),
+            "healthy_step": self.verdict.outcome.healthy_step,
             "first_symptom": next(map(dataclasses.asdict, self.verdict.symptoms), None),
             "cause": self.cause,
             "loss_shares": [share._asdict() for share in find_loss_shares(self.record)],

@@ -21,7 +21,7 @@ from semraft.results.diagnosis.changes import (
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.results.diagnosis.stretch import Stretch, begin_earlier
-from semraft.runs.course import CLEAR_RISE, LASTING_RISE, MIN_RISE_PX, NEAR_ZERO_FLOW, SUDDEN_RISE, Curve
+from semraft.runs.course import CLEAR_RISE, LASTING_RISE, NEAR_ZERO_FLOW, SUDDEN_RISE, Curve
 from semraft.runs.directory import CONFIG
 from semraft.runs.evidence import read_evidence
 from semraft.runs.study_layout import RUNS
@@ -99,10 +99,10 @@ def _read_repetition(stretch: Stretch, change: Change, config: RunConfig) -> Rep
     if needs_more_decay and load_config(folder / CONFIG).optim.weight_decay == config.optim.weight_decay:
         return None
     evidence = read_evidence(folder)
-    curves = evidence.curves if stretch.split else evidence.validations or evidence.curves
-    steps, errors, zero_flow = curves.get(stretch.split or next(iter(curves), ""), Curve((), ()))
+    name = stretch.split or next(iter(evidence.validations or evidence.curves), "")
+    steps, errors, zero_flow, metric = evidence.select(name, stretch.curve.metric)
     count = sum(step <= stretch.end for step in steps)  # The user may have trained it further.
-    curve = Curve(steps[:count], errors[:count], zero_flow)
+    curve = Curve(steps[:count], errors[:count], zero_flow, metric)
     if stretch.end in steps:
         return Repetition(change, curve, curve.errors[-1])
     return Repetition(change, curve, math.inf) if evidence.halt else None
@@ -160,7 +160,9 @@ def _find_levels(
     elif best < zero_flow:
         limits.append((best + zero_flow) / 2)
     # A sound run wavers too, so a large failure allows for more than a small one.
-    noise = max(CLEAR_RISE * best, MIN_RISE_PX, min(LEFT_FRAC * (failed - best), SUDDEN_RISE * best))
+    noise = max(
+        CLEAR_RISE * best, stretch.curve.min_rise, min(LEFT_FRAC * (failed - best), SUDDEN_RISE * best)
+    )
     return best, min(*limits, best + noise, sys.float_info.max)
 
 

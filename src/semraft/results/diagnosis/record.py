@@ -11,6 +11,7 @@ import numpy as np
 from jaxtyping import Bool, Float64, Int64
 
 from semraft.config import RunConfig, load_config
+from semraft.runs.course import PERCENTAGES
 from semraft.runs.directory import CONFIG, ENVIRONMENT, FIXED_PAIRS, HEALTH, METRICS, PULSE
 from semraft.runs.evidence import Rows, collect_evidence, find_fair_step
 from semraft.runs.outcome import Evidence, Halt
@@ -115,7 +116,8 @@ def evidence_of(record: Record, halt: Halt | None = None) -> Evidence:
 
 
 def _rows_of(scores: Series) -> Rows:
-    names = (EPE, PHOTOMETRIC, zero_flow_name(EPE), zero_flow_name(PHOTOMETRIC), "valid", "non_finite")
+    errors = (EPE, PHOTOMETRIC)
+    names = (*errors, *map(zero_flow_name, errors), *PERCENTAGES, "valid", "non_finite")
     rows: dict[int, dict[str, float]] = {step: {} for step in sorted(scores.steps.tolist())}
     for name in names:
         for step, value in zip(*(column.tolist() for column in scores.known(name)), strict=True):

@@ -8,9 +8,9 @@ from semraft.results.diagnosis.record import Record, evidence_of
 from semraft.results.diagnosis.rollback import read_rollbacks, sound_checkpoints
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import BEST
-from semraft.runs.course import CLEAR_RISE, LARGE_RISE, LASTING_RISE, NEAR_ZERO_FLOW, NOISE, Curve
+from semraft.runs.course import CLEAR_RISE, LARGE_RISE, LASTING_RISE, NEAR_ZERO_FLOW, PERCENTAGES, Curve
 from semraft.runs.evidence import MIN_MOTION_PX
-from semraft.runs.outcome import TRAINING, Evidence, Outcome
+from semraft.runs.outcome import NOISE, TRAINING, Evidence, Outcome
 from semraft.runs.scores import best_score, read_scores
 
 EXPERIMENTS = "experiments"
@@ -49,10 +49,13 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     first_step = onset or halt_step
     if first_step is None:
         return None
-    curve = evidence.curves.get(split, Curve((), ()))
+    course = verdict.outcome.courses.get(split)
+    curve = evidence.select(split, course.metric) if course else Curve((), ())
     errors = dict(zip(curve.steps, curve.errors, strict=True))
     earlier = {step: error for step, error in errors.items() if step < first_step}
-    sound_step = max(earlier, default=0)
+    sound_step = (
+        course.rise.onset.healthy_step if onset and course and course.rise else max(earlier, default=0)
+    )
     # Another curve may show the same failure one validation sooner. A much earlier onset is another matter.
     if onset and verdict.outcome.first_step == sound_step:
         sound_step = max((step for step in earlier if step < sound_step), default=0)
@@ -123,7 +126,8 @@ def _choose_curve(outcome: Outcome, evidence: Evidence, has_halted: bool) -> tup
     def clarity(name: str) -> tuple[bool, ...]:
         course = courses[name]
         has_risen = course.last > (1 + LASTING_RISE) * course.best
-        return find_onset(name) is not None, name != TRAINING, has_risen and find_onset(name) is not None
+        has_onset = find_onset(name) is not None
+        return has_onset, name != TRAINING, has_risen and has_onset, course.metric not in PERCENTAGES
 
     split = max(courses, key=clarity, default="")
     return split, find_onset(split) if split else None

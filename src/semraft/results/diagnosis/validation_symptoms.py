@@ -36,13 +36,14 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
 
 def validation_symptoms(evidence: Evidence, outcome: Outcome) -> Iterator[Finding]:
     """Yield the validation sets that have risen from a level after the start, or do not beat zero flow."""
-    for split in outcome.grave_splits:
-        rise = outcome.rises[split]
-        if rise.best_step and (rise.is_lasting or not evidence.settled_step):
-            last_step = evidence.validations[split].steps[-1]
-            errors = f"{rise.best:.2f} at step {rise.best_step}, {rise.last:.2f} at step {last_step}"
-            text = f"{split}: the error is {errors}"
-            yield Finding("validation-worsening", rise.first_step, text, healthy_step=rise.best_step)
+    for split in outcome.risen_splits:
+        course = outcome.courses[split]
+        rise = course.rise
+        if rise and course.is_grave and course.best_step and (rise.is_lasting or not evidence.settled_step):
+            first_step = rise.onset.first_step
+            yield Finding(
+                "validation-worsening", first_step, f"{split}: {course}", healthy_step=course.best_step
+            )
     if outcome.first_step and (evidence.must_beat_zero_flow or outcome.kind == "collapsed"):
         training = {"training pairs": evidence.training} if evidence.training else {}
         for split, curve in (evidence.validations or training).items():

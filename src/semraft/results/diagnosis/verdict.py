@@ -135,10 +135,11 @@ def _find_lasting_rise(record: Record) -> Finding | None:
     """Judge only the present cycle, because a rollback must not undo the result of an earlier one."""
     cycle = [cycle for cycle in by_cycle(record) if cycle.begin < max(record.last_step, 1)][-1]
     outcome = find_outcome(evidence_of(cycle))
-    if outcome.rise is None or not outcome.rise.is_lasting:
+    course = outcome.first_rise
+    if not (course and course.rise and course.rise.is_lasting):
         return None
     name = DIVERGENCE if outcome.kind == "diverged" else "validation-worsening"
-    return Finding(name, outcome.rise.first_step, outcome.reason, healthy_step=outcome.rise.best_step)
+    return Finding(name, course.rise.onset.first_step, outcome.reason, healthy_step=course.best_step)
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:

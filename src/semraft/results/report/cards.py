@@ -26,7 +26,7 @@ def verdict_cards(numbers: Summary) -> Iterator[Card]:
 
 
 def _remarks(result: Result) -> Iterator[str]:
-    yield f"The deciding test covers {describe_sample(result)}."
+    yield f"The {'deciding test' if result['interval'] else 'comparison'} covers {describe_sample(result)}."
     yield explain_undecided(result)
     for metric in result["not_measured"]:
         yield f"The {metric_label(metric)} is not measured."

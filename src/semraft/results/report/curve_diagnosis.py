@@ -7,7 +7,7 @@ from semraft.results.analysis.caveats import describe_foreign
 from semraft.results.analysis.foreign_runs import smooth_training
 from semraft.results.analysis.run_outcomes import describe_outcome, judge_run
 from semraft.results.analysis.runs import Run, broken_losses
-from semraft.results.report.diagnosis_section import format_block, list_reasons
+from semraft.results.report.diagnosis_section import format_block, list_courses, list_reasons
 from semraft.results.report.text_layout import wrap
 from semraft.runs.outcome import explain
 from semraft.storage.atomic import json_ready
@@ -23,11 +23,13 @@ def describe_curves(runs: Sequence[Run]) -> str:
     blocks = []
     for run in runs:
         outcome = judge_run(run)
-        state: str = outcome.kind if outcome.courses or outcome.first_step else "not judged without an EPE"
+        state: str = outcome.kind if outcome.courses or outcome.first_step else "not judged without a score"
         if outcome.first_step is not None:
             state += f" {'at' if outcome.kind == 'recovered' else 'since'} step {outcome.first_step}"
+        if outcome.first_step and outcome.healthy_step is not None:
+            state += f", last healthy at step {outcome.healthy_step}"
         title = f"{run.name}: {state} (logged up to step {run.last_step})"
-        lines = [*list_reasons(outcome), *(f"{name}: {course}" for name, course in outcome.courses.items())]
+        lines = [*list_reasons(outcome), *list_courses(outcome)]
         blocks.append(format_block(title, [*lines, *_describe_losses(run), *run.notes]))
     limits = [*describe_foreign(runs), LIMIT]
     return "\n\n".join([*blocks, "\n".join(wrap(text, "! ") for text in limits)])
@@ -36,14 +38,17 @@ def describe_curves(runs: Sequence[Run]) -> str:
 def curves_to_json(run: Run) -> dict[str, Any]:
     """Return the entry of a run in the output of `--json`, with the keys that curves can fill."""
     outcome = judge_run(run)
+    record = describe_outcome(run, run.recipe, outcome)
     fields = {
         "run": str(run.path),
         "step": run.last_step,
         "outcome": outcome.kind if outcome.courses or outcome.first_step else None,
         "outcome_reason": explain(outcome),
         "first_step": outcome.first_step,
+        "healthy_step": outcome.healthy_step,
         "cause": None,
-        "curves": describe_outcome(run, run.recipe, outcome)["curves"],
+        "curves": record["curves"],
+        "worse_scores": record["worse_scores"],
         "notes": [*_describe_losses(run), *run.notes, *describe_foreign([run]), LIMIT],
     }
     return {name: json_ready(value) for name, value in fields.items()}

@@ -22,6 +22,7 @@ from semraft.results.diagnosis.upsampling_checks import may_round
 from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.results.report.figures import iteration_charts, losses_by_iteration, make_chart
 from semraft.results.report.text_layout import align, wrap
+from semraft.runs.course import PERCENTAGES, format_score
 from semraft.runs.directory import METRICS
 from semraft.runs.outcome import Outcome, explain
 from semraft.runs.schema import MetricsLine
@@ -63,9 +64,8 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
 def _findings(diagnosis: Diagnosis) -> dict[str, list[str]]:
     """Return the sentences under each heading that the terminal and the page have in common."""
     record, verdict = diagnosis.record, diagnosis.verdict
-    courses = [f"{name}: {course}" for name, course in verdict.outcome.courses.items()]
     findings = {
-        "Errors": [*courses, *describe_head_scores(record)],
+        "Errors": [*list_courses(verdict.outcome), *describe_head_scores(record)],
         "Measured causes": [f"{cause}. {CAUSES[cause.name].means}" for cause in verdict.causes],
         "Symptoms": list(map(str, diagnosis.symptoms)) or ["none"],
         "Shares of the loss": list(map(str, find_loss_shares(record))),
@@ -93,11 +93,11 @@ def _experiment_table(experiments: Experiments, record: Record) -> tuple[str, li
     metric = main_metric(record.validation.get(stretch.split, NOTHING))
     title = f"Experiments on steps {stretch.start + 1} to {stretch.end}"
     if stretch.best < math.inf:
-        title += f", before which the best error was {stretch.best:.2f}"
-    error = "EPE" if metric == EPE else "photometric error"
+        title += f", before which the best score was {format_score(stretch.curve.metric, stretch.best)}"
+    error = PERCENTAGES.get(stretch.curve.metric, "EPE" if metric == EPE else "photometric error")
     rows = [("change", f"{error} on {stretch.split}" if stretch.split else error, "cures")]
     for result in experiments.results:
-        shown = f"{result.error:.2f}" if result.error < math.inf else "not finite"
+        shown = format_score(stretch.curve.metric, result.error) if result.error < math.inf else "not finite"
         rows.append((result.change.text, shown, "yes" if result.cures else "no"))
     return title, rows
 
@@ -131,9 +131,16 @@ def state_of(diagnosis: Diagnosis) -> str:
         state += f" from a rise at step {verdict.outcome.first_step}"
     elif verdict.outcome.kind != "sound":
         state += f" since step {verdict.outcome.first_step}"
+        if verdict.outcome.healthy_step is not None:
+            state += f", last healthy at step {verdict.outcome.healthy_step}"
     elif _has_fault(diagnosis):
         state += f", with a finding since step {verdict.first_step}"
     return f"{state} (step {record.last_step} of {record.config.optim.steps})"
+
+
+def list_courses(outcome: Outcome) -> list[str]:
+    """Describe each score on each set of pairs."""
+    return [f"{name}: {course}" for name, courses in outcome.scores.items() for course in courses]
 
 
 def list_reasons(outcome: Outcome) -> list[str]:
@@ -219,6 +226,7 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     wanted = [
         *((name.replace("_", " "), "", "", _by_run(names, pulses, name)) for name in quantities),
         ("error on the fixed training pairs", "epe", "", _by_run(names, fixed_pairs, EPE)),
+        ("1 px accuracy on training pairs", "1px", "", _by_run(names, fixed_pairs, "1px")),
         ("training error", "epe", "", _by_run(names, supervised, "epe_px")),
         ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, pulses, *LENGTHS)),
         ("error of the last / first iteration", "", "below 1 is better", _by_run(names, pulses, *ERRORS)),
@@ -230,7 +238,7 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
         wanted.append(("training loss", "loss", "", _by_run(names, pulses, "total_loss")))
     for split, validations in record.validation.items():
         scored = [run_record.validation.get(split, NOTHING) for run_record in records]
-        for name in (MIOU, CONSISTENCY, COVERED_F1):
+        for name in (MIOU, CONSISTENCY, COVERED_F1, *(() if is_frozen else PERCENTAGES)):
             wanted.append((f"{metric_label(name)} on {split}", name, "", _by_run(names, scored, name)))
         if is_frozen:
             continue

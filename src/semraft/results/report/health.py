@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
+from semraft.results.analysis.answer import describe_worse_scores
 from semraft.results.analysis.conclusion import capitalize
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_pending
@@ -18,6 +19,7 @@ from semraft.storage.pages.places import hide_places
 
 STYLES = {"sound": "well", "recovered": "well", "unfinished": "", "missing": ""}
 """The CSS class of each outcome that is not `ill`."""
+MARKS = {"sound": "a worse score", "recovered": "a passing rise"}
 
 
 class HealthRow(NamedTuple):
@@ -32,6 +34,12 @@ class HealthRow(NamedTuple):
         return f"{self.run.last_step} of {self.run.steps}" if self.run else "-"
 
     @property
+    def first_step(self) -> int | None:
+        """The step from which the run has failed, or else from which a score has got worse."""
+        worse_steps = (score["first_step"] for score in self.outcome["worse_scores"])
+        return self.outcome["first_step"] or min(worse_steps, default=None)
+
+    @property
     def style(self) -> str:
         """The CSS class of the outcome."""
         return STYLES.get(self.outcome["kind"], "ill")
@@ -40,6 +48,7 @@ class HealthRow(NamedTuple):
     def details(self) -> list[str]:
         """The sentences that explain the outcome."""
         texts = [f"{capitalize(reason)}."] if (reason := self.outcome["reason"]) else []
+        texts += describe_worse_scores([self.outcome], {})
         if is_pending(self.outcome):
             texts.append("It is unfinished, and has not failed." if self.run else "It has no records.")
         return [*texts, *self.outcome["findings"]]
@@ -70,9 +79,9 @@ def health_rows(groups: Plotted, numbers: Summary) -> list[HealthRow]:
 def outcome_marks(groups: Plotted, numbers: Summary) -> Iterator[Mark]:
     """Yield the steps that the curves mark."""
     for color, group in enumerate(groups.values()):
-        for _, outcome in group:
-            if (step := outcome["first_step"]) is not None and outcome["kind"] != "unlearned":
-                label = "a passing rise" if outcome["kind"] == "recovered" else outcome["kind"]
+        for run, outcome in group:
+            if (step := HealthRow(run, outcome).first_step) is not None and outcome["kind"] != "unlearned":
+                label = MARKS.get(outcome["kind"], outcome["kind"])
                 yield Mark(step, f"{outcome['variant']} seed {outcome['seed']}: {label} from here", color)
     if step := numbers["step"]:
         yield Mark(step, "the step of this report", INITIAL_COLOR)

@@ -57,6 +57,7 @@ from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.results.report.text_forms import TABLE_FORMATS, format_tables, full_text, short_summary
 from semraft.results.report.text_layout import mark_commands, unbroken
+from semraft.runs.course import PERCENTAGES
 from semraft.runs.directory import scalar_name
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
@@ -280,17 +281,28 @@ def _main_charts(
     marks: Sequence[Mark],
     scored: Sequence[Run],
 ) -> Iterator[Chart]:
-    """Yield the chart of each validation set's main metric. The consistency accompanies the mIoU."""
+    """Yield the chart of each validation set's main metric, and of the percentages that got worse."""
+    shown = []
     for table in score_tables:
         measured = {name: value for row in table.rows for name, value in row.metrics.items()}
         main = main_metric(measured, table.deciding) or table.deciding
+        # The consistency accompanies the mIoU.
         for metric in (MIOU, CONSISTENCY) if main in (MIOU, CONSISTENCY) else (main,):
-            measure = "Endpoint error" if metric == "epe" else metric_label(metric)
-            title = f"{measure} on {table.title}"
-            curves = _validation_curves(groups, table, metric, scored)
-            if chart := make_chart(title, "step", metric, curves, marks):
-                better = f"{'lower' if lower_is_better(metric) else 'higher'} is better"
-                yield chart._replace(unit=", ".join(filter(None, [chart.unit, better])))
+            shown.append((table.split, metric))
+    worse = [score for group in groups.values() for _, outcome in group for score in outcome["worse_scores"]]
+    shown += [(score["curve"], score["metric"]) for score in worse if score["metric"] in PERCENTAGES]
+    by_split = {table.split: table for table in score_tables}
+    for split, metric in dict.fromkeys(shown):
+        found = by_split.get(split)
+        measure = "Endpoint error" if metric == "epe" else metric_label(metric)
+        curves = (
+            _validation_curves(groups, found, metric, scored) if found else step_curves(groups, split, metric)
+        )
+        if chart := make_chart(
+            f"{measure} on {found.title if found else split}", "step", metric, curves, marks
+        ):
+            better = f"{'lower' if lower_is_better(metric) else 'higher'} is better"
+            yield chart._replace(unit=", ".join(filter(None, [chart.unit, better])))
 
 
 def _validation_charts(

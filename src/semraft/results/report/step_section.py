@@ -50,6 +50,11 @@ def _describe(entries: Sequence[StepResult], place: str) -> str:
     """State the comparison at the step at which the variant's mean was best."""
     best = (min if lower_is_better(entries[0]["metric"]) else max)(entries, key=lambda e: e["difference"])
     text = describe_row(best, f"{place} at its most favorable step, {best['step']}")
-    if any(entry["interval"] and entry["interval"]["basis"] == ONLY_SEEDS for entry in entries):
-        text += " Where a step has no scores per scene, its interval covers only the seeds."
+    bases = {entry["interval"]["basis"] for entry in entries if entry["interval"]}
+    if bases == {ONLY_SEEDS}:
+        return f"{text} The band is the 95 % interval over the seeds."
+    if bases:
+        text += " The band is the 95 % interval over seeds and scenes, unless the table gives another level."
+    if ONLY_SEEDS in bases:
+        text += " Where a step has no scores per scene, it covers only the seeds."
     return text

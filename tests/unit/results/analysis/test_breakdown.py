@@ -50,8 +50,9 @@ def summarize(folder, **variants):
 def test_v1_led_and_then_diverged(tmp_path):
     v1 = [((*LEADING[:2], 5, end), None) for end in (6, 19, 21)]
     summary = summarize(tmp_path, base=STABLE, v1=v1)
-    broken, choice, before, end = summary["verdict"]["headline"].split(". ", 3)
-    assert all(part in broken for part in ("3 of 3", '"v1"', "diverged", "75000"))
+    broken, scores, choice, before, end = summary["verdict"]["headline"].split(". ", 4)
+    assert all(part in broken for part in ("3 of 3", '"v1"', "diverged", "75000", "healthy at step 50000"))
+    assert all(part in scores for part in ("EPE on training pairs", "EPE on kitti", "75000"))
     assert all(part in choice for part in ("50000", "afterwards"))
     assert '"v1" is better than "base" by 10.0 %' in before
     assert "no significant" not in end
@@ -69,7 +70,8 @@ def test_v1_led_and_then_diverged(tmp_path):
         ((3.6, 3.15), diagnosis("stopped", worsening=50_000), "stopped", 50_000, 25_000),
         ((3.6, 3.15), diagnosis("worse", worsening=60_000), None, None, None),
         ((), diagnosis("diverged", non_finite=7), "diverged", 7, None),
-        ((3.6, 3.15, 3.6, 9), None, "diverged", 75_000, 50_000),
+        ((3.6, 3.15, 4.5, 9), None, "diverged", 75_000, 50_000),
+        ((3.6, 3.15, 3.6, 9), None, "diverged", 100_000, 50_000),
         ((3.6, 3.15, 2.9, 9), {"state": "healthy"}, "diverged", 100_000, 75_000),
         ((3.6, 3.15, np.nan, np.nan), None, "diverged", 75_000, 50_000),
         ((3.6, 9, 3.0, 2.7), diagnosis("worse", spike=45_000), "recovered", 50_000, None),

@@ -70,7 +70,7 @@ def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_
     page = html.unescape(re.sub(r"<[^>]+>", " ", (tmp_path / "report.html").read_text(encoding="utf-8")))
     interval = r"\S+ to \S+"
     rows = {
-        page: rf"\+10\.0 %, interval \S+ % to \S+ % -20\.0 %, interval \S+ % to \S+ % ▲▼ {TRADE}",
+        page: rf"\+10\.0 %, 95 % interval \S+ % to \S+ % -20\.0 %, 95 % interval \S+ % to \S+ % ▲▼ {TRADE}",
         full_text(numbers): rf"3 \S+ \+10\.0 % {interval} worse .* 3 \S+ -20\.0 % {interval} better",
     }
     for text, row in rows.items():

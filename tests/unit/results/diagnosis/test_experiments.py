@@ -69,7 +69,7 @@ def cures_of(experiments):
     [
         pytest.param(LATE, 50_000, 65_000, id="late"),
         pytest.param((2.0, *[6.0] * 20), 0, 10_000, id="early"),
-        pytest.param((*SOUND, *[2.0 + 0.08 * n for n in range(1, 11)]), 55_000, 100_000, id="slow"),
+        pytest.param((*SOUND, *[2.0 + 0.08 * n for n in range(1, 11)]), 50_000, 100_000, id="slow"),
         pytest.param((*SOUND, 3.5), 50_000, 55_000, id="unfinished"),
         pytest.param((*SOUND, 6.0, 2.0, 2.0, 5.0, 5.0, 5.0), 65_000, 75_000, id="after a spike"),
     ],

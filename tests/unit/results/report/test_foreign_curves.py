@@ -76,7 +76,7 @@ def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
 
 
 def test_a_falling_training_error_is_no_divergence(capsys):
-    write_events("old", 1e-4, change=lambda values: values | {"epe": values["1px"]})
+    write_events("old", 1e-4, change=lambda values: values | {"epe": values["1px"], "1px": 0.5})
     assert diagnose(capsys) == [("sound", None)]
 
 

@@ -1,0 +1,93 @@
+"""A run is judged on every score, and the answer names each one that got worse."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+from benchmarks.results import divergence
+from torch.utils.tensorboard import SummaryWriter
+
+from semraft.cli.main import run
+from semraft.results.diagnosis.diagnose import diagnose
+from semraft.results.diagnosis.upsampling import DRIFTED_LOGIT
+from tests.unit.results.diagnosis.made_runs import write_run
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def report(capsys):
+    """Return the answer in the terminal, and the text of the page."""
+    assert run(["report", "old", "--out", "old.html"]) == 0
+    answer = " ".join(capsys.readouterr().out.partition("Answer:")[2].split())
+    return answer, Path("old.html").read_text("utf-8")
+
+
+def write_study(rising, onsets=(55_000,) * 3):
+    for variant in ("base", "v1"):
+        for seed, onset in enumerate(onsets):
+            with SummaryWriter(f"old/{variant}-seed{seed}") as writer:
+                for step in range(5000, 100_001, 5000):
+                    for tag, level in {"epe": 1.5, "kitti-epe": 2.2, "kitti-f1": 7.7}.items():
+                        rise = max(0, step - onset) / 15_000 if variant == "v1" and tag in rising else 0
+                        wobble = seed * (1 + (variant == "v1")) / 100
+                        writer.add_scalar(tag, level * (1 + 5000 / step + wobble + rise), step)
+
+
+def test_the_collapse_of_raft_large_is_dated_and_its_controls_are_sound(capsys):
+    divergence.write_tensorboard(Path("old"))
+    assert run(["diagnose", "old", "--json"]) == 0
+    runs = {Path(entry["run"]).name: entry for entry in json.loads(capsys.readouterr().out)["runs"]}
+    failed = runs.pop("as-committed")
+    assert failed["outcome"] == "diverged"
+    assert 3000 <= failed["healthy_step"] < failed["first_step"] <= 5000
+    assert [(entry["outcome"], entry["worse_scores"]) for entry in runs.values()] == [("sound", [])] * 2
+    answer, page = report(capsys)
+    assert f'"as-committed" diverged from step {failed["first_step"]} on' in answer
+    assert "1 px accuracy on training pairs" in answer
+    assert not re.search("base|exact-softmax", answer)
+    assert (
+        "1 px accuracy on training pairs" in page.partition('class="main-charts"')[2].partition("<main>")[0]
+    )
+
+
+def test_only_the_collapse_has_a_drifted_logit_at_that_rate():
+    drifted = {name: max(curves["mean_logit"]) > DRIFTED_LOGIT for name, curves in divergence.CURVES.items()}
+    assert drifted == {"as-committed": True, "exact-softmax": False, "base": False}
+
+
+def test_a_run_of_semraft_is_judged_on_its_share_within_1_px():
+    columns = divergence.CURVES["as-committed"]
+    shares = dict(zip(range(10, 401, 10), columns["1px"], strict=False))
+    lines = [{"step": step, "epe": 2.0, "zero_flow_epe": 9.0, "1px": share} for step, share in shares.items()]
+    metrics = [line | {"split": "kitti"} for line in lines]
+    diagnosis = diagnose(write_run(Path("run"), metrics=metrics, fixed=lines))
+    assert diagnosis.outcome == "diverged"
+    assert 120 <= diagnosis.verdict.outcome.first_step <= 200
+    assert diagnosis.experiments.stretch.curve.metric == "1px"
+
+
+@pytest.mark.parametrize(
+    ("rising", "named"), [(["kitti-f1"], ["Fl"]), (["kitti-epe", "kitti-f1"], ["EPE", "Fl"])]
+)
+def test_the_answer_dates_a_rise_of_only_the_validation(capsys, rising, named):
+    write_study(rising)
+    answer, page = report(capsys)
+    first = answer.partition(". ")[0]
+    assert re.findall(r"the (\w+) on kitti", first) == named
+    assert "from step 60000 on, last healthy at step 55000" in first
+    assert "On kitti at step 55000" in answer
+    assert page.count('data-label="from step">60000') == 3
+
+
+def test_seeds_that_differ_get_their_range_and_curves_claim_no_scenes(capsys):
+    write_study(["epe", "kitti-epe"], onsets=(55_000, 70_000, 60_000))
+    answer, page = report(capsys)
+    assert "diverged from steps 60000 to 75000 on, last healthy at steps 55000 to 70000" in answer
+    assert "95 % interval over the seeds" in " ".join(page.split())
+    assert not re.search("seeds and scenes|on the same pairs|deciding test", page)
