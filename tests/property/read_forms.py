@@ -95,7 +95,8 @@ def read_markdown(text: str) -> Form:
 
 def unescape_latex(text: str) -> str:
     text = text.replace(r"\allowbreak{}", "")
-    symbols = {r"\texttt{\char34}": '"', r"\texttt{\char18}": "`", "$-$": "\N{MINUS SIGN}", "{}": ""}
+    symbols = dict.fromkeys((r"\textquotedblleft{}", r"\textquotedblright{}", r"\texttt{\char34}"), '"')
+    symbols |= {r"\texttt{\char18}": "`", "$-$": "\N{MINUS SIGN}", "{}": ""}
     for code, symbol in (symbols | {r"\%": "%", r"\_": "_"}).items():
         text = text.replace(code, symbol)
     return text

@@ -27,7 +27,7 @@ from semraft.results.analysis.runs import Run
 from semraft.results.analysis.study_selection import select_foreign
 from semraft.results.analysis.summary import summarize_folders
 from semraft.results.analysis.variants import format_value
-from semraft.results.report.grid import Grid
+from semraft.results.report.grid import Grid, format_grids
 from semraft.results.report.score_grids import (
     describe_set,
     difference_grids,
@@ -121,7 +121,9 @@ class ComparedRuns(NamedTuple):
         for file in labels | self.evaluations:
             scores = logged_metrics(self.evaluations[file])
             cells = [format_value(metric, scores.get(metric, math.nan)) for metric in metrics]
-            rows.append([short[file], *labels.get(file, [""] * 3), *cells])
+            rows.append(
+                [short[file] + self.evaluations[file].finish_mark, *labels.get(file, [""] * 3), *cells]
+            )
         heading = [
             "checkpoint",
             "variant",
@@ -154,7 +156,7 @@ class ComparedRuns(NamedTuple):
         lines = self.list_remarks()
         lines += [f"! {text}" for text in warning_texts(self.numbers)]
         lines.append(wrap_each(answer_lines(self.numbers), "Answer: "))
-        return "\n\n".join([*(grid.to_text() for grid in grids), "\n".join(lines)])
+        return "\n\n".join([format_grids(grids), "\n".join(lines)])
 
 
 def method_rows(evaluations: Mapping[str, Evaluation], of_variants: Sequence[Row] = ()) -> list[Row]:
@@ -166,7 +168,7 @@ def method_rows(evaluations: Mapping[str, Evaluation], of_variants: Sequence[Row
         remark = "; ".join(f"{short}: {hide_places(flaw)}" for flaw in flaws)
         metrics = _finite(logged_metrics(of))
         row = Row(short, 0, [], 0, metrics, is_variant=True, best=metrics, remark=remark)
-        rows.append(row._replace(costs=_median_costs([of])))
+        rows.append(row._replace(costs=_median_costs([of]), finish_mark=of.finish_mark))
     means: list[dict[str, Any]] = [
         {"metrics": row.metrics, "remark": row.remark, "best_in": []} for row in rows
     ]
@@ -234,11 +236,15 @@ def compare_evaluations(folders: Folders, evaluations: dict[str, Evaluation]) ->
     split = f"{first.dataset} {first.split}"
     if folders.chosen:
         by_folder = {run.path: scores[str(run.path)] for run in folders.chosen.runs}
-        return ComparedRuns(evaluations, folders, *compare_on(split, folders.chosen, by_folder))
-    selection = select_foreign([score_series(series, split, scores) for series in folders.series])
-    return ComparedRuns(
-        evaluations, folders, selection.runs, summarize_folders([], selection), selection.unfinished
-    )
+        compared = ComparedRuns(evaluations, folders, *compare_on(split, folders.chosen, by_folder))
+    else:
+        selection = select_foreign([score_series(series, split, scores) for series in folders.series])
+        numbers = summarize_folders([], selection)
+        compared = ComparedRuns(evaluations, folders, selection.runs, numbers, selection.unfinished)
+    if mark := first.finish_mark:  # All runs share it, and every table and curve names its set.
+        titles = compared.numbers["split_titles"]
+        titles[split] = f"{titles.get(split, split)}, each run{mark}"
+    return compared
 
 
 def warn_of_runs(chosen: ChosenRuns) -> None:

@@ -108,6 +108,11 @@ class Evaluation:
     """A notice if the weights are stated or seem to be trained without RAFT's factor 0.25, or else empty."""
 
     @property
+    def finish_mark(self) -> str:
+        """What follows the method's name in a table or a figure if its flow was post-processed."""
+        return {"rigid": " + geometry", "fused": " + DIS"}.get(self.finish or "", "")
+
+    @property
     def like_zero_flow(self) -> str:
         """A warning if the flow is hardly better than no motion, or worse."""
         metric = PHOTOMETRIC if self.photometric_errors else EPE

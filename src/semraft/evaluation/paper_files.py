@@ -14,9 +14,10 @@ from semraft.results.report.figures import plot_runs
 from semraft.results.report.pair_figure import ScoredPair, write_pair_figure
 from semraft.results.report.pair_pictures import shown_runs
 from semraft.results.report.paper_figure import write_figure
-from semraft.results.report.score_grids import score_grids, variant_grid
+from semraft.results.report.score_grids import paper_metrics, score_grids, variant_grid
 from semraft.results.report.tables import KEY_METRICS, Table, tables
 from semraft.results.report.text_forms import format_document, format_tables
+from semraft.runs.scores import EPE, IMAGE_MEAN
 from semraft.storage.atomic import write_text
 from semraft.storage.pages.places import hide_places, shorten_names
 from semraft.storage.spreadsheet import Cell, format_csv
@@ -34,7 +35,7 @@ def write_paper_file(
             plotted = plot_runs([*compared.runs, *compared.shorter], compared.numbers)
             write_figure(plotted, tables(compared.numbers), (), compared.numbers["step"], out)
         elif files.has_figure:
-            _write_figure(out, _choose_shown(evaluations, compared))
+            _write_figure(out, evaluations, compared)
         else:
             write_text(out, _format_tables(out, evaluations, compared))
 
@@ -75,28 +76,33 @@ def _format_csv(table: Table, warnings: str) -> str:
     for row in table.rows:
         scores = [row.text(metric) if metric in row.metrics else "" for metric in table.metrics]
         sizes = [row.costs.get(name, "") for name in costs]
-        lines.append([table.title, row.variant, *scores, *sizes, row.remark, warnings])
+        lines.append([table.title, row.variant + row.finish_mark, *scores, *sizes, row.remark, warnings])
     return format_csv(lines)
 
 
-def _choose_shown(
-    evaluations: Mapping[str, Evaluation], compared: ComparedRuns | None
-) -> dict[str, Evaluation]:
-    """Title the methods of a figure. A variant is shown by one seed, as in its report."""
+def _write_figure(out: Path, evaluations: Mapping[str, Evaluation], compared: ComparedRuns | None) -> None:
+    """Draw the kept pairs. A variant is shown by one seed and judged by its metric, as in its report."""
     shown = {}
+    references = {}
+    metric = EPE
     if compared:
         kinds = {entry["path"]: entry["kind"] for entry in compared.numbers["runs"]}
+        titles = {}
         for run, _, variant in shown_runs(compared.runs):
             kind = kinds[str(run.path)]
-            title = f"{variant}, seed {run.seed}" + f" ({kind})" * (kind != "sound")
-            shown[title] = evaluations[str(run.path)]
+            evaluation = evaluations[str(run.path)]
+            titles[variant] = f"{variant}{evaluation.finish_mark}, seed {run.seed}" + f" ({kind})" * (
+                kind != "sound"
+            )
+            shown[titles[variant]] = evaluation
+        references = {
+            titles[name]: titles[base] for name, base in compared.numbers["against"].items() if base in titles
+        }
+        metric = paper_metrics(compared.score_table())[0]
     others = compared.others if compared else evaluations
-    return shown | {short: others[name] for name, short in shorten_names(others).items()}
-
-
-def _write_figure(out: Path, evaluations: Mapping[str, Evaluation]) -> None:
+    shown |= {short + others[name].finish_mark: others[name] for name, short in shorten_names(others).items()}
     pairs: dict[str, dict[str, ScoredPair]] = {}
-    for name, evaluation in evaluations.items():
+    for name, evaluation in shown.items():
         rows = {row["id"]: row for row in evaluation.per_sample}
         for sample, flow in evaluation.kept:
             pair = SavedPair(
@@ -113,4 +119,4 @@ def _write_figure(out: Path, evaluations: Mapping[str, Evaluation]) -> None:
         raise ValueError(
             f"{out}: none of the pairs to draw could be read: choose others with {option('ids')}"
         )
-    write_pair_figure(list(pairs.values()), out)
+    write_pair_figure(list(pairs.values()), out, EPE if metric == IMAGE_MEAN else metric, references)

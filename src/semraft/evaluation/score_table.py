@@ -68,6 +68,7 @@ def _title(evaluation: Evaluation) -> str:
 
 
 def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:
+    evaluations = {name + of.finish_mark: of for name, of in evaluations.items()}
     width = max(map(len, evaluations))
     lines = [" " * width + "".join(f"{name:>15}" for name in (*SHOWN, "iterations", "precision"))]
     for name, of in evaluations.items():

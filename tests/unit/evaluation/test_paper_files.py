@@ -12,7 +12,10 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation import costs
+from semraft.results.analysis.runs import SavedPair
+from semraft.results.report.pair_figure import ScoredPair, write_pair_figure
 from tests.latex import compile_paper, needs_latex
+from tests.unit.results.analysis.fake_runs import make_pair
 
 pytestmark = pytest.mark.extended
 
@@ -85,7 +88,8 @@ def test_the_figure_shows_the_chosen_pairs_on_one_scale(tmp_path, monkeypatch):
     for at, pair_id in enumerate(ids):
         frame, truth, *methods = titles[6 * at : 6 * at + 6]
         assert (frame, truth, methods[::2]) == (f"{pair_id} (generated)", "ground truth", ["near", "far"])
-        for name, title in zip(results, methods[1::2], strict=True):
+        scores = [text.get_text() for text in figures[0].texts[3 * at + 1 : 3 * at + 3]]
+        for name, title in zip(results, scores, strict=True):
             assert f"EPE {results[name].per_sample[at]['epe']:.3f} px" in title
         # With a scale for each method, errors that are proportional would give the same image.
         near, far = (figures[0].axes[6 * at + place].images[0].get_array() for place in (3, 5))
@@ -119,3 +123,22 @@ def test_the_table_and_the_figure_fit_a_paper(tmp_path):
         )
     assert re.search(r"\\label\{tab:scores-main\}", (tmp_path / "scores.tex").read_text("utf-8"))
     compile_paper(tmp_path, ["scores.tex"], ["pairs.pdf"])
+
+
+@pytest.mark.parametrize("name", ["g.tex", "g.csv", "g.svg"])
+def test_a_method_that_used_the_geometry_is_marked(name, tmp_path):
+    pytest.importorskip("matplotlib")
+    options = ["--finish", "rigid", "--pairs", "1", "--out", str(tmp_path / name)]
+    assert run(["evaluate", *flows("near"), *DATA, *options]) == 0
+    assert "near + geometry" in (tmp_path / name).read_text("utf-8").partition(r"\end{tabular}")[0]
+
+
+def test_a_variant_shows_the_deciding_metric_and_its_change_in_error(tmp_path):
+    pytest.importorskip("matplotlib")
+    base, better = (SavedPair(**make_pair("a", error_px) | {"id": "a"}) for error_px in (1.0, 0.5))
+    scores = {"valid": 1.0, "epe": 1.181, "epe_objects": 1.055}
+    pairs = [{"base": ScoredPair(base, scores), "new": ScoredPair(better, scores)}]
+    write_pair_figure(pairs, tmp_path / "f.svg", "epe_objects", {"new": "base"})
+    text = (tmp_path / "f.svg").read_text("utf-8")
+    assert "people and vehicles 1.055 px" in text
+    assert "change from base" in text

@@ -10,6 +10,8 @@ BEST = "*"
 """Begins the cell of a best mean."""
 MARK = "\N{DAGGER}"
 """Ends a row that rests on broken or missing runs."""
+SIGNIFICANT = "\N{DOUBLE DAGGER}"
+"""Ends the cell of a mean that differs significantly from its reference."""
 GAP = 2
 """The number of characters between two columns."""
 MARKDOWN_SYMBOLS = {
@@ -49,7 +51,7 @@ class Grid(NamedTuple):
         return [self._select(columns) for columns in groups] or [self]
 
     def to_text(self) -> str:
-        """Format the grid for the terminal."""
+        """Format the grid for the terminal, without its footnotes."""
         blocks = []
         flat = self._replace(heading=self._name_columns())
         for part in flat.split(WIDTH + GAP - (GAP + len(MARK)) * any(self.remarks)):
@@ -57,7 +59,7 @@ class Grid(NamedTuple):
             widths = [max(map(len, column)) for column in zip(*lines, strict=True)][: self.name_columns]
             cells = [[*map(str.ljust, line, widths, strict=False), *line[len(widths) :]] for line in lines]
             blocks.append(align(self._with_marks(cells)))
-        return "\n".join(filter(None, [wrap(self.title), "\n\n".join(blocks), *self.list_footnotes()]))
+        return "\n".join(filter(None, [wrap(self.title), "\n\n".join(blocks)]))
 
     def to_markdown(self) -> str:
         """Format the grid below its caption. Best means are bold."""
@@ -100,6 +102,12 @@ class Grid(NamedTuple):
         """Return each clause of the remarks once."""
         clauses = dict.fromkeys(clause for remark in self.remarks if remark for clause in remark.split("; "))
         return [f"{MARK} {clause}" for clause in clauses]
+
+
+def format_grids(grids: Sequence[Grid]) -> str:
+    """Format grids for the terminal. Each footnote stands once, below the last one."""
+    footnotes = dict.fromkeys(note for grid in grids for note in grid.list_footnotes())
+    return "\n".join(["\n\n".join(grid.to_text() for grid in grids), *footnotes])
 
 
 def escape_markdown(text: str) -> str:

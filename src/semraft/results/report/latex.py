@@ -2,11 +2,12 @@
 
 import re
 import textwrap
+import unicodedata
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from semraft.results.report.grid import BEST, MARK, Grid
+from semraft.results.report.grid import BEST, MARK, SIGNIFICANT, Grid
 
 GAP_PT = 6
 COLUMN_PT, LINE_PT = 228 + GAP_PT, 343 + GAP_PT
@@ -32,6 +33,8 @@ WIDTHS_PT = {
     "@MW": 8.8,
 }
 """The widths of characters in Computer Modern at 8 pt, which is wider than Times. No other exceeds 7.1 pt."""
+GREEK = ("alpha", "beta", "gamma", "delta", "epsilon", "eta", "theta", "lambda", "mu", "rho", "sigma", "tau")
+"""The letters that name the weights in a variant's title."""
 SYMBOLS = {
     **{symbol: f"\\{symbol}" for symbol in "_&%#{}$"},
     "\\": r"\textbackslash{}",
@@ -47,7 +50,14 @@ SYMBOLS = {
     "*": "{*}",
     "\N{MINUS SIGN}": "$-$",
     MARK: r"$\dagger$",
+    SIGNIFICANT: r"$^\ddagger$",
     "±": r"$\pm$",
+    "“": r"\textquotedblleft{}",
+    "”": r"\textquotedblright{}",
+    **{
+        unicodedata.lookup(f"GREEK SMALL LETTER {name.replace('lambda', 'lamda')}"): f"$\\{name}$"
+        for name in GREEK
+    },
 }
 _UNKNOWN_TO_PDFLATEX = re.compile("[^ -~À-ÏÑ-ÖØ-Ýß-ïñ-öø-ýÿ]")
 """The characters that the default fonts of pdfLaTeX may lack."""
@@ -170,6 +180,7 @@ def _stack(cell: str, side: str) -> str:
 
 def _escape_prose(text: str) -> str:
     """Escape a paragraph, and let a line end inside a word that could be wider than a column."""
+    text = re.sub(r'(?<!\w)"([^"]+)"(?!\w)', r"“\1”", text)
     words = (textwrap.wrap(word, WORD_LENGTH, break_on_hyphens=False) for word in text.split())
     return " ".join(r"\allowbreak{}".join(map(_escape, parts)) for parts in words)
 

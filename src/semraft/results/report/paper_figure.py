@@ -10,7 +10,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import numpy as np
+
 from semraft.results.analysis.conclusion import counted
+from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run
 from semraft.results.report.figures import Plotted, PlottedRun, make_chart, step_curves
 from semraft.results.report.score_grids import describe_set, paper_label, paper_metrics
@@ -54,6 +57,9 @@ LEGEND_LINE_IN = 0.15
 LINE_LENGTH = 50
 """The number of characters that fit into a line of the figure."""
 MAX_TRAINING_POINTS = 100
+HEADROOM = 0.25
+"""The room for a rise, as a fraction of the range before it. A label gives the highest value beyond."""
+LABEL_BOX = {"facecolor": "white", "edgecolor": "none", "pad": 1}
 
 
 class Panel(NamedTuple):
@@ -109,6 +115,10 @@ def write_figure(
         )
     if step:
         keys[f"scores of step {step}"] = Line2D([], [], color="gray", linestyle="--", linewidth=0.8)
+    outcomes = [plotted.outcome for group in groups.values() for plotted in group]
+    onset = min(
+        (outcome["first_step"] or math.inf for outcome in filter(is_broken, outcomes)), default=math.inf
+    )
     labels = [as_text(textwrap.fill(key, LINE_LENGTH)) for key in keys]
     columns = 2 if max(map(len, labels)) < LINE_LENGTH / 2 - 2 else 1
     legend_in = LEGEND_LINE_IN * (2 + sum(1 + label.count("\n") for label in labels) / columns)
@@ -117,7 +127,7 @@ def write_figure(
         for number, row in enumerate(rows):
             for column, panel in enumerate(row):
                 axes = figure.add_subplot(grid[number, column if len(row) > 1 else slice(2)])
-                _draw_panel(axes, panel, LINE_LENGTH // len(row) - 4, step)
+                _draw_panel(axes, panel, LINE_LENGTH // len(row) - 4, step, onset)
         has_bands = any(curve.interval for row in rows for panel in row for curve in panel.curves)
         title = "Mean and range over seeds" if has_bands else None
         figure.legend(
@@ -162,7 +172,7 @@ def _arrange_panels(groups: Plotted, tables: Sequence[Table], scored: Sequence[R
     return [[panel] for panel in panels[:wide]] + [panels[at : at + 2] for at in range(wide, len(panels), 2)]
 
 
-def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None) -> None:
+def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None, onset: float) -> None:
     from matplotlib.ticker import EngFormatter, LogLocator, MaxNLocator, NullFormatter
 
     chart = make_chart(panel.title, "step", panel.metric, panel.curves, max_points=MAX_TRAINING_POINTS)
@@ -185,12 +195,18 @@ def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None) -
             axes.fill_between(curve.x, low, high, color=style["color"], alpha=0.15, linewidth=0)
     if step:
         axes.axvline(step, color="gray", linestyle="--", linewidth=0.8)
-    if chart and chart.logarithmic:
+    top = _find_top(curves, onset)
+    if chart and chart.logarithmic and 10 * axes.dataLim.ymin <= top:
         axes.set_yscale("log")
         is_steep = axes.dataLim.ymax > 100 * axes.dataLim.ymin
         axes.yaxis.set_major_locator(LogLocator(subs=(1,) if is_steep else (1, 2, 5), numticks=6))
         axes.yaxis.set_major_formatter("{x:,.10g}")
         axes.yaxis.set_minor_formatter(NullFormatter())
+    if top < axes.dataLim.ymax:
+        axes.set_ylim(axes.dataLim.ymin - 0.05 * min(top - axes.dataLim.ymin, axes.dataLim.ymin), top)
+        axes.text(
+            1, 1, f"↑ {axes.dataLim.ymax:.3g}", transform=axes.transAxes, ha="right", va="top", bbox=LABEL_BOX
+        )
     averaged = f", means of {chart.stretch}" if chart and chart.stretch > 1 else ""
     title = textwrap.fill(panel.title + averaged, title_length)
     label = textwrap.fill(panel.label, 18)
@@ -198,6 +214,15 @@ def _draw_panel(axes: Axes, panel: Panel, title_length: int, step: int | None) -
     axes.xaxis.set_major_locator(MaxNLocator(3, integer=True, steps=[1, 2, 2.5, 5, 10]))
     axes.xaxis.set_major_formatter(EngFormatter(sep=""))
     axes.grid(linewidth=0.4, alpha=0.4)
+
+
+def _find_top(curves: Sequence[Curve], onset: float) -> float:
+    """Return the end of the value axis. It leaves out most of the rise that follows the first failure."""
+    kept = [curve.y[curve.x < onset] if curve.is_dotted else curve.y for curve in curves]
+    values = np.ma.masked_invalid(np.concatenate(kept)).compressed()
+    if np.unique(values).size < 2:
+        return math.inf
+    return float(values.max() + HEADROOM * np.ptp(values))
 
 
 def _style_of(color: int, is_dotted: bool) -> dict[str, Any]:

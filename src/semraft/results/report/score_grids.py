@@ -17,7 +17,7 @@ from semraft.results.analysis.metric_names import main_metric, metric_label, usu
 from semraft.results.analysis.records import Change, JointComparison, Summary
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import tested_changes
-from semraft.results.report.grid import BEST, Grid
+from semraft.results.report.grid import BEST, SIGNIFICANT, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
@@ -60,21 +60,25 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
     for variant, rows in by_variant.items():
         shown = {split: row.matched or row for split, row in rows.items()}
         seeds = [str(max(len(row.seeds) for row in shown.values()) or "-")] if has_seeds else []
-        known = next(iter(rows.values())).costs
+        first = next(iter(rows.values()))
+        known = first.costs
         sizes = [_format_cost(known[name] / COSTS[name][1]) if name in known else "-" for name in costs]
         means = [
-            _mean(shown[table.split], metric) if table.split in rows else "-" for table, metric in columns
+            _mean(shown[table.split], metric) + SIGNIFICANT * (metric in rows[table.split].significant)
+            if table.split in rows
+            else "-"
+            for table, metric in columns
         ]
-        cells.append([variant, *seeds, *sizes, *means])
+        cells.append([variant + first.finish_mark, *seeds, *sizes, *means])
     keys = [*(["variant", "seeds"] if has_seeds else ["method"]), *(COSTS[name][0] for name in costs)]
     title = f"Scores on {list_words(list(map(describe_set, tables)))}"
     title += f" at step {list_words(steps, 'or')}" * bool(steps) + f": {MEANS}" * has_seeds
     title += " that the variants share" * any(row.matched for row in every)
-    title += (
-        ". The best mean is marked, whether or not the difference is significant."
-        if any(row.best for row in every)
-        else "."
+    title += "." + " The best mean is marked, whether or not the difference is significant." * any(
+        row.best for row in every
     )
+    if any(row.significant for row in every):
+        title += f" {SIGNIFICANT} marks a significant difference from the reference."
     if any(usual_epe(table.split) == IMAGE_MEAN for table in tables):
         title += " KITTI's EPE is the mean over images."
         if any(metric == EPE != usual_epe(table.split) for table, metric in columns):
@@ -133,7 +137,7 @@ def _heading(metric: str) -> str:
 
 def _keys_of(row: Row) -> list[str]:
     step = str(row.step) if row.step or row.is_initial else "-"
-    return [row.variant, str(len(row.seeds) or "-"), step]
+    return [row.variant + row.finish_mark, str(len(row.seeds) or "-"), step]
 
 
 def _mean(row: Row, metric: str) -> str:

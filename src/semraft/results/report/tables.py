@@ -43,6 +43,8 @@ class Row(NamedTuple):
         remark: Which of a variant's runs broke or are missing, or the outcome of a run that is not sound.
         costs: The network's `parameters` and its `time_ms` for a pair, if `evaluate` has measured them.
         matched: The row over only the seeds that the other variants have finished, if those are fewer.
+        finish_mark: What follows the name of a method whose flow was post-processed.
+        significant: The metrics in which the verdict finds a difference from the reference.
     """
 
     variant: str
@@ -59,6 +61,8 @@ class Row(NamedTuple):
     remark: str = ""
     costs: Mapping[str, float] = {}
     matched: Row | None = None
+    finish_mark: str = ""
+    significant: Collection[str] = ()
 
     def text(self, metric: str) -> str:
         """Format the value of a metric, or return "-" if it is missing."""
@@ -159,6 +163,11 @@ def _table(numbers: Summary, split: str) -> Table:
         seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
         differences = {entry["metric"]: entry["difference"] for entry in compared}
         variant_row = mean_row(mean, color, seeds, step)._replace(differences=differences)
+        verdicts = [
+            e for e in numbers["verdict"]["results"] if (e["variant"], e["split"]) == (variant, split)
+        ]
+        significant = [metric for entry in verdicts for metric in (*entry["better_in"], *entry["worse_in"])]
+        variant_row = variant_row._replace(significant=significant)
         for fewer in numbers["matched_means"]:
             if (fewer["variant"], fewer["split"]) == (variant, split):
                 runs_behind = [entry for entry in numbers["run_outcomes"] if entry["variant"] == variant]

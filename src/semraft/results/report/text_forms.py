@@ -14,7 +14,7 @@ from semraft.results.analysis.variants import quoted
 from semraft.results.report.cards import verdict_cards
 from semraft.results.report.changes import describe_controls
 from semraft.results.report.csv_table import format_csv_table
-from semraft.results.report.grid import Grid, escape_markdown
+from semraft.results.report.grid import Grid, escape_markdown, format_grids
 from semraft.results.report.latex import format_latex
 from semraft.results.report.score_grids import (
     change_grid,
@@ -32,16 +32,23 @@ TABLE_FORMATS = (".csv", ".md", ".tex")
 
 def short_summary(numbers: Summary) -> str:
     """Return the text that fits on one screen: the question, the answer, the changes and any warning."""
-    lines = [wrap(numbers["question"], "Question: "), wrap_each(answer_lines(numbers), "Answer:   ")]
-    lines.append(wrap_each(list(describe_heads(tables(numbers))), "Heads:    "))
-    lines.append(wrap(numbers.get("note", ""), "Note:     "))
+    lines = _open_with_answer(numbers)
     if shown := select_rows(table_rows(numbers)):
         grids = _change_grids(numbers, shown, with_intervals=True)
         with_intervals = all(len(grid.split(WIDTH)) == 1 for grid in grids)
-        lines += [f"\n{grid.to_text()}" for grid in _change_grids(numbers, shown, with_intervals)]
+        lines.append("\n" + format_grids(_change_grids(numbers, shown, with_intervals)))
         lines.append("\n" + wrap(" ".join(_explain_changes(numbers, shown, with_intervals))))
     lines += [wrap(text, "! ") for text in warning_texts(numbers)]
     return "\n".join(filter(None, lines))
+
+
+def _open_with_answer(numbers: Summary) -> list[str]:
+    return [
+        wrap(numbers["question"], "Question: "),
+        wrap_each(answer_lines(numbers), "Answer:   "),
+        wrap_each(list(describe_heads(tables(numbers))), "Heads:    "),
+        wrap(numbers.get("note", ""), "Note:     "),
+    ]
 
 
 def _change_grids(numbers: Summary, entries: Sequence[JointComparison], with_intervals: bool) -> list[Grid]:
@@ -68,20 +75,20 @@ def _explain_metrics(metrics: Sequence[str]) -> list[str]:
 
 
 def full_text(numbers: Summary) -> str:
-    """Return the question and the setup, all tables, the details of each comparison, and the answer."""
+    """Return the answer and the warnings, followed by the setup, the tables and each comparison's details."""
     starts = [change["text"] for change in numbers["initial"]["changes"]]
-    opening = [wrap(numbers["question"], "Question: "), wrap(numbers["setup"], "Setup:    ")]
-    blocks = ["\n".join(filter(None, [*opening, wrap_each(starts, "Start:    ")]))]
+    starts = [text for text in starts if text not in answer_lines(numbers)]
+    opening = [*_open_with_answer(numbers), *(f"! {text}" for text in warning_texts(numbers))]
+    setup = [wrap(numbers["setup"], "Setup:    "), wrap_each(starts, "Start:    ")]
+    blocks = ["\n".join(filter(None, lines)) for lines in (opening, setup)]
     score_tables = tables(numbers)
-    blocks += [grid.to_text() for grid in (*_grids(numbers, score_tables), curve_grid(numbers)) if grid.rows]
+    for grids in (list(_grids(numbers, score_tables)), [curve_grid(numbers)]):
+        blocks.append(format_grids([grid for grid in grids if grid.rows]))
     legend = " ".join(_explain_metrics([metric for table in score_tables for metric in table.key_metrics]))
     blocks.append(wrap(legend, "Columns:  ") if score_tables else "No validation yet.")
     for result, _, remarks in verdict_cards(numbers):
         title = f"{quoted(result['variant'])} against {quoted(result['against'])} on {result['split']}"
         blocks.append(wrap(f"{title}: {result['outcome']}. {result['differs']} {remarks}"))
-    blocks.append("\n".join(f"! {text}" for text in warning_texts(numbers)))
-    blocks.append(wrap_each(list(describe_heads(score_tables)), "Heads:    "))
-    blocks.append(wrap_each(list(filter(None, [*answer_lines(numbers), numbers.get("note")])), "Answer:   "))
     return "\n\n".join(filter(None, blocks))
 
 

@@ -131,3 +131,15 @@ def test_a_missing_extra_or_curve_is_named(tmp_path, capsys, monkeypatch):
     assert main.run(command) == 2
     assert "matplotlib>=" in capsys.readouterr().err
     assert not (tmp_path / "curves.pdf").exists()
+
+
+def test_the_axis_keeps_the_range_before_a_divergence(tmp_path, figures):
+    steps = range(5000, 100_001, 5000)
+    for variant, slope in (("base", 0), ("v1", 1e-4)):
+        errors = [2 + 2000 / step + slope * max(step - 55_000, 0) for step in steps]
+        rows = "".join(f"{step},{error},{error}\n" for step, error in zip(steps, errors, strict=True))
+        (tmp_path / f"{variant}-seed0.csv").write_text(f"Step,kitti-epe,epe\n{rows}", "utf-8")
+    write_report([tmp_path], tmp_path / "curves.svg")
+    axes = figures[0].axes[0]
+    assert 2.4 < axes.get_ylim()[1] < 3
+    assert "6.52" in axes.texts[0].get_text()

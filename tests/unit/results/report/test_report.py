@@ -247,7 +247,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert text == full_text(compare(loaded, {}, "world-base"))
     lines = text.splitlines()
     assert lines[0] == 'Question: Is "world-semantic-v1" better than "world-base"?'
-    assert lines[1].startswith("Setup:")
+    assert lines[1].startswith("Answer:")
     title = next(index for index, line in enumerate(lines) if line.startswith("All scores"))
     columns, base, variant = (re.split("  +", line) for line in lines[title + 1 : title + 4])
     assert columns[:4] == ["variant", "seeds", "step", "overall EPE (px)"]
@@ -257,7 +257,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert any(re.match("! Every run: .*kitti: no root", line) for line in lines)
     cut = load_run(make_run(tmp_path / "cut", steps=(100,), validated=()))
     text = full_text(compare([cut], {}, "world-base"))
-    assert re.search(r"No validation.*\n\n! cut: unfinished", text)
+    assert re.search(r"(?s)\n! cut: unfinished.*No validation", text)
 
 
 @pytest.mark.extended

@@ -181,3 +181,10 @@ def test_runs_that_are_not_comparable_are_named(tmp_path, suffix):
     make_run(tmp_path / "runs/base")
     make_run(tmp_path / "runs/other", "other", steps=(200,), validated=(200,))
     assert "not comparable" in written(tmp_path / "runs", tmp_path / f"t{suffix}")
+
+
+def test_the_first_table_marks_significance_and_latex_has_typographic_quotes(tmp_path):
+    latex = written(make_study(tmp_path, {"base": [0] * 3, "V1 (λ=0.5)": [-0.3] * 3}), tmp_path / "t.tex")
+    base, variant = re.findall(r"^(?:base|V1).*", latex.partition(r"\end{tabular}")[0], re.MULTILINE)
+    assert (r"\ddagger" in base, r"\ddagger" in variant) == (False, True)
+    assert r"\textquotedblleft{}V1 ($\lambda$=0.5)\textquotedblright{}" in latex
