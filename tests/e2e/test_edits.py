@@ -8,7 +8,8 @@ import torch
 
 import semraft
 from semraft.cli.main import run
-from semraft.runs.code import find_outdated, variant_of
+from semraft.runs.code import find_outdated
+from semraft.runs.study_layout import variant_of
 from semraft.storage.own_code import find_edits
 from tests.e2e.small_study import STUDY, enter, environment, run_study, train, write_inputs
 from tests.unit.storage.edited_source import UPDATE, edit_source

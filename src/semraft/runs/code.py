@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.json_files import read_settings
+from semraft.runs.cut_files import is_readable
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.schema import CodeEdits, Environment, edits_of
-from semraft.runs.study_layout import INITIAL, RUNS, START, read_inputs, study_of
+from semraft.runs.study_layout import INITIAL, RUNS, START, read_inputs, study_of, variant_of
 from semraft.storage.atomic import write_text
 from semraft.storage.code_scope import ALL_LAYERS, TRAINING, Scope
 from semraft.storage.identity import Identity, find_changed_code
@@ -73,17 +74,14 @@ def find_outdated(study: Path, files: PluginFiles | None = None) -> dict[Path, l
     outdated = find_outdated(study / START, files) if (study / START).is_dir() else {}
     of_start = [file for run in outdated if run.parent == study / START / RUNS for file in outdated[run]]
     for run in (*sorted(study.glob(f"{RUNS}/*")), *sorted(study.glob(f"{INITIAL}/{RUNS}/*"))):
-        if study_of(run) and has_results(run):  # A run without results starts again by itself.
+        if (
+            study_of(run) and has_results(run) and is_readable(run)
+        ):  # A run without results starts again by itself.
             weights = read_settings(run / CONFIG)["model.weights"] if of_start else ""
             inherited = of_start if Path(weights).parts[-5:-3] == (START, RUNS) else []
             if changed := sorted({*find_changed_files(run, files), *inherited}):
                 outdated[run] = changed
     return outdated
-
-
-def variant_of(run: Path) -> str:
-    """Return the variant that a run of a study belongs to."""
-    return run.name.rpartition("-seed")[0]
 
 
 def describe_outdated(study: Path, outdated: Mapping[Path, list[str]]) -> str:

@@ -44,7 +44,7 @@ def write_pair_scores(run: Path, step: int, rows: Sequence[Mapping[str, Any]]) -
     keys: dict[str, Any] = {key: np.array([row[key] for row in rows]) for key in _KEYS}
     values = np.array([[row.get(name, math.nan) for name in names] for row in rows], np.float64)
     (run / VALIDATIONS).mkdir(exist_ok=True)
-    with atomic_write(_path(run, step)) as file:
+    with atomic_write(scores_file(run, step)) as file:
         np.savez_compressed(file, names=np.array(names), values=values, **keys)
 
 
@@ -54,7 +54,7 @@ def read_pair_scores(run: Path, step: int) -> PairScores:
     Raises:
         DamagedFile: The file is corrupt.
     """
-    arrays = read_npz(_path(run, step), _LAYOUT)
+    arrays = read_npz(scores_file(run, step), _LAYOUT)
     pairs = list(zip(arrays["split"].tolist(), arrays["id"].tolist(), strict=True))
     return PairScores(pairs, arrays["scene"].tolist(), arrays["names"].tolist(), arrays["values"])
 
@@ -69,8 +69,9 @@ def forget_pair_scores(run: Path, after_step: int = -1) -> None:
     """Delete the scores of the validations after a step, or by default of all validations."""
     for step in scored_steps(run):
         if step > after_step:
-            remove_file(_path(run, step))
+            remove_file(scores_file(run, step))
 
 
-def _path(run: Path, step: int) -> Path:
+def scores_file(run: Path, step: int) -> Path:
+    """Return the file with the scores of a step."""
     return run / VALIDATIONS / f"step-{step:06d}.npz"

@@ -1,9 +1,12 @@
 """The place of a run in the folder of its study."""
 
+import re
 from pathlib import Path
 from typing import TypedDict
+from urllib.parse import unquote
 
 from semraft.runs.schema import RequiredRoles
+from semraft.storage.checksums import is_whole
 from semraft.storage.paths import absolute_path
 from semraft.storage.records import read_json
 from semraft.system.files import when_closed
@@ -53,15 +56,33 @@ class Membership(TypedDict, total=False):
     extensions: list[int]
 
 
+def run_name(variant: str, seed: int) -> str:
+    """Return the name of a run's folder. The symbols that a file system rejects become %XX."""
+    return (
+        re.sub(r'^[.-]|[%/\\:*?"<>|\[\]]', lambda symbol: f"%{ord(symbol[0]):02X}", variant) + f"-seed{seed}"
+    )
+
+
+def parse_run_name(run: Path) -> tuple[str, str]:
+    """Return the variant and the text of the seed in a result of `run_name`."""
+    variant, _, seed = unquote(run.name).rpartition("-seed")
+    return variant, seed
+
+
+def variant_of(run: Path) -> str:
+    """Return the variant that a run of a study belongs to."""
+    return parse_run_name(run)[0]
+
+
 def study_of(run: Path) -> Path | None:
     """Return the folder of the study that a run belongs to, or None for any other run, such as a copy."""
     run = absolute_path(run)  # A run's folder may be a link to another disk.
     folder = run.parent.parent
     if folder.name == INITIAL and not (folder / STUDY).is_file():
         folder = folder.parent
-    if run.parent.name != RUNS or not (folder / STUDY).is_file():
+    if run.parent.name != RUNS or not is_whole(folder / STUDY):
         return None
-    variant, _, seed = run.name.rpartition("-seed")
+    variant, seed = parse_run_name(run)
     variants = read_json(folder / STUDY, Membership).get("variants", [])
     return folder if seed.isdecimal() and variant in variants else None
 
@@ -75,6 +96,6 @@ def outermost_study(folder: Path) -> Path:
 
 def read_inputs(study: Path | None) -> StudyInputs:
     """Read the `StudyInputs` of a study. They are empty for None, and for a study that has recorded none."""
-    if study is None or not (study / INPUTS).is_file():
+    if study is None or not when_closed(lambda: is_whole(study / INPUTS)):
         return {}
     return when_closed(lambda: read_json(study / INPUTS, StudyInputs))

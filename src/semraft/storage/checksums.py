@@ -1,5 +1,6 @@
 """Fast checksums of the ground truth and of outputs, which reveal an edit that keeps a file's size."""
 
+import json
 import math
 import os
 import re
@@ -8,15 +9,31 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from semraft.storage.table_rows import DELIMITERS, SPACES, split_cells
+
 FRAME_ROLES = ("image1", "image2")
 """The roles of a pair's files that are not ground truth."""
 BLOCK_BYTES = 2**18
 MAX_BLOCKS = 256
 """The number of blocks that are read of one file. They hold an uncompressed flow of 3840 x 2160 pixels."""
-SIZED_SUFFIXES = (".flo", ".pfm", ".npy", ".npz", ".png", ".jpg", ".jpeg", ".mp4", ".webm", ".html")
-"""The formats in which a file's content shows where it must end."""
+SIZED_SUFFIXES = (
+    ".flo",
+    ".flo5",
+    ".pfm",
+    ".npy",
+    ".npz",
+    ".pt",
+    ".png",
+    ".jpg",
+    ".jpeg",
+    ".mp4",
+    ".webm",
+    ".html",
+)
+"""The formats, other than JSON and tables, in which a file's content shows where it must end."""
 END_MARKS = {b"\x89PNG": b"IEND", b"PK\x03\x04": b"PK\x05\x06", b"<!DOCTYPE html>": b"</html>"}
 """What lies near the end of a PNG file, an archive and a page, by their first bytes."""
+SIGNATURES = (*END_MARKS, b"\xff\xd8", b"PIEH", b"\x93NUMPY", b"\x89HDF\r\n\x1a\n")
 TEXT_SUFFIXES = (".csv", ".tsv", ".txt", ".json", ".yaml", ".yml", ".md", ".tex", ".html", ".htm", ".svg")
 
 
@@ -44,7 +61,13 @@ def content_checksum(path: Path) -> str:
 
 
 def is_cut_off(path: Path) -> bool:
-    """Return whether a flow file, an array, an image, a video or a page ends before its format allows."""
+    """Return whether a file ends before its format allows. A text may lack its last line break."""
+    if path.suffix in (".json", ".inputs"):
+        content = path.read_bytes()
+        is_closed = 0 < content.count(b"{") <= content.count(b"}")  # A typo is not a cut.
+        return not (is_closed or _is_json(content))
+    if path.suffix in (".jsonl", ".csv", ".txt"):
+        return _ends_within_a_line(path)
     if path.suffix.lower() not in SIZED_SUFFIXES:
         return False
     with open(path, "rb") as file:
@@ -61,8 +84,42 @@ def is_cut_off(path: Path) -> bool:
     return size < _declared_size(head)
 
 
+def is_whole(path: Path) -> bool:
+    """Return whether a file exists and is not cut off."""
+    return path.is_file() and not is_cut_off(path)
+
+
+def _is_json(content: bytes) -> bool:
+    try:
+        json.loads(content)
+    except ValueError, RecursionError:
+        return False
+    return True
+
+
+def _ends_within_a_line(path: Path) -> bool:
+    """Return whether a last line without a line break is no JSON, or has fewer cells than the one above."""
+    with open(path, "rb") as file:
+        file.seek(max(file.seek(0, os.SEEK_END) - BLOCK_BYTES, 0))
+        *above, last = file.read().split(b"\n")
+    if path.suffix == ".jsonl":
+        return bool(last.strip()) and not _is_json(last)
+    if not above:
+        return path.suffix == ".csv"  # Its header is incomplete, or has no rows.
+    previous, final = (line.decode(errors="replace").strip("\r\0") for line in (above[-1], last))
+    delimiter = max(
+        DELIMITERS + SPACES * (path.suffix == ".txt"), key=lambda mark: len(split_cells(previous, mark))
+    )
+    return bool(final) and len(split_cells(final, delimiter)) < len(split_cells(previous, delimiter))
+
+
 def _declared_size(head: bytes) -> int:
-    """Return the size of a file according to its first bytes. No file may be empty."""
+    """Return the size of a file according to its first bytes."""
+    if any(signature.startswith(head) for signature in SIGNATURES):
+        return len(head) + 1
+    if head.startswith(b"\x89HDF\r\n\x1a\n"):
+        at = 40 + 4 * head[8] if head[8] < 2 else 28  # The version of the superblock moves its fields.
+        return max(int.from_bytes(head[at : at + 8], "little"), at + 8)
     if head.startswith(b"PIEH"):
         return 12 + 8 * int.from_bytes(head[4:8], "little") * int.from_bytes(head[8:12], "little")
     if header := re.match(
@@ -94,9 +151,11 @@ def _lacks_end_of_mp4(file: BinaryIO, size: int) -> bool:
     """Follow the boxes of an MP4 file, each of which begins with its length and its name."""
     missing = {b"moov", b"mdat"}
     at = 0
-    while missing and at < size:
+    while at < size:
         file.seek(at)
         box = file.read(16)
+        if not missing and box[4:8] not in (b"moof", b"mdat"):  # A camera may append data of any kind.
+            break
         length = int.from_bytes(box[:4])
         at += max(int.from_bytes(box[8:]), 16) if length == 1 else length or size - at
         missing.discard(box[4:8])

@@ -28,7 +28,7 @@ from semraft.runs.code import accept_changes, find_changed_files
 from semraft.runs.directory import CONFIG, ENVIRONMENT, ROLLBACKS
 from semraft.runs.evidence import DIVERGENCE
 from semraft.runs.outcome import BROKEN
-from semraft.runs.study_layout import JOBS, RUNS, study_of
+from semraft.runs.study_layout import JOBS, RUNS, study_of, variant_of
 from semraft.runs.times import read_times
 from semraft.storage.atomic import append_line, atomic_write, write_text
 from semraft.storage.identity import ACCEPTS_EDITS, require_accepted
@@ -186,7 +186,7 @@ def choose_runs(runs: Sequence[Path]) -> list[Diagnosis]:
     for run in runs:
         with suppress(DamagedFile):  # The diagnosis that follows the experiments reports the file.
             if (diagnosis := diagnose(run)).experiments:
-                variant = absolute_path(run).name.rpartition("-seed")[0]
+                variant = variant_of(absolute_path(run))
                 failed.setdefault(study / variant if (study := study_of(run)) else run, []).append(diagnosis)
 
     def effort(diagnosis: Diagnosis) -> tuple[bool, bool, int]:

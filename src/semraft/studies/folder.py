@@ -10,7 +10,7 @@ from semraft.config import load_config
 from semraft.config.resumable import settings_of
 from semraft.results.analysis.study_file import read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results
-from semraft.runs.study_layout import JOBS, RUNS, START, STUDY
+from semraft.runs.study_layout import JOBS, RUNS, START, STUDY, parse_run_name, run_name
 from semraft.storage.atomic import write_text
 from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
@@ -29,7 +29,7 @@ def load_stored_study(folder: Path) -> Study:
     stored = read_study(folder)
     seeds = tuple(stored["seeds"])
     variants = {
-        name: load_config(folder / JOBS / f"{name}-seed{seeds[0]}.json") for name in stored["variants"]
+        name: load_config(folder / JOBS / f"{run_name(name, seeds[0])}.json") for name in stored["variants"]
     }
     return Study(
         **{name: stored[name] for name in ("name", "about", "base", "question", "metric")},
@@ -46,7 +46,7 @@ def started_runs(folder: Path) -> list[tuple[str, int]]:
     """Return the variant and the seed of each run that a folder holds, finished or not."""
     runs = []
     for run in sorted(folder.glob(f"{RUNS}/*-seed*")):
-        variant, _, seed = run.name.rpartition("-seed")
+        variant, seed = parse_run_name(run)
         if seed.isdecimal() and ((run / CONFIG).exists() or has_results(run)):
             runs.append((variant, int(seed)))
     return runs

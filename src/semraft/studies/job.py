@@ -22,7 +22,7 @@ from semraft.runs.device_log import DEVICE_LOG
 from semraft.runs.directory import CONFIG, INTERRUPTED, METRICS, PAIRS, clear_records, has_results
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import MetricsLine
-from semraft.runs.study_layout import JOBS, RUNS
+from semraft.runs.study_layout import JOBS, RUNS, run_name
 from semraft.storage.atomic import write_text
 from semraft.storage.records import lines_of
 from semraft.system.engine.worker import GRACE_S
@@ -76,7 +76,7 @@ class Job:
     @property
     def name(self) -> str:
         """The name of the run: VARIANT-seedK."""
-        return f"{self.variant}-seed{self.seed}"
+        return run_name(self.variant, self.seed)
 
     @property
     def run(self) -> Path:

@@ -6,7 +6,7 @@ from itertools import count
 from pathlib import Path
 
 from semraft.results.analysis.summary import SUMMARY
-from semraft.runs.study_layout import EARLIER
+from semraft.runs.study_layout import EARLIER, parse_run_name
 from semraft.studies.job import Job, if_idle
 from semraft.system.files import move_file, remove_file
 from semraft.system.notices import inform
@@ -15,8 +15,8 @@ from semraft.system.notices import inform
 @contextmanager
 def holding(runs: Collection[Path]) -> Iterator[list[Job]]:
     """Yield the jobs of some runs, which nobody can start meanwhile. Raise a ValueError if one is running."""
-    names = ((run.parents[1], *run.name.rpartition("-seed")) for run in runs)
-    jobs = [Job(study=study, variant=variant, seed=int(seed), steps=0) for study, variant, _, seed in names]
+    names = ((run.parents[1], *parse_run_name(run)) for run in runs)
+    jobs = [Job(study=study, variant=variant, seed=int(seed), steps=0) for study, variant, seed in names]
     with ExitStack() as locks:
         for job in jobs:
             if not locks.enter_context(if_idle(job)):

@@ -17,9 +17,9 @@ from semraft.plugins.records import plugin_files
 from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
-from semraft.runs.code import accept_changes, describe_outdated, find_outdated, variant_of
+from semraft.runs.code import accept_changes, describe_outdated, find_outdated
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
-from semraft.runs.study_layout import JOBS, START, StudyInputs
+from semraft.runs.study_layout import JOBS, START, StudyInputs, variant_of
 from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import relative_path

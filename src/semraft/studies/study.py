@@ -47,7 +47,7 @@ class Study:
     about: str
     """A one-line description."""
     variants: Mapping[str, RunConfig]
-    """The configuration of each variant, by a name such as "RAFT + V1". The study sets `seed` and
+    """The configuration of each variant, by a name such as "V1 (w=0.5)". The study sets `seed` and
     `output`."""
     base: str
     """The variant that the others are compared with."""
@@ -87,8 +87,8 @@ class Study:
         for name in self.variants:
             if not re.fullmatch(VARIANT, name):
                 raise ValueError(
-                    f"invalid variant name {name!r}: use only letters, digits, single spaces and "
-                    "- _ . + ( ), and do not begin with 'initial weights'"
+                    f"invalid variant name {name!r}: use words with single spaces between them, and do not "
+                    "begin with 'initial weights'"
                 )
         if self.metric != DEFAULT_METRIC:
             from semraft.results.analysis.metric_names import require_deciding_metric  # It imports NumPy.
@@ -201,9 +201,13 @@ def select_variants(study: Study, patterns: Sequence[str]) -> set[str]:
     """Return the variants that match a pattern, or without patterns all that are not optional."""
     if not patterns:
         return set(study.variants) - set(study.optional)
+    if (whole := ",".join(patterns)) in study.variants:  # A name may have commas.
+        return {whole}
     selected = set()
     for pattern in patterns:
-        if not (matches := fnmatch.filter(study.variants, pattern)):
+        if not (
+            matches := [pattern] if pattern in study.variants else fnmatch.filter(study.variants, pattern)
+        ):
             raise ValueError(f"{option('only', pattern)}: the variants are {', '.join(study.variants)}")
         selected.update(matches)
     return selected

@@ -11,7 +11,7 @@ from semraft.config.run import origin_of
 from semraft.plugins.other_networks import ITERATIONS, find_own_settings
 from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG
-from semraft.runs.study_layout import RUNS, START
+from semraft.runs.study_layout import RUNS, START, run_name
 from semraft.studies.begun_variants import has_begun_at_random
 from semraft.studies.folder import started_runs, started_variants
 from semraft.studies.study import Study, select_variants, with_variants
@@ -74,7 +74,7 @@ def _begun_config(folder: Path, name: str) -> RunConfig | None:
     runs = sorted(started_runs(folder), key=lambda run: run[0] != name)
     for variant, seed in runs:
         with suppress(OSError, ValueError):  # The study reports a damaged run later.
-            return load_config(folder / RUNS / f"{variant}-seed{seed}" / CONFIG)
+            return load_config(folder / RUNS / run_name(variant, seed) / CONFIG)
     return None
 
 

@@ -45,7 +45,7 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
         ({"seeds": (0, -1)}, "0 or more"),
         ({"seeds": ()}, "one or more"),
         ({"name": "../elsewhere"}, "invalid .*name"),
-        ({"variants": {"base": BASE, "v/1": V1}}, "invalid .*name"),
+        ({"variants": {"base": BASE, "v\n1": V1}}, "invalid .*name"),
         ({"start": replace(STUDY, variants={"base": BASE})}, "model.weights"),
         ({"start": STUDY}, "its start"),
         ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "its start"),

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from operator import itemgetter
 from typing import Literal
+from urllib.parse import unquote
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import (
@@ -35,6 +36,7 @@ from semraft.runs.schema import TRAIN_SUFFIX
 MAX_ROWS = 10
 """The number of rows beyond which the answer leaves out those without a significant change."""
 
+WITH_CUT_FILES = "Damaged runs"
 PREDICATES = {
     "stopped": "had to be stopped for a finding at {steps}",
     "diverged": "diverged{where} {onset}",
@@ -122,7 +124,8 @@ def answer_lines(numbers: Summary) -> list[str]:
         return [f"There is no answer: {outdated}.", "All scores are from the earlier code."]
     lines = describe_runs(numbers["run_outcomes"], numbers["split_titles"])
     lines += describe_worse_scores(numbers["run_outcomes"], numbers["split_titles"])
-    lines += describe_progress(numbers["run_outcomes"]) if "missing" in numbers else []
+    if "missing" in numbers and WITH_CUT_FILES not in group_left_out(numbers):
+        lines += describe_progress(numbers["run_outcomes"])
     changes = numbers["initial"]["changes"]
     if numbers["verdict"]["checks_fit"]:
         lines += [change["text"] for change in changes if change["split"].endswith(TRAIN_SUFFIX)]
@@ -148,7 +151,9 @@ def group_left_out(numbers: Summary) -> dict[str, list[str]]:
     failed = {outcome["run"] for outcome in numbers["run_outcomes"] if is_broken(outcome)}
     groups: dict[str, list[str]] = {}
     for run in numbers.get("missing", ()):
-        groups.setdefault("Failed runs" if run in failed else "Unfinished runs", []).append(run)
+        is_cut = any(f"/{run}/" in unquote(file) for file in numbers.get("cut_files", ()))
+        words = "Failed runs" if run in failed else WITH_CUT_FILES if is_cut else "Unfinished runs"
+        groups.setdefault(words, []).append(run)
     return groups
 
 

@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 
 from semraft.config.loss_warmup import describe_idle_terms, describe_untested_terms
 from semraft.metrics import split_metric_name
-from semraft.results.analysis.answer import group_left_out
+from semraft.results.analysis.answer import WITH_CUT_FILES, group_left_out
 from semraft.results.analysis.conclusion import counted, list_words, name_variants
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
@@ -18,9 +18,12 @@ from semraft.results.analysis.records import Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run, broken_losses, describe_dead_terms
 from semraft.results.analysis.variants import covers_same_pixels, quoted, variants
+from semraft.runs.cut_files import describe_cut_files
 from semraft.runs.data_records import validation_record
+from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import warnings_of
 from semraft.runs.scores import IMAGE_MEAN
+from semraft.runs.study_layout import STUDY
 from semraft.system.notices import join_some
 
 MAX_NAMED = 10
@@ -109,7 +112,13 @@ def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
         yield Caveat(
             "warning", f"{text} {quoted(reference)} despite equal settings, so the two are not compared."
         )
-    for words, runs in group_left_out(numbers).items():
+    left_out = group_left_out(numbers)
+    if cut_files := numbers.get("cut_files"):
+        is_grave = left_out.pop(WITH_CUT_FILES, None) or any(
+            file.endswith((STUDY, CONFIG, ENVIRONMENT)) for file in cut_files
+        )
+        yield Caveat("stop" if is_grave else "warning", describe_cut_files(cut_files))
+    for words, runs in left_out.items():
         text = f"{words}, which are left out: {join_some(runs, MAX_NAMED)}."
         remedy = "Repeating `semraft study run` resumes them, and `semraft report --step N` compares"
         yield Caveat("warning", f"{text} {remedy} the runs that reached step N.")

@@ -18,6 +18,7 @@ from semraft.results.analysis.records import Direction, InitialScores, JointComp
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_file import start_of
 from semraft.results.analysis.variants import Counted, lower_is_better
+from semraft.runs.cut_files import is_readable
 from semraft.runs.directory import METRICS
 from semraft.runs.study_layout import INITIAL, RUNS
 
@@ -30,6 +31,7 @@ def scored_starts(study: Path) -> list[Run]:
     return [
         with_study_weights(load_run(path.parent))
         for path in sorted(study.glob(f"{INITIAL}/{RUNS}/*/{METRICS}"))
+        if is_readable(path.parent)
     ]
 
 

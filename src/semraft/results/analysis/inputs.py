@@ -21,6 +21,7 @@ from semraft.runs.evidence import ZERO_FLOW_TOLERANCE
 from semraft.runs.schema import edits_of
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.runs.study_layout import JOBS, read_inputs, study_of
+from semraft.storage.checksums import is_whole
 from semraft.storage.identity import Identity, find_changed_code
 from semraft.storage.paths import absolute_path
 from semraft.storage.user_code import PluginRecord, changed_files
@@ -104,7 +105,7 @@ def with_study_weights(run: Run) -> Run:
     """Give a run's initial weights the name that its study has for them, if it has read a copy."""
     name = read_inputs(study_of(run.path)).get("weights", {}).get(run.config.get("model.weights", ""))
     job = absolute_path(run.path).parent.parent / JOBS / f"{run.path.name}.json"
-    if name and job.is_file() and read_settings(job).get("model.weights") == name:
+    if name and is_whole(job) and read_settings(job).get("model.weights") == name:
         return _with_weights(run, name)
     return run
 

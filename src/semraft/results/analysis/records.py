@@ -308,6 +308,8 @@ class Summary(TypedDict):
     without_fingerprints: list[str]
     missing: NotRequired[list[str]]
     """The runs that are unfinished."""
+    cut_files: NotRequired[list[str]]
+    """The files that are cut off, and whose content is left out."""
     step: int | None
     """The step of the scores, or None for the end of training."""
     by_step: list[StepResult]

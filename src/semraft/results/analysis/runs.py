@@ -5,11 +5,11 @@ paired_effects.py.
 """
 
 import math
-import zipfile
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
@@ -20,7 +20,7 @@ from semraft.results.analysis.object_scores import add_objects
 from semraft.results.analysis.records import RunOutcome
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 from semraft.runs.evidence import group_by_split, read_fixed_pairs
-from semraft.runs.pair_scores import read_pair_scores, scored_steps
+from semraft.runs.pair_scores import read_pair_scores, scores_file
 from semraft.runs.schema import (
     PAIR_LAYOUT,
     PAIR_MAY_LACK,
@@ -31,6 +31,7 @@ from semraft.runs.schema import (
     VerdictFile,
     condition_of,
 )
+from semraft.storage.checksums import is_whole
 from semraft.storage.npz import read_npz
 from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
 from semraft.storage.table_rows import read_table
@@ -95,7 +96,7 @@ class Run:
         """The name of the run directory. It begins with the study's if that is needed to tell runs apart."""
         if self.is_foreign:
             return self._foreign_name
-        return f"{self._variant}-seed{self.seed}" if self._variant else self.path.resolve().name
+        return f"{self._variant}-seed{self.seed}" if self._variant else unquote(self.path.resolve().name)
 
     @property
     def whole(self) -> Run:
@@ -173,14 +174,15 @@ class SavedPair:
 
 
 def load_run(path: Path) -> Run:
-    """Load a run directory."""
+    """Load a run directory, without the content of the files that are cut off."""
     run = load_without_pairs(path)
-    for file in sorted(path.glob(f"{PAIRS}/*/*.npz")):
-        if zipfile.is_zipfile(file):
-            run.pair_files.setdefault(file.parent.name, []).append(file)
-        else:
-            run.notes.append(f"{file.relative_to(path).as_posix()} is incomplete and was ignored")
-    per_sample, scenes = _read_per_sample(path / PER_SAMPLE)
+    for file in filter(is_whole, sorted(path.glob(f"{PAIRS}/*/*.npz"))):
+        run.pair_files.setdefault(file.parent.name, []).append(file)
+    last = max((run.final(split)[0] for split in run.splits), default=0)
+    if is_whole(path / PER_SAMPLE):
+        per_sample, scenes = _read_per_sample(path / PER_SAMPLE)
+    else:
+        per_sample, scenes = load_step_scores(run, last) or ({}, {})
     for split in run.splits:
         add_conditions(per_sample, split, run.final(split)[1])
     return replace(run, per_sample=per_sample, scenes=scenes)
@@ -194,7 +196,9 @@ def load_without_pairs(path: Path) -> Run:
     config = validate_schema(path / CONFIG, read_settings(path / CONFIG), RunFields)
     shapes = {METRICS: MetricsLine, SKIPPED: SkippedLine}
     lines = {name: read_lines(path / name, shape) for name, shape in shapes.items()}
-    torn = [f"line {number} of {name}" for name, log in lines.items() for number in log.torn]
+    torn = [
+        f"line {number} of {name}" for name in lines if is_whole(path / name) for number in lines[name].torn
+    ]
     notes = [f"{part} is incomplete and was ignored" for part in torn]
     logged = group_by_split(lines[METRICS].records)
     return Run(
@@ -208,7 +212,7 @@ def load_without_pairs(path: Path) -> Run:
         fixed_pairs=read_fixed_pairs(path),
         per_sample={},
         scenes={},
-        verdict=dict(read_json(path / VERDICT, VerdictFile)) if (path / VERDICT).is_file() else {},
+        verdict=dict(read_json(path / VERDICT, VerdictFile)) if is_whole(path / VERDICT) else {},
         pair_files={},
         skipped=lines[SKIPPED].records,
         notes=notes if logged else [*notes, "nothing has been logged yet"],
@@ -227,7 +231,7 @@ def load_step_scores(run: Run, step: int) -> PairTables | None:
     """Load the scores of the pairs from the validation at a step, if they were kept."""
     if run.is_foreign:
         return (run._step_scores or {}).get(step)
-    if step not in scored_steps(run.path):
+    if not is_whole(scores_file(run.path, step)):
         return None
     stored = read_pair_scores(run.path, step)
     scores = stored.rows()
@@ -305,7 +309,7 @@ def _read_per_sample(path: Path) -> PairTables:
     """Read per_sample.csv, and return the scores and the scene of each (split, pair id)."""
     scores: dict[tuple[str, str], dict[str, float]] = {}
     scenes: dict[tuple[str, str], str] = {}
-    for row in read_table(path) if path.is_file() else ():
+    for row in read_table(path):
         try:
             pair = row.pop("split"), row.pop("id")
             scenes[pair] = row.pop("scene", "")

@@ -18,8 +18,9 @@ ON_GENERATED_FRAMES = {"viper-demo": "viper-val", "viper-mini": "viper-val"}
 """The set of each study that is meant to be generated. Runs up to release 0.21.0 did not record that."""
 
 STUDY_NAME = r"[A-Za-z0-9][\w.+-]*"
-VARIANT = r"(?!initial weights)[A-Za-z0-9](?: ?[\w.+()-])*"
-"""The patterns for the names of a study and of a variant, which must be valid file names."""
+"""The pattern for the name of a study, which must be a valid file name."""
+VARIANT = r"(?!initial weights)[^\s\0-\x1f](?: ?[^\s\0-\x1f])*"
+"""The pattern for the name of a variant: any text with single spaces. `run_name` makes it a file name."""
 
 
 Settings = TypedDict("Settings", {"optim.steps": NotRequired[Count]})

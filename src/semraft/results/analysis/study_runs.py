@@ -11,6 +11,7 @@ from semraft.results.analysis.runs import Run
 from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.study_file import WITHIN_STUDY
 from semraft.runs.study_layout import JOBS, START
+from semraft.storage.checksums import is_whole
 
 SCHEDULE = ("optim.steps", "optim.restarts")
 """The fields that an extension changes."""
@@ -68,7 +69,7 @@ def _continues(run: Run, study: Path) -> bool:
     """Return whether a run has its initial weights from its study's start."""
     job = study / JOBS / f"{run.path.name}.json"
     is_of_a_start = START in Path(run.config.get("model.weights") or "").parts
-    return is_of_a_start and job.is_file() and read_settings(job).get("model.weights") == START
+    return is_of_a_start and is_whole(job) and read_settings(job).get("model.weights") == START
 
 
 def protocol_of(study: Mapping[str, Any], runs: Sequence[Run]) -> dict[str, Any]:

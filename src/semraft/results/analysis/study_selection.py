@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, compress
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 from semraft.results.analysis.breakdown import Breakdown, Plan, find_breakdown, find_lacking_seeds
 from semraft.results.analysis.earlier_run import as_validated_at
@@ -16,12 +17,14 @@ from semraft.results.analysis.steps import require_step, validated_steps
 from semraft.results.analysis.study_file import DEFAULT_METRIC, read_study, references_of, selected_variants
 from semraft.results.analysis.study_runs import as_planned, with_moved_starts
 from semraft.results.analysis.variants import variants, with_study_names
-from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.cut_files import describe_cut_files, find_cut_files, is_readable
+from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.find import find_compared_runs
 from semraft.runs.foreign.curves import find_curve_files
 from semraft.runs.foreign.files import find_foreign_weights, find_own_runs
 from semraft.runs.scores import HEAD_TITLES, IMAGE_MEAN
-from semraft.runs.study_layout import RUNS, STUDY
+from semraft.runs.study_layout import RUNS, STUDY, run_name
+from semraft.storage.checksums import is_whole
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -42,6 +45,8 @@ class Selection:
     """The runs that have only scored the initial weights."""
     unfinished: Sequence[Run] = ()
     """The runs among `missing` that have begun."""
+    cut_files: Sequence[str] = ()
+    """The result of `find_cut_files`."""
 
 
 def select_runs(study: Path, step: int | None = None) -> Selection:
@@ -68,8 +73,9 @@ def select_runs(study: Path, step: int | None = None) -> Selection:
         metric=metric,
         step=step,
         breakdown=breakdown,
-        missing=[path.name for path in plan.runs if path not in selected],
+        missing=[unquote(path.name) for path in plan.runs if path not in selected],
         scored=scored,
+        cut_files=find_cut_files(study),
         unfinished=[run for run in begun if run.path not in selected],
     )
 
@@ -86,7 +92,7 @@ def select_folders(
     A run outside a study counts with its last validation, unless `only_finished` is set. The paths without
     runs of semraft may hold the curves of other code, whose names follow `pattern`.
     """
-    studies = {folder: read_study(folder) for folder in folders if (folder / STUDY).is_file()}
+    studies = {folder: read_study(folder) for folder in folders if is_whole(folder / STUDY)}
     planned = {path: job for study in studies for path, job in _planned_runs(study).items()}
     loaded: list[Run] = []
     unbegun: list[Path] = []
@@ -112,7 +118,14 @@ def select_folders(
         else:
             paths = find_compared_runs([folder])
             unbegun += [path for path in paths if only_finished and not (path / ENVIRONMENT).is_file()]
-            loaded += [load_run(path) for path in paths if path not in unbegun]
+            loaded += [
+                load_run(path)
+                for path in paths
+                if is_readable(path) or not (path in unbegun or find_cut_files(path))
+            ]
+    cut_files = [file for folder in folders if folder not in curve_files for file in find_cut_files(folder)]
+    if cut_files and not loaded:
+        raise ValueError(describe_cut_files(cut_files))
     by_place = {run.path.resolve(): run for run in loaded}
     parents = sorted({place.parents[1] for place in by_place if place.parent.name == RUNS})
     named = with_common_weights(
@@ -150,6 +163,7 @@ def select_folders(
         breakdown=replace(breakdown, planned_base=base),
         missing=[*left_out, *(path.name for path in unbegun)],
         scored=named[len(by_place) :],
+        cut_files=cut_files,
         unfinished=[run for run in begun if run.path not in selected],
     )
 
@@ -198,7 +212,7 @@ def _select_step(
 def _planned_runs(study: Path) -> dict[Path, tuple[str, int]]:
     described = read_study(study)
     return {
-        study / RUNS / f"{variant}-seed{seed}": (variant, seed)
+        study / RUNS / run_name(variant, seed): (variant, seed)
         for variant in selected_variants(described)
         for seed in described["seeds"]
     }
@@ -206,10 +220,7 @@ def _planned_runs(study: Path) -> dict[Path, tuple[str, int]]:
 
 def begun_runs(study: Path) -> list[Run]:
     """Load the finished and the unfinished runs of a study, as they were at its planned step."""
-    begun = [
-        path for path in _planned_runs(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))
-    ]
-    runs = [with_study_weights(load_run(path)) for path in begun]
+    runs = [with_study_weights(load_run(path)) for path in _planned_runs(study) if is_readable(path)]
     return as_planned(with_moved_starts(runs, study), read_study(study))
 
 

@@ -56,9 +56,11 @@ from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection
 from semraft.results.analysis.variants import comparable, variants
 from semraft.runs.code import describe_outdated, find_outdated
+from semraft.runs.cut_files import describe_cut_files
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.study_layout import STUDY, read_inputs, study_of
 from semraft.storage.atomic import json_ready, write_text
+from semraft.storage.checksums import is_whole
 from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.pages.places import hide_places
 from semraft.system.notices import warn
@@ -105,6 +107,7 @@ def summarize_selection(study: Path, selection: Selection, store: bool) -> tuple
     for entry in numbers["runs"]:
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     numbers["missing"] = list(selection.missing)
+    numbers["cut_files"] = list(selection.cut_files)
     inputs = read_inputs(study)
     numbers["changes"] = [change for change in inputs.get("changes", []) if change != inputs.get("outdated")]
     outdated = find_outdated(study)
@@ -127,15 +130,17 @@ def summarize_folders(folders: Sequence[Path], selection: Selection) -> Summary:
     numbers = compare(
         runs, {}, base, None, selection.metric, selection.scored, selection.step, selection.breakdown
     )
-    if studies := [folder for folder in folders if (folder / STUDY).is_file()]:
+    numbers["cut_files"] = list(selection.cut_files)
+    further = []
+    if studies := [folder for folder in folders if is_whole(folder / STUDY)]:
         numbers["missing"] = list(selection.missing)
         numbers["outdated"] = next(
             filter(None, (read_inputs(study).get("outdated") for study in studies)), ""
         )
-        conclude(runs, numbers)
     elif selection.missing:
         text = f"Runs without scores at step {selection.step} have only their curves"
-        conclude(runs, numbers, Caveat("warning", f"{text}: {', '.join(selection.missing)}."))
+        further.append(Caveat("warning", f"{text}: {', '.join(selection.missing)}."))
+    conclude(runs, numbers, *further)
     return numbers
 
 
@@ -143,7 +148,10 @@ def _explain_lack(place: str, base: str, selection: Selection) -> NothingToCompa
     lack = f"no run of {base!r} to compare with" if selection.runs else "no run has finished yet"
     outcomes = list(selection.breakdown.run_outcomes.values())
     broken = describe_runs(outcomes, _find_titles([*selection.runs, *selection.unfinished]))
-    return NothingToCompare(" ".join([f"{place}: {lack}.", *describe_progress(outcomes), *broken]))
+    progress = (
+        [describe_cut_files(selection.cut_files)] if selection.cut_files else describe_progress(outcomes)
+    )
+    return NothingToCompare(" ".join([f"{place}: {lack}.", *progress, *broken]))
 
 
 def _find_titles(runs: Sequence[Run]) -> dict[str, str]:

@@ -91,7 +91,7 @@ def _is_frame(name: Path, sample: Path) -> bool:
 def _choose_heading(name: Path, flows: Collection[Path]) -> str:
     if name.suffix.lower() in VIDEOS:
         return "Videos"
-    if is_table(name) or name.suffix == ".html":
+    if is_table(name) or name.suffix in (".html", ".json"):
         return "Tables"
     return "Flow" if name in flows else "Images"
 

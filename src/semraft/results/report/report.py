@@ -61,6 +61,7 @@ from semraft.runs.course import PERCENTAGES
 from semraft.runs.directory import scalar_name
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
+from semraft.storage.checksums import is_whole
 from semraft.storage.pages.charts import Chart, Curve, Mark
 from semraft.storage.pages.page import write_html
 from semraft.storage.pages.places import hide_places
@@ -127,7 +128,7 @@ def write_report(
             f"{of_figures} for a figure"
         )
     require_matplotlib(out)
-    if len(paths) == 1 and (paths[0] / STUDY).is_file():
+    if len(paths) == 1 and is_whole(paths[0] / STUDY):
         if metric:
             raise ValueError(
                 f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
@@ -150,7 +151,7 @@ def write_report(
     elif suffix in FIGURE_FORMATS:
         write_figure(plot_runs([*runs, *unfinished], numbers), tables(numbers), scored, numbers["step"], out)
     else:
-        command = read_inputs(paths[0]).get("command", "")
+        command = read_inputs(paths[0]).get("command", "") if "missing" in numbers else ""
         write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, command)
     return full_text(numbers) if details else short_summary(numbers)
 

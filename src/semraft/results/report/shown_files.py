@@ -1,7 +1,6 @@
 """Decide what a file holds for the viewer, and draw the flow files and arrays that a browser cannot show."""
 
 import html
-import os
 import zipfile
 from functools import lru_cache
 from pathlib import Path
@@ -39,12 +38,14 @@ def find_content(path: Path, stamp: tuple[int, int]) -> Content | None:
     """Return what a file holds, or None if the gallery omits it. Its time and size are for the cache."""
     suffix = path.suffix.lower()
     try:
-        if is_table(path):
-            return "cut off" if _ends_within_a_row(path) else "table"
-        if suffix not in (*MEDIA_TYPES, *FLOWS, *ARRAYS) and not path.name.endswith(PAGE_ENDING):
+        if suffix not in (*MEDIA_TYPES, *FLOWS, *ARRAYS) and not path.name.endswith(
+            (*TABLES, PAGE_ENDING, "_settings.json")
+        ):
             return None
         if is_cut_off(path):
             return "cut off"
+        if is_table(path):
+            return "table"
         if suffix in ARRAYS:
             return _find_array_content(path)
         if suffix in FLOWS or _png_encoding(path):
@@ -52,12 +53,6 @@ def find_content(path: Path, stamp: tuple[int, int]) -> Content | None:
     except OSError, ValueError, zipfile.BadZipFile:
         return None
     return "media" if suffix in MEDIA_TYPES else None
-
-
-def _ends_within_a_row(table: Path) -> bool:
-    with table.open("rb") as file:
-        file.seek(max(file.seek(0, os.SEEK_END) - 1, 0))
-        return file.read() not in ((b"\n",) if table.suffix == ".csv" else (b"\n", b""))
 
 
 def _find_array_content(path: Path) -> Content | None:
@@ -129,8 +124,10 @@ def _draw_map(path: Path) -> tuple[np.ndarray, str]:
     """Return a BGR image in which unknown values are black, and a text that states its scale."""
     values = read_npy(path).squeeze().astype(float)
     known = np.isfinite(values)
-    low, high = np.percentile(values[known], (1, 99)) if known.any() else (0, 0)
-    if known.any() and low == high:  # It is a mask of a small object.
+    if not known.any():
+        return np.zeros((*values.shape, 3), np.uint8), "all values are unknown"
+    low, high = np.percentile(values[known], (1, 99))
+    if low == high:  # It is a mask of a small object.
         low, high = values[known].min(), values[known].max()
     levels = np.interp(np.where(known, values, low), (low, high), (0, 255)).astype(np.uint8)
     image = cv2.applyColorMap(levels, cv2.COLORMAP_VIRIDIS) * known[..., None]

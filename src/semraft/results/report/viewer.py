@@ -132,8 +132,9 @@ class Pages:
         logs = path.with_name(METRICS)
         if path.name == DIAGNOSIS and logs.is_file() and logs.stat().st_mtime > path.stat().st_mtime:
             return None  # The run has trained on, so this page could contradict the report.
-        is_summary = path.name == SUMMARY and path.with_name(STUDY).is_file()
-        return path if _content_of(path) or is_summary or is_page(path) else None
+        if path.suffix == ".json":  # Settings are listed if they are cut off, but they may name local paths.
+            return path if path.name == SUMMARY and path.with_name(STUDY).is_file() else None
+        return path if _content_of(path) or is_page(path) else None
 
     def _resolve(self, address: str) -> Path | None:
         """Return the path of an address, or None if it lies outside the folder, even through a link."""

@@ -104,7 +104,7 @@ def test_videos_spread_over_the_gpus_unless_one_is_chosen(monkeypatch, tmp_path,
     assert dispatch.count_jobs(method, 40 * [FULL_HD]) == (8 if gpus else 4)
 
 
-@pytest.mark.filterwarnings("ignore:Ray has at most")
+@pytest.mark.filterwarnings("ignore:Ray has at most", "ignore:the Ray cluster has no GPU")
 @pytest.mark.parametrize(("node_gb", "gpus", "task_gb"), [(32, 0, 4), (32, 2, 4), (3, 0, 3)])
 def test_a_video_on_ray_reserves_its_memory(monkeypatch, tmp_path, node_gb, gpus, task_gb):
     node = {"CPU": 32.0, "GPU": gpus, "memory": node_gb * 1e9}

@@ -15,6 +15,7 @@ import pytest
 from semraft.config import TermConfig
 from semraft.results.analysis.run_outcomes import describe_outcome, judge_run
 from semraft.results.analysis.runs import load_pair, load_run
+from semraft.runs.cut_files import find_cut_files
 from semraft.storage.records import DamagedFile
 from tests.unit.results.analysis.fake_runs import IDS, SPLIT, make_run
 
@@ -60,8 +61,7 @@ def test_a_torn_last_line_is_ignored_and_noted(tmp_path: Path) -> None:
         file.write('{"step": 500, "split": "train", "total_lo')
     read = load_run(run)
     assert read.last_step == 400
-    (note,) = read.notes
-    assert re.search("line 5 of metrics.jsonl.*incomplete", note)
+    assert find_cut_files(run) == ["run/metrics.jsonl"]
 
 
 def test_a_step_logged_twice_counts_once_and_the_later_line_holds(tmp_path: Path) -> None:
@@ -128,8 +128,7 @@ def test_a_torn_pair_is_left_out_and_noted(tmp_path: Path) -> None:
     path.write_bytes(path.read_bytes()[:-30])
     read = load_run(run)
     assert [file.name for file in read.pair_files[SPLIT]] == ["scene_000011.npz"]
-    (note,) = read.notes
-    assert re.search(f"pairs/{SPLIT}/scene_000003.npz.*incomplete", note)
+    assert find_cut_files(run) == [f"run/pairs/{SPLIT}/scene_000003.npz"]
 
 
 @pytest.mark.extended

@@ -75,7 +75,7 @@ def test_two_studies_keep_their_names_and_their_seeds(tmp_path):
         assert not re.search("seeds? of [^|]* missing", markdown)
 
 
-@pytest.mark.parametrize("name", [" a", "a ", "a  b", "a/b", "a,b", "initial weights"])
+@pytest.mark.parametrize("name", [" a", "a ", "a  b", "a\nb", "initial weights"])
 def test_a_variants_name_may_have_single_inner_spaces(name):
     fields = {"name": "mine", "about": "", "seeds": (0,)}
     Study(variants={"RAFT + V1 (ours)": make_config()}, base="RAFT + V1 (ours)", **fields)

@@ -227,8 +227,10 @@ def write_any(path):
                 overlay.append(noise)
     elif path.suffix in (".html", ".csv"):
         path.write_text(
-            render_message("a", "b") if path.suffix == ".html" else "frame,speed\n1,23.5\n", "utf-8"
+            render_message("a", "b") if path.suffix == ".html" else "frame,speed,turn\n1,23.5,0\n", "utf-8"
         )
+    elif path.suffix == ".json":
+        path.write_text(json.dumps({"settings": {"fast": True}, "pairs": 3}), "utf-8")
     elif path.name.endswith((".jpg", "_flow.png")):
         cv2.imwrite(str(path), noise)
     else:
@@ -240,10 +242,12 @@ def write_any(path):
     "ending",
     [
         *("_flow.png", "_kitti.png", ".flo", ".pfm", ".npy", ".npz", ".jpg"),
-        *(".mp4", ".webm", "_report.html", "_pairs.csv"),
+        *(".mp4", ".webm", "_report.html", "_pairs.csv", "_settings.json", ".flo5"),
     ],
 )
 def test_a_file_that_is_cut_off_is_named_and_an_intact_one_is_not(tmp_path, ending, kept_frac, capfd):
+    if ending == ".flo5":
+        pytest.importorskip("h5py")
     write_any(path := tmp_path / f"a{ending}")
     assert "cut off" not in shown(tmp_path).text
     os.truncate(path, int(kept_frac * path.stat().st_size))
@@ -259,6 +263,32 @@ def test_a_cut_file_is_named_at_its_sample_which_shows_an_intact_one(tmp_path):
     text = shown(tmp_path).text.partition("no valid flow")[2]
     order = ["a.flo", "a_flow.png is cut off", "b_flow.png", "b.flo is cut off", "c_flow.png"]
     assert sorted(order, key=text.index) == order
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("a_pairs.csv", b"frame,speed\r\n1,23.5\r\n2,"),
+        ("a_pairs.csv", b'frame;note\n1;"a; b"\n2;c'),
+        ("a_trajectory.txt", b"0 1.5 2\n1 1.5 2"),
+        ("metrics.jsonl", b'{"step": 1}\n{"step": 2}'),
+    ],
+)
+def test_a_file_that_only_lacks_its_last_line_break_is_whole(tmp_path, name, content):
+    (tmp_path / name).write_bytes(content)
+    assert not is_cut_off(tmp_path / name)
+    (tmp_path / name).write_bytes(content[: content.rindex(b"\n") + 2])
+    assert is_cut_off(tmp_path / name)
+
+
+def test_a_cut_signature_and_a_cut_fragment_are_noticed(tmp_path):
+    (tmp_path / "a.png").write_bytes(b"\x89PN")
+    boxes = b"".join(
+        (24).to_bytes(4) + name + bytes(16) for name in (b"ftyp", b"moov", *[b"moof", b"mdat"] * 2)
+    )
+    (tmp_path / "whole.mp4").write_bytes(boxes)
+    (tmp_path / "cut.mp4").write_bytes(boxes[:-5])
+    assert [is_cut_off(tmp_path / name) for name in ("a.png", "cut.mp4", "whole.mp4")] == [True, True, False]
 
 
 def test_bytes_after_the_end_of_an_image_are_no_damage(tmp_path):
