@@ -17,9 +17,8 @@ DATA ?= $(SEMRAFT_REAL_DATA)
 WEIGHTS ?= pretrained
 CARRY ?= pretrained-gpu.pt
 
-# Any Python with a CUDA build of torch and semraft's requirements, and options such as "--pairs FOLDER".
+# Any Python with a CUDA build of torch and semraft's requirements.
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
-GPU_CHECK ?=
 
 .PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-cluster test-processors test-windows soak benchmark gpu-check docs lint type fmt golden clean
 
@@ -128,9 +127,10 @@ fmt: setup
 benchmark: setup
 	$(BIN)/python -m benchmarks.timing.performance --data "$(DATA)"
 
-# Check correctness and speed on a GPU, in eight minutes (docs/train.md).
-gpu-check:
-	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.gpu_check --out gpu-check $(GPU_CHECK)
+# Run the tests that need a GPU, and time a training step beside torchvision's (docs/train.md).
+gpu-check: setup
+	$(PYTEST) -m gpu tests/e2e/test_gpu.py tests/unit/ops/kernels/gpu
+	$(BIN)/python -m benchmarks.timing.gpu_step
 
 # Build the documentation into site/. A broken link is an error.
 docs: setup

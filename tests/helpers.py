@@ -14,11 +14,7 @@ from semraft.config import AugmentConfig
 from semraft.data.augment import augment as augment_part
 from semraft.data.augment import draw_window, resize
 from semraft.data.block import block_of
-from semraft.distributed import StopReason
-from semraft.losses.gradient_surgery import StepGradients
-from semraft.losses.objective import Objective
-from semraft.sample import FlowBatch, FlowSample, Prediction, Window
-from semraft.training.step_result import StepResult
+from semraft.sample import FlowBatch, FlowSample, Window
 
 REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA") or os.devnull)
 """The folder of the real frames. Without the variable, it is a path that holds no files."""
@@ -90,21 +86,3 @@ def cut(sample: FlowSample, window: Window, crop: tuple[int, int]) -> FlowSample
 def collate(samples: Sequence[FlowSample]) -> FlowBatch:
     """Stack samples of the same size into a batch."""
     return block_of(samples).on(torch.device("cpu"))
-
-
-def result_of(**fields: Any) -> StepResult:
-    """Return the result of a step with zero flow and zero loss, with the given fields replaced."""
-    flow, features = torch.zeros(1, 2, 8, 16), torch.zeros(1, 3, 1, 2)
-    return StepResult(
-        **{
-            "step": 1,
-            "prediction": Prediction(flows=[flow], features1=features, features2=features),
-            "losses": Objective(total=torch.zeros(()), values={"flow_loss": torch.zeros(1)}),
-            "weights": {},
-            "log_variances": {},
-            "measured": {},
-            "gradients": StepGradients(norm=torch.ones(())),
-            "ending": StopReason.NONE,
-            **fields,
-        }
-    )

@@ -40,7 +40,6 @@ from semraft.cli import main
 from semraft.models import correlation
 from semraft.ops.kernels.cpu import correlation_numba
 from semraft.ops.kernels.gpu import correlation_triton
-from semraft.training.monitor import backlog
 
 NAME = "standin"
 MATRICES = ("conv2d", "linear", "matmul", "mm", "bmm", "addmm", "baddbmm")
@@ -75,6 +74,8 @@ class Tally:
     """The operation and source line of each read that synchronized."""
     uploads: list[str] = field(default_factory=list)
     """Copies from pageable CPU memory to the device, which also synchronize."""
+    waits: list[int] = field(default_factory=list)
+    """For each wait for an event, the number of operations that were queued behind that event."""
 
     def count(self, operation: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         """Record an operation that involves the device."""
@@ -87,9 +88,11 @@ class Tally:
         if name in COPIES:
             source, target = leaves[-1], kwargs.get("device") if name == "_to_copy" else leaves[0].device
             goes_there = torch.device(target or source.device).type == NAME
+            if _is_non_blocking(name, args, kwargs):
+                return
             if isinstance(source, There) and not goes_there:
                 self.reads.append(f"{name} {_line()}")
-            elif not isinstance(source, There) and goes_there and not _is_non_blocking(name, args, kwargs):
+            elif not isinstance(source, There) and goes_there:
                 self.uploads.append(f"{name} {_line()}")
         elif name in READS or (name in INDEXING and any(index.dtype == torch.bool for index in leaves[1:])):
             self.reads.append(f"{name} {_line()}")
@@ -269,10 +272,18 @@ class MadeThere(TorchDispatchMode):
         return perform(operation, args, kwargs or {})
 
 
-def enter_thread(stream: None) -> None:
-    """Provide the device in the thread for statistics too. torch keeps both settings per thread."""
-    torch._C._set_only_lift_cpu_tensors(True)
-    torch._C._push_on_torch_dispatch_stack(MadeThere())
+class Event:
+    """Stands in for `torch.Event`. The device stays busy during a wait if work is queued behind it."""
+
+    def __init__(self, device: torch.device) -> None:
+        self.queued = [0] * len(TALLIES)
+
+    def record(self) -> None:
+        self.queued = [tally.operations.total() for tally in TALLIES]
+
+    def synchronize(self) -> None:
+        for tally, queued in zip(TALLIES, self.queued, strict=False):
+            tally.waits.append(tally.operations.total() - queued)
 
 
 def lowered(operation: Callable[..., Tensor]) -> Callable[..., Tensor]:
@@ -369,7 +380,7 @@ def pretended(kernels: Any = correlation_triton) -> Iterator[None]:
     torch.load = loaded_to(torch.load)
     # No work is ever pending, and torch would reject the call.
     torch.accelerator.synchronize = lambda device: None
-    backlog._start_thread = enter_thread
+    torch.Event = Event
     with looking_up_with(kernels), MadeThere():
         yield
     del libraries  # The reference is kept until here, because the registrations are removed with it.

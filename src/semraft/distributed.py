@@ -1,10 +1,9 @@
 """Distributed training: joining the process group, exchanging values, and agreeing on when to stop.
 
 The processes agree on every foreseeable reason to stop. Stop requests, unreadable batches and non-finite
-values are exchanged once per step (`training.step.agree_on_stop_reason`), and `by_all` handles work that
-fails in only one process. If a process is killed, the next collective operation fails
-(`lost_processes_named`), or torchrun terminates the other processes. A machine that falls silent is detected
-by TCP keepalive.
+values are exchanged once per step, and `by_all` handles work that fails in only one process. If a process is
+killed, the next collective operation fails (`lost_processes_named`), or torchrun terminates the other
+processes. A machine that falls silent is detected by TCP keepalive.
 """
 
 import itertools
@@ -202,8 +201,6 @@ class StopReason(IntEnum):
     """The time limit of `--max-minutes` is reached. The step is saved."""
     UNREADABLE = 3
     """The next batch cannot be read."""
-    NOT_FINITE = 4
-    """The loss or a gradient is not finite. The weights are not updated."""
 
 
 @contextmanager

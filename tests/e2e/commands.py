@@ -64,8 +64,8 @@ def weights(run: Path) -> dict[str, torch.Tensor]:
     return checkpoint["model"]
 
 
-def lines(run: Path) -> list[dict[str, float]]:
-    return [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
+def lines(run: Path, name: str = "metrics.jsonl") -> list[dict[str, float]]:
+    return [json.loads(line) for line in (run / name).read_text("utf-8").splitlines()]
 
 
 def apart(one: Path, other: Path, part: str = "") -> float:

@@ -13,16 +13,18 @@ from unittest.mock import patch
 import numpy as np
 import pytest
 import torch
+from benchmarks.tools.footage import Footage, Motion, drive
 
 from semraft.config import ModelConfig, load_config
 from semraft.config.architectures import ARCHITECTURES
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import write_image
+from semraft.data.files.pictures import write_ids, write_image
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.targets import targets
 from semraft.losses import terms
 from semraft.models.weights import build_model
 from tests.e2e.commands import ONE_THREAD, lines, semraft, weights
 from tests.e2e.needs import needs_stand_in
-from tests.preloaded import start_python, wait_for_exit
 from tests.small_runs import small_adaptation
 from tests.unit.inference.jobs.drives import drive_frames, write_folder
 from tests.unit.inference.objects.pretrained.tiny_models import save_tiny_models
@@ -226,21 +228,6 @@ def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) 
     assert "layout" in refusal
 
 
-def test_a_step_and_a_prediction_on_fake_cuda_tensors(tmp_path: Path) -> None:
-    """The sizes are those of the recipe viper-v1 and of a 1080p pair on a 16 GB card."""
-    log = tmp_path / "output.txt"
-    code = wait_for_exit(start_python(["-m", "tests.fake_cuda"], log, {}))
-    output = log.read_text("utf-8", errors="replace")
-    assert code == 0, output[-3000:]
-    found = json.loads(output.splitlines()[-1])
-    for case, precision in (("bfloat16", "bfloat16"), ("float16", "float16"), ("prediction", "bfloat16")):
-        assert found[case]["results"] == ["cuda:0 torch.float32"]
-        assert [name for name in found[case] if "convolution" in name] == [f"convolution torch.{precision}"]
-    assert found["bfloat16"]["_fused_adamw_"] == found["float16"]["_fused_adamw_"] == 1
-    assert found["float16"]["look_up_kernel"] == found["float16"]["look_up_backward_kernel"] == 2
-    assert found["prediction"]["correlate_kernel"] == 2
-
-
 @pytest.mark.slow
 def test_flow_by_the_kernels_of_a_gpu(told: Told, tmp_path: Path) -> None:
     """The Triton kernels run in Triton's interpreter, so no GPU is needed."""
@@ -320,67 +307,131 @@ def test_terms_ask_a_device_for_little(told: Told) -> None:
     assert not too_many
 
 
-def test_a_step_waits_for_its_device_once(told: Told) -> None:
-    """A step reads one flag from the device; monitoring, logging and label lookups each add one read."""
-    found = told(
-        """
-        from dataclasses import fields, replace
-        from semraft.config import parse_term
-        from semraft.ops.fetch import copy_to_cpu
-        from semraft.config.recipes import RECIPES
-        from semraft.training.monitor.gradient_stats import separates_terms
-        from semraft.training.monitor.monitor import Monitor
-        from semraft.training.progress.window_metrics import add_step, window_means
-        from semraft.training.monitor.step_stats import line_of
-        from semraft.runs import directory
-        from pathlib import Path
-        from unittest.mock import Mock
-        from semraft.training.state import initial_state
-        from semraft.training.step import training_step
-        import numpy as np
-        from tests.helpers import collate, make_sample
+@pytest.mark.parametrize("precision", ["float32", "float16"])
+def test_an_ordinary_step_never_waits_for_its_device(told: Told, precision: str, tmp_path: Path) -> None:
+    """The steps 2 to 5 are ordinary. The host reads each row behind the operations of the next step."""
+    options = (*SMALL, "--model.heads", "occlusion", "segmentation", "--loss.terms", *TERMS[1:])
+    options += (
+        "semantic-v1:0.5,modulation=uncertainty",
+        "--optim.head-optimizer",
+        "muon",
+        "--optim.ema",
+        "0.9",
+    )
+    options += ("--optim.steps", "6", "--log-every", "6", "--validate-every", "6", "--checkpoint-every", "6")
+    options += ("--precision", precision, "--device", "standin", "--output", str(tmp_path))
+    reads, uploads, waits = told(
+        f"""
+        from unittest.mock import patch
+        from semraft.training.session import Session
 
-        kinds = torch.ones(2, 3).to("standin"), torch.ones(2), torch.tensor([7, 2]).to("standin")
-        back = copy_to_cpu(kinds)
-        assert [(part.device.type, part.dtype, part.tolist()) for part in back] == [
-            ("cpu", part.dtype, part.cpu().tolist()) for part in kinds
-        ]
+        def count_from_step_2_to_5(session, reason):
+            if session.state.step == 1:
+                stand_in.TALLIES.append(tally)
+            elif session.state.step == 5:
+                stand_in.TALLIES.pop()
 
-        batch = collate([make_sample(np.random.default_rng(seed), 64, 72) for seed in range(2)])
-        of_batch = {field.name: getattr(batch, field.name) for field in fields(batch)}
-        tensors = {name: part for name, part in of_batch.items() if isinstance(part, torch.Tensor)}
-        batch = replace(batch, **{name: part.to("standin") for name, part in tensors.items()})
-
-        names = "semantic-v1:0.5", "smoothness:0.1", "boundary-weight:0.1", "census:0.1"
-        terms = tuple(parse_term(text) for text in names)
-        base, device = RECIPES["world-base"].config, torch.device("standin", 0)
-        found = dict()
-        for precision in ("float32", "float16"):
-            loss = replace(base.loss, terms=terms)
-            config = replace(base, loss=loss, num_updates=2, precision=precision, health_every=3)
-            state = initial_state(config, device)
-            state.model.train()
-            long = replace(config, optim=replace(config.optim, steps=9000))
-            monitor = Monitor(run=Path("run"), config=long,
-                model=state.model, optimizer=state.optimizer, scaler=state.scaler,
-                statistics=state.statistics, tracker=Mock(spec=directory.Tracker))
-            for step in range(1, 4):
-                with stand_in.tallied() as tally:
-                    result = training_step(state, batch, config, separates_terms(config, step))
-                    monitor.observe(result, batch)
-                    add_step(state.window, result, config.loss)
-                found[f"{precision} {step}"] = tally.reads, tally.uploads
-            with stand_in.tallied() as tally:
-                line_of(state.statistics)
-                window_means(state.window, 0.8)
-            found[f"{precision} lines"] = tally.reads, tally.uploads
-        print(json.dumps(found))
+        tally = stand_in.Tally()
+        # A GPU's batches are pinned, and so arrive without a wait.
+        pinned = patch("semraft.data.block.is_pinned_for", bool)
+        with pinned, patch.object(Session, "end_if_agreed", count_from_step_2_to_5):
+            assert run({("train", "world-base", *options)}) == 0
+        print()
+        print(json.dumps([tally.reads, tally.uploads, tally.waits]))
         """
     )
-    most = {"1": 3, "2": 1, "3": 2, "lines": 2}
-    for name, (reads, uploads) in found.items():
-        assert len(reads) <= most[name.split()[1]], (name, reads)
-        assert not (name.endswith(" 2") and uploads), (name, uploads)
+    assert (reads, uploads) == ([], [])
+    assert len(waits) == 3
+    assert min(waits) > 500
+
+
+def test_a_device_skips_all_updates_after_a_failed_step(told: Told, tmp_path: Path) -> None:
+    options = (
+        *SMALL,
+        "--optim.steps",
+        "9",
+        "--log-every",
+        "9",
+        "--validate-every",
+        "9",
+        "--checkpoint-every",
+        "9",
+    )
+    options += (
+        "--optim.ema",
+        "0.9",
+        "--precision",
+        "float32",
+        "--device",
+        "standin",
+        "--output",
+        str(tmp_path),
+    )
+    code, message, has_moved = told(
+        f"""
+        import contextlib, io
+        from dataclasses import replace
+        from unittest.mock import patch
+        from semraft.training import step
+
+        def fail_in_step_3(state, batch, scalars, run_step=step.run_step, **options):
+            tensors = [*state.model.parameters(), *state.average.parameters()]
+            before = [tensor.clone() for tensor in tensors]
+            batch = replace(batch, image1=batch.image1 * torch.nan) if state.step == 2 else batch
+            outputs = run_step(state, batch, scalars, **options)
+            has_moved.append(not all(map(torch.equal, before, tensors)))
+            return outputs
+
+        has_moved = []
+        errors = io.StringIO()
+        with patch.object(step, "run_step", fail_in_step_3), contextlib.redirect_stderr(errors):
+            code = run({("train", "world-base", *options)})
+        print()
+        print(json.dumps([code, errors.getvalue(), has_moved]))
+        """
+    )
+    assert (code, has_moved) == (1, [True, True, False, False])
+    assert "not finite at step 3" in message
+    assert lines(tmp_path, "pulse.jsonl")[-1]["step"] == 3
+    assert not (tmp_path / "checkpoints" / "last.pt").exists()
+
+
+def test_an_interrupted_device_saves_the_step_whose_row_was_not_read(told: Told, tmp_path: Path) -> None:
+    options = (
+        *SMALL,
+        "--optim.steps",
+        "5",
+        "--log-every",
+        "5",
+        "--validate-every",
+        "5",
+        "--checkpoint-every",
+        "5",
+    )
+    command = ("train", "world-semantic-v1", *options, "--device", "standin", "--output")
+    whole, cut = tmp_path / "whole", tmp_path / "cut"
+    code = told(
+        f"""
+        from unittest.mock import patch
+        from semraft.training import step
+
+        def interrupt_step_4(state, *arguments, predict=step.predict):
+            if state.step == 3:
+                raise KeyboardInterrupt
+            return predict(state, *arguments)
+
+        with patch.object(step, "predict", interrupt_step_4):
+            code = run({(*command, str(cut))})
+        print()
+        print(code)
+        """
+    )
+    assert code != 0
+    assert torch.load(cut / "checkpoints" / "last.pt", weights_only=True)["step"] == 3
+    semraft_there(told, (*command, str(whole)), ("train", "--resume", str(cut)))
+    torch.testing.assert_close(weights(cut), weights(whole), rtol=0, atol=0)
+    for name in ("metrics.jsonl", "pulse.jsonl"):
+        assert lines(cut, name) == lines(whole, name)
 
 
 @pytest.mark.parametrize(
@@ -464,23 +515,35 @@ def test_tensors_of_the_cpu_are_refused_where_cuda_refuses_them(told: Told) -> N
     assert all(refused.values()), refused
 
 
+def write_drive(root: Path) -> None:
+    """Write the frames of a short drive, and the true objects of each."""
+    for kind in ("frames", "objects"):
+        (root / kind).mkdir(parents=True)
+    footage = Footage(motion=Motion(speed=10.0), frames_per_s=10.0)
+    with small_adaptation():
+        frames = targets.MIN_PAIRS + 4
+    for number, pair in enumerate(drive(0, 0, (96, 160), "val", frames=frames, footage=footage)):
+        write_image(root / f"frames/{number:06d}.png", pair.sample.image1)
+        write_ids(root / f"objects/{number:06d}.png", objects_of_sample(pair.sample).astype(np.uint16))
+
+
 @pytest.mark.slow
 def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path: Path) -> None:
-    """The first program is the part `adapt` of `make gpu-check`."""
-    rows = told(
+    root = tmp_path / "adapt"
+    write_drive(root)
+    held_out_fl = told(
         f"""
-        from benchmarks.tools.gpu_check import __main__ as check, adapting, setting
+        import semraft
         from tests.small_runs import small_adaptation
 
-        options = check.parsed(["--out", "{tmp_path}", "--device", "standin", "--small", "--seconds", "1e6"])
+        options = dict(objects="{root}/objects", steps=1, device="standin")
         with small_adaptation():
-            rows = list(adapting.measure(setting.Setting.of(options)))
+            result = semraft.adapt("{root}/frames", "{root}/run", **options)
         print()
-        print(json.dumps(rows))
+        print(result.held_out_fl[1])
         """
     )
-    assert 0 < rows[1]["held-out Fl after"] < 100
-    root = tmp_path / "adapt"
+    assert 0 < held_out_fl < 100
     config = load_config(root / "run/config.json")
     assert (config.optim.batch, [term.name for term in config.loss.terms]) == (4, ["signed-distance"])
     command = ("adapt", str(root / "frames"), "--out", str(root / "here"), "--steps", "0")

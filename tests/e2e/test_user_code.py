@@ -20,7 +20,6 @@ from semraft.runs.device_log import DEVICE_LOG
 from semraft.studies import runner
 from semraft.studies.study import load_study
 from semraft.training import loop
-from semraft.training.monitor import backlog
 from semraft.training.step import training_step
 from tests.e2e.small_study import STUDY, enter, environment, report_of, run_study, train, write_inputs
 from tests.unit.storage.edited_source import UPDATE, edit_source
@@ -159,17 +158,7 @@ def test_the_summary_of_a_study_repeats_its_dead_terms(monkeypatch, capsys):
     assert "'detached' has no gradient" in printed
 
 
-def test_late_statistics_are_right_for_a_network_that_reuses_its_output(monkeypatch):
-    def add(self, step, task):
-        waiting.append(task)
-
-    def wait(self):
-        while waiting:
-            waiting.pop(0)()
-
-    waiting = []
-    monkeypatch.setattr(backlog.Backlog, "add", add)
-    monkeypatch.setattr(backlog.Backlog, "wait", wait)
+def test_the_statistics_are_right_for_a_network_that_reuses_its_output():
     options = {"plugins": write_network(), "optim": {"steps": 4}, "validate_every": 4, "log_every": 1}
     errors = []
     for arch in ("fresh", "replayed"):

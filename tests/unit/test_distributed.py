@@ -7,6 +7,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -22,12 +23,10 @@ from semraft.distributed import (
     lost_processes_named,
 )
 from semraft.system.connections import SILENCE_S
-from semraft.training import step
-from semraft.training.step import agree_on_stop_reason
+from semraft.training.session import Session
 from tests.patience import PATIENCE_S
 from tests.systems import native
 
-FINITE, NOT_FINITE = torch.tensor(True), torch.tensor(False)
 GLOO = "[../third_party/gloo/gloo/transport/tcp/pair.cc:553] Connection closed by peer [127.0.0.1]:12011"
 
 
@@ -40,23 +39,28 @@ def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         says.append(float(value))
         return torch.maximum(value, torch.tensor(says.pop(0)))
 
-    for module in (distributed, step):
-        monkeypatch.setattr(module, "largest_over_processes", largest)
+    monkeypatch.setattr(distributed, "largest_over_processes", largest)
     return says
+
+
+def agree_on_stop_reason(own: StopReason) -> StopReason:
+    session = Mock(upcoming=OSError() if own is StopReason.UNREADABLE else "a batch")
+    session.is_late.return_value = own is StopReason.LATE
+    session.is_asked.return_value = own is StopReason.ASKED
+    return Session.agree_on_stop_reason(session)
 
 
 @pytest.mark.parametrize("own", StopReason)
 @pytest.mark.parametrize("others", StopReason)
 def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, others: StopReason) -> None:
     other.append(float(others))
-    assert agree_on_stop_reason(own, FINITE) is max(own, others)
+    assert agree_on_stop_reason(own) is max(own, others)
     assert other == [float(own)]
-    assert agree_on_stop_reason(own, NOT_FINITE) is StopReason.NOT_FINITE
 
 
 @pytest.mark.extended
 def test_a_single_process_keeps_its_stop_reason() -> None:
-    assert [agree_on_stop_reason(own, FINITE) for own in StopReason] == list(StopReason)
+    assert [agree_on_stop_reason(own) for own in StopReason] == list(StopReason)
 
 
 def test_a_process_that_never_joins_gives_a_one_line_error(

@@ -21,7 +21,7 @@ USUAL = {
     ),
     "run": (
         *("seed", "output", "device", "precision", "log-every", "validate-every", "checkpoint-every"),
-        *("when-worse", "kernels", "deterministic", "tracker", "clearml-project"),
+        *("when-worse", "kernels", "compile", "deterministic", "tracker", "clearml-project"),
     ),
     "optimization": (
         *("optim.steps", "optim.batch", "optim.micro-batch", "optim.learning-rate", "optim.weight-decay"),

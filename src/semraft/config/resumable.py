@@ -22,6 +22,7 @@ RESUMABLE_FIELDS = (
     # These change only the rounding, except for micro-batches with trained batch norm.
     "device",
     "kernels",
+    "compile",
     "model.correlation",
     "model.recompute",
     MICRO_BATCH,

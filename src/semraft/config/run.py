@@ -321,7 +321,8 @@ class RunConfig(_WithOrigin):
     """Validate the initial weights before the first step, to detect a run that makes them worse. Disable this
     to save time when many runs start from the same weights."""
     health_every: int = 0
-    """Number of steps between lines of health.jsonl. 0 selects 60 steps for each auxiliary loss term."""
+    """Number of steps between lines of health.jsonl. 0 selects 60 steps for each auxiliary loss term, or 300
+    with `--compile`."""
     checkpoint_every: int = 1000
     """Number of steps between updates of checkpoints/last.pt."""
     altered: tuple[str, ...] = ()
@@ -333,6 +334,9 @@ class RunConfig(_WithOrigin):
     only on a certain fault, or on a divergence that two validations show."""
     saved_pairs: int = 8
     """Number of validation pairs whose images and flow the last validation saves for the report."""
+    compile: Literal["never", "auto", "always"] = "never"
+    """Whether to compile the training step, and on a GPU to replay it as a CUDA graph. `auto` does so on a
+    GPU if enough steps remain to repay the compilation."""
 
     def __post_init__(self) -> None:
         store_plain_values(self)

@@ -3,7 +3,6 @@
 import math
 import reprlib
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from numbers import Integral, Real
 from typing import Any, Literal
 
@@ -14,10 +13,11 @@ from torch import Tensor
 from semraft.config.class_names import ALL_THINGS
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import Term, TermInputs
-from semraft.losses.chosen_classes import Weights, class_weight_tables
+from semraft.losses.chosen_classes import class_weight_tables
 from semraft.losses.flow_loss import pixel_losses, supervised_pixels, uses_mixture
 from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
 from semraft.ops.classes import THINGS
+from semraft.ops.constants import constant
 from semraft.sample import MAX_FLOW_PX, required, trusted_pixels
 
 MIN_FRAC = 0.01
@@ -130,18 +130,12 @@ def _move_to_largest_errors(
     return torch.empty_like(ascending).scatter_(1, order, ascending).view_as(weights)
 
 
-@lru_cache(maxsize=16)
-def _table_on(device: torch.device, weights: Weights) -> Float[Tensor, " 256"]:
-    """Return the weight of each id. The table is kept, because a copy to a GPU would wait for it."""
-    return torch.tensor(weights, device=device)
-
-
 def _class_weight(inputs: TermInputs, *, classes: str = ALL_THINGS, min_frac: float = MIN_FRAC) -> Loss:
     batch, prediction = inputs.batch, inputs.prediction
     of_common, of_native = class_weight_tables(str(classes), batch.classes)
-    weights = _table_on(batch.flow.device, of_common)[required(batch.labels1)]
+    weights = constant(of_common, batch.flow.device)[required(batch.labels1)]
     if batch.class_ids1 is not None:
-        native = _table_on(batch.flow.device, of_native)[batch.class_ids1]
+        native = constant(of_native, batch.flow.device)[batch.class_ids1]
         weights = torch.where(native.isnan(), weights, native)
     supervised = supervised_pixels(batch, inputs.loss)
     weights = torch.where(supervised & inputs.acting, weights.nan_to_num(0), 0)

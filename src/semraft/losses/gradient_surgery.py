@@ -8,8 +8,7 @@ receive the full gradient. The gradient of the flow loss is never changed, and t
 loss.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
 
 import torch
 from jaxtyping import Float
@@ -18,33 +17,10 @@ from torch.linalg import vector_norm
 
 from semraft.config import LossConfig
 from semraft.distributed import mean_over_processes, process_count
-from semraft.losses.objective import Objective
-from semraft.losses.reduction import refinement_sum
 from semraft.losses.shares import Gradients, gradients_of
-from semraft.losses.terms import TERMS
 
 TINY = torch.finfo(torch.float32).tiny
 """The lower bound on denominators, which avoids a division by a norm of 0."""
-SEPARABLE = 1e-4
-"""The relative size below which a difference of two gradients counts as rounding error. That error is up to
-8e-6 of the first gradient's norm in float32, and 1.4e-2 in bfloat16."""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class StepGradients:
-    """The components of a step's gradient. The gradients of the losses include the loss scale."""
-
-    flow: Gradients = ()
-    """The flow loss's gradient for each trained parameter. It is empty if the losses were not separated."""
-    terms: Mapping[str, Gradients] = field(default_factory=dict)
-    """The weighted gradient before surgery of each term with a nonzero weight."""
-    kept_frac: Mapping[str, Float[Tensor, ""]] = field(default_factory=dict)
-    """The fraction of each term's gradient norm on the shared parameters that surgery kept, or 0 if the
-    gradient is not finite. It is empty without surgery."""
-    loss_scale: Float[Tensor, ""] | None = None
-    """The factor of the gradient scaler, or None if the losses were not separated."""
-    norm: Float[Tensor, ""]
-    """The norm of the total gradient before clipping, without the loss scale."""
 
 
 def constrain(
@@ -78,9 +54,11 @@ def constrain(
 def combine(
     flow: Gradients, terms: Mapping[str, Gradients], config: LossConfig
 ) -> tuple[list[Tensor | None], dict[str, Float[Tensor, ""]]]:
-    """Add each term's gradient after surgery to the flow gradient. Also return `StepGradients.kept_frac`.
+    """Add each term's gradient after surgery to the flow gradient.
 
-    The returned tensors share no memory with each other or with the arguments.
+    Returns:
+        The sums, which share no memory with each other or with the arguments, and the fraction of each term's
+        norm on the shared parameters that remains. That fraction is 0 for a gradient that is not finite.
     """
     total = [None if gradient is None else gradient.clone() for gradient in flow]
     kept_frac = {}
@@ -102,39 +80,12 @@ def combine(
     return total, kept_frac
 
 
-def flow_gradient(total: Gradients, terms: Mapping[str, Gradients]) -> Gradients:
-    """Recover the flow gradient of a plain sum by subtracting the terms' gradients from a copy of the total.
-
-    A result below SEPARABLE times the total is set to 0, so that a batch without ground truth has no flow
-    gradient.
-    """
-    flow = [None if gradient is None else gradient.clone() for gradient in total]
-    for term in terms.values():
-        both = zip(flow, term, strict=True)
-        flow = [rest if rest is None or part is None else rest - part for rest, part in both]
-    if terms:
-        is_rounding = _length(flow) < SEPARABLE * _length(total)  # Kept as a tensor to avoid a device sync.
-        flow = [None if rest is None else torch.where(is_rounding, 0, rest) for rest in flow]
-    return flow
-
-
-def term_gradients(
-    losses: Objective,
-    weights: Mapping[str, float],
-    parameters: Sequence[nn.Parameter],
-    config: LossConfig,
-    scale: Callable[[Tensor], Tensor],
-) -> dict[str, Gradients]:
-    """Compute the weighted gradient of each term with a nonzero weight. The autograd graph is retained.
-
-    Args:
-        scale: The `scale` method of the gradient scaler. The returned gradients include its factor.
-    """
-    gradients_by_term = {}
-    for name in (chosen.name for chosen in config.terms if weights[chosen.name] != 0):
-        loss = weights[name] * refinement_sum(losses.values[TERMS[name].scalar], config.gamma)
-        gradients_by_term[name] = batch_gradients(scale(loss), parameters)
-    return gradients_by_term
+def add_gradients(earlier: Gradients, gradients: Gradients) -> Gradients:
+    """Add the gradients of a loss for two micro-batches. `earlier` is empty for the first one."""
+    if not earlier:
+        return gradients
+    pairs = zip(earlier, gradients, strict=True)
+    return [new if old is None else old if new is None else old + new for old, new in pairs]
 
 
 def batch_gradients(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]) -> Gradients:
@@ -159,7 +110,3 @@ def batch_gradients(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter])
         part.view_as(parameter) if somewhere else None
         for part, parameter, somewhere in zip(parts, parameters, reached.tolist(), strict=True)
     ]
-
-
-def _length(gradients: Gradients) -> Float[Tensor, ""]:
-    return torch.nn.utils.get_total_norm([gradient for gradient in gradients if gradient is not None])

@@ -11,12 +11,14 @@ from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, over_refinements
 from semraft.ops.distance import distances_by_class, distances_to_others, signed_distances_by_class
-from semraft.ops.labels import unique_labels
+from semraft.ops.labels import possible_segments, unique_labels
 from semraft.ops.warp import warp, warp_channel
 from semraft.sample import IGNORE_LABEL
 
 RADIUS_PX = 16
 """The distance at which distances to a class or to its boundary are truncated, in pixels."""
+
+type Measure = Literal["mismatch", "distance", "signed distance"]
 
 
 @checked_loss
@@ -97,15 +99,26 @@ def signed_distance(
 
 
 def _label_warp(inputs: TermInputs) -> Loss:
-    return label_warp(inputs.flows, inputs.segments1, inputs.segments2, inputs.acting, gamma=None)
+    return _term("mismatch", inputs, RADIUS_PX)
 
 
 def _label_distance(inputs: TermInputs, *, radius_px: int = RADIUS_PX) -> Loss:
-    return label_distance(inputs.flows, inputs.segments1, inputs.segments2, inputs.acting, radius_px, None)
+    return _term("distance", inputs, radius_px)
 
 
 def _signed_distance(inputs: TermInputs, *, radius_px: int = RADIUS_PX) -> Loss:
-    return signed_distance(inputs.flows, inputs.segments1, inputs.segments2, inputs.acting, radius_px, None)
+    return _term("signed distance", inputs, radius_px)
+
+
+def _term(measure: Measure, inputs: TermInputs, radius_px: int) -> Loss:
+    batch = inputs.batch
+    has_unknown_ids = inputs.config.boundary == "instance" or (
+        batch.class_ids1 is not None and not batch.classes
+    )
+    possible = () if has_unknown_ids else possible_segments(batch.classes)
+    return _loss(
+        measure, inputs.flows, inputs.segments1, inputs.segments2, inputs.acting, radius_px, None, possible
+    )
 
 
 _matching_labels = partial(Term, needs=("labels1", "labels2"), place=SEGMENTS, mask="exact")
@@ -131,16 +144,17 @@ SIGNED_DISTANCE = _matching_labels(
 
 
 def _loss(
-    measure: Literal["mismatch", "distance", "signed distance"],
+    measure: Measure,
     flows: Flows,
     labels1: Int64[Tensor, "B H W"],
     labels2: Int64[Tensor, "B H W"],
     mask: Bool[Tensor, "B H W"],
     radius_px: int,
     gamma: float | None,
+    possible: tuple[int, ...] = (),
 ) -> Loss:
     """Sample a per-class map of frame 2 at each target, and for signed distances subtract frame 1's."""
-    classes, class_index1 = unique_labels(labels1)
+    classes, class_index1 = unique_labels(labels1, possible)
     values1: Tensor | None = None
     if measure == "mismatch":
         maps2 = (labels2[:, None] != classes[:, None, None]).float()
@@ -153,7 +167,7 @@ def _loss(
         values1 = (depth1.gather(1, class_index1[:, None]) if len(classes) else depth1).sum(dim=1)
     if not len(classes):  # All pixels are ignored, so the loss and its gradient are zero.
         maps2 = maps2.new_zeros(len(maps2), 1, *maps2.shape[2:])
-    counted = mask & (labels1 != IGNORE_LABEL)
+    counted = mask & (classes[class_index1] == labels1) if len(classes) else torch.zeros_like(mask)
     ignored2 = (labels2 == IGNORE_LABEL)[:, None]
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:

@@ -8,6 +8,7 @@ from semraft.losses.arguments import checked_loss
 from semraft.ops import occlusion
 from semraft.ops.classes import THINGS, class_ids
 from semraft.ops.collisions import derive_occlusion
+from semraft.ops.constants import constant
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.labels import separate_own_classes
 from semraft.sample import IGNORE_LABEL, FlowBatch, Prediction, required
@@ -25,12 +26,12 @@ def region(
     if where == "unsupervised":
         return ~trusted
     labels1 = required(labels1)
-    things = torch.tensor(THINGS, device=labels1.device)
+    things = constant(THINGS, labels1.device)
     if where == "things":
         return torch.isin(labels1, things)
     if where == "static":
         return ~torch.isin(labels1, things) & (labels1 != IGNORE_LABEL)
-    return torch.isin(labels1, torch.tensor(class_ids(where.split("+")), device=labels1.device))
+    return torch.isin(labels1, constant(class_ids(where.split("+")), labels1.device))
 
 
 def occluded_pixels(mask: str, prediction: Prediction, batch: FlowBatch) -> Bool[Tensor, "B H W"] | None:

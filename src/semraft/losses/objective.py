@@ -25,6 +25,9 @@ from semraft.losses.reduction import (
 )
 from semraft.losses.terms import TERMS
 from semraft.ops.class_lists import common_lookup, has_other_ids
+from semraft.ops.constants import constant
+from semraft.ops.kernels.equations import is_built_in
+from semraft.ops.kernels.regions import region
 from semraft.sample import MAX_FLOW_PX, FlowBatch, Prediction, required, trusted_pixels
 
 Normalize = Literal["valid", "all"]
@@ -99,16 +102,16 @@ def objective(
     prediction: Prediction,
     batch: FlowBatch,
     config: LossConfig,
-    weights: Mapping[str, float] | None = None,
+    weights: Mapping[str, float | Float[Tensor, ""]] | None = None,
     *,
     with_flow_loss: bool = True,
 ) -> Objective:
     """Compute the flow loss plus the weighted terms, each summed over iterations with the gamma weights.
 
-    A term with weight 0 is computed and reported, but does not affect training.
+    A term without a weight is computed and reported, but does not affect training.
 
     Args:
-        weights: The weight of each term in this step (`TermWeights.at`). Default: the configured weights.
+        weights: The weights of the terms that have one in this step. Default: the configured weights.
         with_flow_loss: If False, compute only the terms, as a run with frozen flow does.
     """
     trusted = batch.trusted(config.max_flow_px)
@@ -120,20 +123,26 @@ def objective(
             supervised = supervised_pixels(batch, config)
             target = batch.flow, supervised, config.normalize
             if uses_mixture(prediction, config):
-                values["flow_loss"] = mixture_values(prediction.flows, required(prediction.mixtures), *target)
+                mixtures = required(prediction.mixtures)
+                values["flow_loss"] = region(mixture_values)(prediction.flows, mixtures, *target)
             else:
-                values["flow_loss"] = sequence_values(flows, *target)
+                values["flow_loss"] = region(sequence_values)(flows, *target)
             total = refinement_sum(values["flow_loss"], config.gamma)
     for term_config in config.terms:
         term = TERMS[term_config.name]
-        weight = term_config.weight if weights is None else weights[term_config.name]
-        # A term with a `share` needs a gradient while its weight is still 0, to measure that weight.
-        has_gradient = torch.is_grad_enabled() and (weight != 0 or term_config.share is not None)
+        weight = (term_config.weight or None) if weights is None else weights.get(term_config.name)
+        # A term with a `share` needs a gradient while its weight is still unknown, to measure that weight.
+        has_gradient = torch.is_grad_enabled() and (weight is not None or term_config.share is not None)
         with record_function(term_config.name), torch.set_grad_enabled(has_gradient):
             values[term.scalar] = term_values(term_config, prediction, batch, trusted, flows, config)
-            if weight != 0:
-                total = total + weight * refinement_sum(values[term.scalar], config.gamma)
+            if weight is not None:
+                total = total + weighted(weight, refinement_sum(values[term.scalar], config.gamma))
     return Objective(total=total, values=values)
+
+
+def weighted(weight: float | Float[Tensor, ""], loss: Float[Tensor, ""]) -> Float[Tensor, ""]:
+    """Multiply a loss by its weight, in the type of the loss."""
+    return (weight.to(loss.dtype) if isinstance(weight, Tensor) else weight) * loss
 
 
 def term_values(
@@ -147,7 +156,8 @@ def term_values(
     """Compute the unweighted values of a term, one per iteration or a single one. See `term_inputs`."""
     inputs = term_inputs(config, prediction, batch, trusted, flows, loss)
     options = option_values(inputs.term, config) if config.options else {}
-    return inputs.term.values(inputs, **options)
+    compute = inputs.term.values
+    return (region(compute) if is_built_in(compute) else compute)(inputs, **options)
 
 
 def term_inputs(
@@ -170,7 +180,7 @@ def term_inputs(
         labels1, labels2 = (frame_logits.detach().argmax(dim=1) for frame_logits in logits)
         if has_other_ids(prediction.classes):
             batch = replace(batch, class_ids1=labels1, class_ids2=labels2, classes=prediction.classes)
-            lookup = labels1.new_tensor(common_lookup(prediction.classes))
+            lookup = constant(tuple(common_lookup(prediction.classes).tolist()), labels1.device)
             labels1, labels2 = lookup[labels1], lookup[labels2]
         batch = replace(batch, labels1=labels1, labels2=labels2, instances1=None, instances2=None)
     elif config.labels == "none" and not term.weights_flow_loss:

@@ -1,6 +1,5 @@
 """The weights of the auxiliary terms over the course of a run."""
 
-import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -11,8 +10,6 @@ from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.loss_warmup import MEASURED_STEPS, ramp_frac
-from semraft.distributed import mean_over_processes
-from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
 
@@ -68,7 +65,7 @@ def to_stored(state: ShareMeasurement | FlowLevel) -> Float[Tensor, " N"]:
 
 @dataclass(kw_only=True, slots=True)
 class TermWeights:
-    """The weights of a run's terms, and the state that they depend on. All tensors are on the CPU.
+    """The weights of a run's terms, and the state that they depend on.
 
     A schedule depends only on the step, except for the schedule that follows the flow loss. The weight for a
     `share` is measured over several batches and then fixed (`losses.shares`). A log variance is learned.
@@ -85,13 +82,13 @@ class TermWeights:
     flow_level: Float[Tensor, "3"] = field(default_factory=lambda: to_stored(FlowLevel()))
     """The `FlowLevel`, in its stored form."""
     log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
-    """The log variance s of each term with `modulation=uncertainty`."""
+    """The log variance s of each term with `modulation=uncertainty`, on the device of the network."""
 
     @classmethod
-    def initial(cls, config: LossConfig) -> "TermWeights":
+    def initial(cls, config: LossConfig, device: torch.device | None = None) -> "TermWeights":
         """Create the initial state. Every s is 0, so a learned weight starts at the configured weight."""
         learnt = [chosen.name for chosen in config.terms if chosen.modulation == "uncertainty"]
-        return cls(log_variances={name: nn.Parameter(torch.zeros(())) for name in learnt})
+        return cls(log_variances={name: nn.Parameter(torch.zeros((), device=device)) for name in learnt})
 
     def at(self, step: int, config: RunConfig) -> dict[str, float]:
         """Return each term's weight at optimizer step `step` (from 1). An unmeasured share has weight 0."""
@@ -103,35 +100,43 @@ class TermWeights:
             full = chosen.weight
             if chosen.share is not None:
                 full = measurement_of(self, chosen.name).weight
-            weight = full * scheduled_frac(chosen, step, left_frac, rate_frac, flow_loss_frac)
-            if chosen.name in self.log_variances:
-                weight *= math.exp(-self.log_variances[chosen.name].item())
-            weights[chosen.name] = weight
+            weights[chosen.name] = full * scheduled_frac(chosen, step, left_frac, rate_frac, flow_loss_frac)
         return weights
 
-    def known_log_variances(self) -> dict[str, float]:
-        """Return the current log variance of each term that has one."""
-        return {name: value.item() for name, value in self.log_variances.items()}
+    def with_learned(self, weights: Mapping[str, Float[Tensor, ""]]) -> dict[str, Float[Tensor, ""]]:
+        """Return the effective weights w exp(-s) for some weights of `at`."""
+        effective = dict(weights)
+        for name in weights.keys() & self.log_variances.keys():
+            effective[name] = weights[name] * torch.exp(-self.log_variances[name].detach())
+        return effective
 
-    def learn(self, losses: Objective, weights: Mapping[str, float], config: LossConfig) -> None:
-        """Set the gradient of each log variance, and update the running mean of the flow loss if it is used.
-
-        The gradient of s is w (1/2 - exp(-s) L). L and the flow loss are averaged over all processes.
+    def learn(
+        self, losses: Mapping[str, Tensor], weights: Mapping[str, Float[Tensor, ""]], config: LossConfig
+    ) -> None:
+        """Set the gradient w (1/2 - exp(-s) L) of each log variance s whose term has a weight.
 
         Args:
-            weights: The effective weights w exp(-s) of this step.
+            losses: The values of the losses by their names in the metrics, averaged over all processes.
+            weights: The effective weights of this step.
         """
-        for name, log_variance in self.log_variances.items():
-            if weights[name] != 0:
-                loss = mean_over_processes(refinement_sum(losses.values[TERMS[name].scalar], config.gamma))
-                slope = weights[name] * (math.exp(log_variance.item()) / 2 - float(loss))
-                log_variance.grad = torch.full_like(log_variance, slope)
-        if any(chosen.schedule == "flow-loss" for chosen in config.terms):
-            value = float(mean_over_processes(refinement_sum(losses.values["flow_loss"], config.gamma)))
-            self.flow_level = to_stored(self._level().follow(value))
+        for name in weights.keys() & self.log_variances.keys():
+            log_variance = self.log_variances[name]
+            loss = refinement_sum(losses[TERMS[name].scalar], config.gamma)
+            log_variance.grad = (weights[name] * (log_variance.detach().exp() / 2 - loss)).to(log_variance)
+
+    def follow(self, losses: Mapping[str, Tensor], config: LossConfig) -> None:
+        """Update the running mean of the flow loss, if a schedule uses it."""
+        if follows_flow_loss(config):
+            flow_loss = float(refinement_sum(losses["flow_loss"], config.gamma))
+            self.flow_level = to_stored(self._level().follow(flow_loss))
 
     def _level(self) -> FlowLevel:
         return FlowLevel(*self.flow_level.tolist())
+
+
+def follows_flow_loss(config: LossConfig) -> bool:
+    """Return whether the weight of a term depends on the flow loss of the previous step."""
+    return any(chosen.schedule == "flow-loss" for chosen in config.terms)
 
 
 def measurement_of(weights: TermWeights, term: str) -> ShareMeasurement:

@@ -8,7 +8,6 @@ from torch import Tensor, nn
 
 from semraft.config import LossConfig, TermConfig
 from semraft.config.loss_warmup import is_idle
-from semraft.distributed import mean_over_processes
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.schedules import ShareMeasurement, TermWeights, is_measured, measurement_of, to_stored
@@ -23,22 +22,9 @@ class NoGradient(ValueError):
     """A `share` cannot be measured because the term or the flow loss has no gradient."""
 
 
-def share_gradients(
-    losses: Objective, parameters: Sequence[nn.Parameter], config: LossConfig, step: int, loss_scale: float
-) -> dict[str, Gradients]:
-    """Compute the unweighted gradients of the flow loss and of the terms that are measured at `step`.
-
-    The keys are the names of the losses in the metrics. The autograd graph is retained.
-
-    Args:
-        loss_scale: The factor of the gradient scaler, which keeps half-precision gradients from underflowing.
-            It cancels out in the ratio.
-    """
-    due = [TERMS[chosen.name].scalar for chosen in config.terms if is_measured(chosen, step)]
-    return {
-        scalar: gradients_of(loss_scale * refinement_sum(losses.values[scalar], config.gamma), parameters)
-        for scalar in ([FLOW, *due] if due else [])
-    }
+def loss_of(name: str, losses: Objective, config: LossConfig) -> Float[Tensor, ""]:
+    """Return the unweighted loss of a term, or of FLOW, summed over the iterations."""
+    return refinement_sum(losses.values[FLOW if name == FLOW else TERMS[name].scalar], config.gamma)
 
 
 def update_shares(
@@ -46,11 +32,11 @@ def update_shares(
 ) -> dict[str, float]:
     """Add the gradient norms of a batch to the measurements of the terms that are scheduled for `step`.
 
-    The weight is share * sum |flow gradient| / sum |term gradient| over MEASURED_STEPS batches. The gradients
-    are averaged over all processes, and the norms cover the parameters that both losses depend on.
+    The weight is share * sum |flow gradient| / sum |term gradient| over MEASURED_STEPS batches. The norms
+    cover the parameters that both losses depend on.
 
     Args:
-        gradients: The results of `share_gradients`, summed over the micro-batches.
+        gradients: The unweighted gradients of FLOW and of those terms, for the batch of all processes.
 
     Returns:
         The weight of each term whose measurement ends with this step.
@@ -64,7 +50,7 @@ def update_shares(
             continue
         name = chosen.name
         known = measurement_of(weights, name)
-        norms = _gradient_norms(gradients[FLOW], gradients[TERMS[name].scalar]).cpu().double()
+        norms = _gradient_norms(gradients[FLOW], gradients[name]).cpu().double()
         if norms.isfinite().all():
             flow_norm, term_norm = norms.tolist()
             known = known._replace(
@@ -74,7 +60,7 @@ def update_shares(
             )
         if not is_measured(chosen, step + 1):
             if not known.flow_norm:
-                _require_gradient(name, gradients[FLOW], gradients[TERMS[name].scalar])
+                _require_gradient(name, gradients[FLOW], gradients[name])
             known = _completed(chosen, step, known)
             known_now[name] = known.weight
         weights.shares[name] = to_stored(known)
@@ -132,10 +118,7 @@ def _gradient_norms(of_flow: Gradients, of_term: Gradients) -> Float[Tensor, "2"
     """Compute the norms of two gradients over the parameters that both losses depend on."""
     pairs = zip(of_flow, of_term, strict=True)
     shared = [(flow, term) for flow, term in pairs if flow is not None and term is not None]
-    # Average the gradients over processes first: the mean of the local norms is not the norm for the batch.
-    squares = [
-        torch.stack([mean_over_processes(gradient).square().sum() for gradient in pair]) for pair in shared
-    ]
+    squares = [torch.stack([gradient.square().sum() for gradient in pair]) for pair in shared]
     return torch.stack(squares).sum(0).sqrt() if squares else torch.zeros(2)
 
 

@@ -17,6 +17,7 @@ from semraft.config import Conditioning
 from semraft.models.encoder import STRIDE
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.classes import CLASSES
+from semraft.ops.constants import constant
 from semraft.ops.kernels.conv2d import Convolution
 from semraft.ops.kernels.switch import is_tracing
 from semraft.sample import ClassList
@@ -66,8 +67,8 @@ def classes_of_logits(logits: Float[Tensor, "B N H W"], classes: ClassList = ())
     cells = _cells(logits.detach().float().softmax(dim=1))
     if not has_other_ids(classes):
         return cells
-    members = cells.new_tensor([[entry.common == common.id for entry in classes] for common in CLASSES])
-    return F.conv2d(cells, members[..., None, None])
+    members = tuple(tuple(entry.common == common.id for entry in classes) for common in CLASSES)
+    return F.conv2d(cells, constant(members, cells.device).to(cells.dtype)[..., None, None])
 
 
 def _cells(pixels: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C h w"]:

@@ -127,14 +127,9 @@ def make_lookup(
     Raises:
         ValueError: `kind` is "on-demand", but there is no kernel for this type and device.
     """
-    device = features1.device
-    has_edits = any(is_edited(part) for part in (all_pairs, pyramid, pool_pyramid, lookup))
-    kernels = None if has_edits or prefers_plain(device) else correlation_kernels(features1)
-    needs_trial = getattr(kernels, "NEEDS_TRIAL", False)
-    if needs_trial and not kernels_work(kernels, lookup, device, levels, radius, features1.shape[1]):
-        kernels = None
+    kernels = choose_kernels(features1, levels, radius)
     if kernels is None:
-        if kind == "on-demand" and not (has_edits or prefers_plain(device)):
+        if kind == "on-demand" and not _runs_plain(features1.device):
             where = f"{features1.dtype} on {features1.device.type}"
             raise ValueError(f"correlation on demand has no kernel for {where}: use all-pairs or auto")
         volumes = pyramid(features1, features2, levels)
@@ -145,6 +140,21 @@ def make_lookup(
     return with_gradient_of_points(
         fast, partial(pyramid, features1, features2, levels), partial(lookup, radius=radius)
     )
+
+
+def choose_kernels(features: Float[Tensor, "B C h w"], levels: int, radius: int) -> ModuleType | None:
+    """Return the kernels that look up these features, or None if the plain lookup must run."""
+    kernels = None if _runs_plain(features.device) else correlation_kernels(features)
+    if not getattr(kernels, "NEEDS_TRIAL", False):
+        return kernels
+    return (
+        kernels if kernels_work(kernels, lookup, features.device, levels, radius, features.shape[1]) else None
+    )
+
+
+def _runs_plain(device: torch.device) -> bool:
+    has_edits = any(is_edited(part) for part in (all_pairs, pyramid, pool_pyramid, lookup))
+    return has_edits or prefers_plain(device)
 
 
 def choose(

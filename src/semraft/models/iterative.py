@@ -30,6 +30,7 @@ from semraft.models.memory import choose_recompute, maybe_checkpoint
 from semraft.models.network import evaluation_mode, full_precision_of, move_to_network, reference_tensor
 from semraft.models.refinement import (
     EncodedPair,
+    Observations,
     Refinement,
     check_refinement,
     require_shape,
@@ -39,14 +40,18 @@ from semraft.models.with_heads import NetworkWithHeads
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.equations import is_built_in
+from semraft.ops.kernels.regions import region
 from semraft.ops.kernels.switch import is_tracing
 from semraft.ops.mixture import expected_error
+from semraft.ops.upsampling_stats import sample_logits
 from semraft.sample import Prediction, required
 from semraft.storage.user_code import locate, report_errors
 from semraft.system.notices import option
 
 SMALL_BATCH_PX = 40_000
 """Up to this many pixels in a batch, Python's overhead is about half of the encoder's time."""
+MASK_STRIDE = 4
+"""The distance between the locations of a mask that the statistics of a run sample."""
 
 
 class IterativeNetwork(NetworkWithHeads):
@@ -71,6 +76,7 @@ class IterativeNetwork(NetworkWithHeads):
     batches_frames = False
     own_arch = ""
     _altered_upsampling: Callable[[Tensor, Tensor], Tensor] | None = None  # See `--altered half-softmax`.
+    _altered_correlation: Callable[[Tensor], Tensor] | None = None  # See `--altered half-overflow`.
 
     def __init__(
         self, arch: str = "", correlation: CorrelationKind = "auto", recompute: Recompute = "nothing"
@@ -169,11 +175,15 @@ class IterativeNetwork(NetworkWithHeads):
             keep=keep,
             correlation=self.correlation,
             recompute=recompute,
+            observations=Observations() if self._is_observed and self.training else None,
         )
         pair = with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair
         with self._reporting_errors(self.refine):
             results = self._select_kept(self.refine(pair), pair, image1)
         prediction.flows = [result.flow for result in results]
+        if pair.observations is not None and pair.observations.largest_correlations:
+            prediction.largest_correlations = torch.stack(pair.observations.largest_correlations)
+            prediction.mask_logits = pair.observations.mask_logits
         if self.has_uncertainty:
             prediction.mixtures = [required(result.mixture) for result in results]
             prediction.uncertainty = expected_error(prediction.mixtures[-1])
@@ -224,7 +234,30 @@ class IterativeNetwork(NetworkWithHeads):
 
     def _for_iterations(self, layer: nn.Module | None, context: Tensor) -> Any:
         """Return a function that calls a layer, and does the work that all iterations share only once."""
-        return with_prepared(layer, context)
+        return region(with_prepared(layer, context))
+
+    def _mask_head_for(
+        self, pair: EncodedPair, head: nn.Module, context: Tensor
+    ) -> Callable[[Tensor], Tensor]:
+        """Return a function that computes the mask of an iteration, and samples it for the statistics."""
+        compute_mask = with_prepared(head, context)
+        observations = pair.observations
+
+        def compute_and_sample(hidden: Tensor) -> Tensor:
+            mask: Tensor = compute_mask(hidden)
+            if observations is not None:
+                observations.mask_logits = sample_logits(mask, MASK_STRIDE).T
+            return mask
+
+        return compute_and_sample
+
+    def _observe(self, pair: EncodedPair, correlation: Tensor) -> Tensor:
+        """Note the largest value of an iteration's correlation for the statistics, and pass it on."""
+        if self._altered_correlation is not None:
+            correlation = self._altered_correlation(correlation)
+        if pair.observations is not None:
+            pair.observations.largest_correlations.append(region(_largest_magnitude)(correlation.detach()))
+        return correlation
 
     def _upsample_convex(self, cells: Tensor, mask: Tensor) -> Tensor:
         """Compute `update.upsample_convex`, with its fast path."""
@@ -232,7 +265,7 @@ class IterativeNetwork(NetworkWithHeads):
 
     def _checkpoint_end(self, pair: EncodedPair, function: Callable[..., Any], *inputs: object) -> Any:
         """Call a part before or after the iterations. `pair.recompute` may drop its activations."""
-        return maybe_checkpoint(self, pair.recompute != "nothing", function, *inputs)
+        return maybe_checkpoint(self, pair.recompute != "nothing", region(function), *inputs)
 
     def _checkpoint_update(self, pair: EncodedPair) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
         """Return a decorator for one iteration, which drops its activations if everything is recomputed."""
@@ -270,7 +303,7 @@ class IterativeNetwork(NetworkWithHeads):
     def _checked_features(self, padded: Tensor, recomputes: bool = False) -> Tensor:
         batch, _, height, width = padded.shape
         with self._reporting_errors(self.features):
-            features = maybe_checkpoint(self, recomputes, self.features, padded)
+            features = maybe_checkpoint(self, recomputes, region(self.features), padded)
             require_shape("features", features, (batch, "C", height // STRIDE, width // STRIDE))
         return in_full_precision(features)
 
@@ -367,3 +400,7 @@ class IterativeNetwork(NetworkWithHeads):
         added = (self.occlusion_head, self.decoder, self.label_conditioning)
         parameters = (parameter for part in added if part is not None for parameter in part.parameters())
         return [parameter for parameter in parameters if parameter.requires_grad]
+
+
+def _largest_magnitude(values: Tensor) -> Tensor:
+    return values.abs().amax()  # This is an order of magnitude faster than a norm.

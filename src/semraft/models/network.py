@@ -14,7 +14,7 @@ from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
 from semraft.models.fast.attach import attach_fast_paths
-from semraft.ops.kernels.equations import has_user_hooks
+from semraft.ops.kernels.plain_layers import has_hooks
 from semraft.sample import ClassList, Prediction
 from semraft.storage.identity import Identity
 from semraft.storage.user_code import PluginRecord
@@ -65,6 +65,7 @@ class FlowNetwork(nn.Module):
     _trained_with: Identity | None = None
     _frozen_norms: tuple[str, ...] = ()
     _heads_allow_short_pass = False
+    _is_observed = False  # Whether a training pass returns the values for the statistics of a run.
 
     def __init__(self, arch: str) -> None:
         super().__init__()
@@ -95,7 +96,7 @@ class FlowNetwork(nn.Module):
     ) -> Float[Tensor, "B 2 H W"]:
         """Call the network with swapped frames and without gradients, given the forward `prediction`."""
         # A hook may treat the two frames differently, or change the features.
-        shortcuts = {} if has_user_hooks(self) else self._reuse_for_backward(prediction, image2)
+        shortcuts = {} if has_hooks(self) else self._reuse_for_backward(prediction, image2)
         swapped: Prediction = self(
             image2,
             image1,

@@ -75,12 +75,12 @@ class RAFT(IterativeNetwork):
         # These compute the same as the layers, but do the work that all iterations share only once.
         # A layer that you have edited, hooked or replaced runs as it is written.
         update_block = self._for_iterations(self.update_block, context)
-        mask_head = self._for_iterations(self.mask_head, context)
+        mask_head = None if self.mask_head is None else self._mask_head_for(pair, self.mask_head, context)
 
         # With `recompute`, this runs again in the backward pass instead of storing its activations.
         @self._checkpoint_update(pair)
         def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
-            correlation = lookup(coords + flow)
+            correlation = self._observe(pair, lookup(coords + flow))
             hidden, delta_flow = update_block(hidden, context, correlation, flow)
             return hidden, flow + delta_flow
 

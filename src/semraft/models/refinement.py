@@ -1,7 +1,7 @@
 """What an iterative network and its base class exchange: an encoded pair, and its refinements."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 import torch
@@ -14,6 +14,14 @@ from semraft.models.correlation import Lookup, make_lookup
 from semraft.models.memory import RecomputeMode
 from semraft.ops.kernels.switch import is_tracing
 from semraft.storage.pickles import accepts_old_pickles
+
+
+@dataclass(slots=True)
+class Observations:
+    """The values inside a forward pass that a run's statistics need (see `Prediction`)."""
+
+    largest_correlations: list[Tensor] = field(default_factory=list)
+    mask_logits: Tensor | None = None
 
 
 @accepts_old_pickles
@@ -32,6 +40,7 @@ class EncodedPair:
         keep: The iterations whose flow is read (see `keeps`).
         correlation: How `lookup` computes the correlation.
         recompute: The activations to recompute in the backward pass.
+        observations: Where RAFT and SEA-RAFT leave values for the statistics, in a run of semraft.
     """
 
     image1: Float[Tensor, "B 3 P Q"]
@@ -44,6 +53,7 @@ class EncodedPair:
     keep: Literal["all", "last"] | int = "all"
     correlation: CorrelationKind = "auto"
     recompute: RecomputeMode = "nothing"
+    observations: Observations | None = None
 
     def keeps(self, iteration: int) -> bool:
         """Return whether the flow after an iteration, counted from 1, is read. Others need not be yielded."""

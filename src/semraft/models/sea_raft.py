@@ -67,7 +67,7 @@ class SeaRAFT(IterativeNetwork):
         hidden, context = map(in_fast_format, state.split(WIDTH, dim=1))
         lookup = pair.lookup(self.levels, self.radius)
         update_block = self._for_iterations(self.update_block, context)
-        mask_head = self._for_iterations(self.mask_head, context)
+        mask_head = self._mask_head_for(pair, self.mask_head, context)
         flow_head = prepare_layers(self.flow_head, hidden)
         occlusion_head = self._find_head("occlusion", OcclusionHead)
 
@@ -80,7 +80,7 @@ class SeaRAFT(IterativeNetwork):
 
         @self._checkpoint_update(pair)
         def update(hidden: Tensor, flow: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-            hidden = update_block(hidden, context, lookup(flow), flow)
+            hidden = update_block(hidden, context, self._observe(pair, lookup(flow)), flow)
             change, mixture = read_head(hidden)
             return hidden, flow + change, mixture
 

@@ -1,10 +1,11 @@
 """Random views of tensors. A `View` is a crop with scaling and flips, which also transform the flow."""
 
 import math
+from collections.abc import Sequence
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Float, Float64, Int64
+from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.sample import View
@@ -17,13 +18,19 @@ MIRRORED_FRAC = (0.1, 0.5)
 """Probabilities of a vertical and of a horizontal flip, as in RAFT's augmentation."""
 
 
-def draw_view(frame: tuple[int, int], rng: np.random.Generator) -> View:
-    """Sample a random view inside the frame. Its sides are a third of the frame's, rounded to multiples of 8.
+def view_size(frame: Sequence[int]) -> tuple[int, int]:
+    """Return the height and width of a view: a third of the frame's, rounded to multiples of 8."""
+    height, width = (max(SMALLEST_PX, 8 * round(side / 24)) for side in frame)
+    return height, width
+
+
+def draw_view(frame: Sequence[int], rng: np.random.Generator) -> View:
+    """Sample a random view inside the frame.
 
     Args:
         frame: Height and width in pixels, at least 64 each.
     """
-    height, width = (max(SMALLEST_PX, 8 * round(side / 24)) for side in frame)
+    height, width = view_size(frame)
     # A view as large as the frame cannot be scaled down.
     fits = max((height - 1) / (frame[0] - 1), (width - 1) / (frame[1] - 1))
     scale = 2 ** rng.uniform(max(-LARGEST_LOG2_SCALE, math.log2(fits)), LARGEST_LOG2_SCALE)
@@ -54,8 +61,9 @@ def view_image(image: Float[Tensor, "B C H W"], view: View) -> Float[Tensor, "B 
 
 def view_flow(flow: Float[Tensor, "B 2 H W"], view: View) -> Float[Tensor, "B 2 h w"]:
     """Transform flow to a view of both frames. The result is in pixels of the view."""
-    factors = [-view.scale if mirrored else view.scale for mirrored in (view.left_to_right, view.upside_down)]
-    return view_image(flow, view) * flow.new_tensor(factors).view(1, 2, 1, 1)
+    u, v = view_image(flow, view).unbind(dim=1)
+    factor_u, factor_v = (view.scale * (1 - 2 * flip) for flip in (view.left_to_right, view.upside_down))
+    return torch.stack([u * factor_u, v * factor_v], dim=1)
 
 
 def view_mask(mask: Bool[Tensor, "B H W"], view: View) -> Bool[Tensor, "B h w"]:
@@ -69,12 +77,13 @@ def view_labels(labels: Int64[Tensor, "B H W"], view: View) -> Int64[Tensor, "B 
     return labels[:, rows[:, None], columns]
 
 
-def _positions(frame: Tensor, view: View) -> tuple[Float64[Tensor, " h"], Float64[Tensor, " w"]]:
+def _positions(frame: Tensor, view: View) -> list[Float[Tensor, " _"]]:
     """Return the frame coordinates of the view's rows and columns, in pixels."""
-    rows, columns = (
-        (start + torch.arange(extent, dtype=torch.float64, device="cpu") / view.scale).clamp(max=side - 1)
-        for start, extent, side in zip((view.top_px, view.left_px), view.size, frame.shape[-2:], strict=True)
-    )
-    rows = rows.flip(0) if view.upside_down else rows
-    columns = columns.flip(0) if view.left_to_right else columns
-    return rows.to(frame.device), columns.to(frame.device)
+    dtype = torch.float64 if frame.is_cpu else torch.float32
+    starts, flips = (view.top_px, view.left_px), (view.upside_down, view.left_to_right)
+    positions = []
+    for start, flip, extent, side in zip(starts, flips, view.size, frame.shape[-2:], strict=True):
+        steps = torch.arange(extent, dtype=dtype, device=frame.device)
+        steps = steps + flip * (extent - 1 - 2 * steps)  # A branch would read the flip from the device.
+        positions.append((start + steps / view.scale).clamp(max=side - 1))
+    return positions

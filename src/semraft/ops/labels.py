@@ -1,16 +1,21 @@
-"""Segments of a label map: their ids and their largest connected components."""
+"""Segments of a label map: their ids and their connected components."""
 
-import numpy as np
 import torch
-from jaxtyping import Int32, Int64
+from jaxtyping import Int64
 from torch import Tensor
+from torch.nn import functional as F
 
-from semraft.ops.classes import THINGS
-from semraft.ops.kernels.cpu.segments_numba import first_pixels
-from semraft.sample import IGNORE_LABEL
+from semraft.ops.classes import CLASSES, THINGS
+from semraft.ops.constants import constant
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.cpu import segments_numba
+from semraft.ops.kernels.equations import has_fast_path, is_edited
+from semraft.sample import IGNORE_LABEL, ClassList
 
 INSTANCE_STEP = 256
 """A segment id is class + INSTANCE_STEP * instance, so the class is the id modulo this value."""
+SPARE_ROUNDS = 3
+"""The rounds of `first_pixels_by_hooking` beyond the logarithm of the pixels, which a spiral needs."""
 
 
 def segment_ids(
@@ -23,7 +28,7 @@ def segment_ids(
     """
     if instances is None:
         return labels
-    things = torch.isin(labels, torch.tensor(THINGS, device=labels.device))
+    things = torch.isin(labels, constant(THINGS, labels.device))
     return labels + INSTANCE_STEP * torch.where(things, instances, 0)
 
 
@@ -40,30 +45,61 @@ def separate_own_classes(
     return labels + INSTANCE_STEP * torch.where(is_own, class_ids + 1, 0)
 
 
-def unique_labels(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], Int64[Tensor, "B H W"]]:
+def possible_segments(native: ClassList) -> tuple[int, ...]:
+    """List the ids that `separate_own_classes` can return for labels with these native classes."""
+    own = (IGNORE_LABEL + INSTANCE_STEP * (class_id + 1) for class_id in range(len(native)))
+    return (*range(len(CLASSES)), *own)
+
+
+def unique_labels(
+    labels: Int64[Tensor, "B H W"], possible: tuple[int, ...] = ()
+) -> tuple[Int64[Tensor, " K"], Int64[Tensor, "B H W"]]:
     """Return the sorted ids that occur, except `IGNORE_LABEL`, and each pixel's index into them.
 
-    Ignored pixels get index 0 and must be masked out by the caller.
+    Ignored pixels get index 0 and must be masked out by the caller. A GPU returns all `possible` ids instead,
+    if they are given, because the number of those that occur would have to be read from it.
     """
-    ids = torch.unique(labels)
-    ids = ids[ids != IGNORE_LABEL]
+    if possible and (torch.compiler.is_compiling() or not labels.is_cpu):
+        ids = constant(possible, labels.device)
+    else:
+        ids = torch.unique(labels)
+        ids = ids[ids != IGNORE_LABEL]
     indices = torch.searchsorted(ids, labels.contiguous()).clamp(max=max(len(ids) - 1, 0))
     return ids, torch.where(labels == IGNORE_LABEL, 0, indices)
 
 
-def largest_segments(
-    ids: Int64[np.ndarray, "H W"], min_pixels: int, max_segments: int
-) -> tuple[Int32[np.ndarray, "H W"], Int64[np.ndarray, " S"]]:
-    """Number the 4-connected segments by decreasing size. Return the map of numbers and each segment's id.
+def first_pixels(ids: Int64[Tensor, "B H W"]) -> Int64[Tensor, "B N"]:
+    """Return the row-major index of the first pixel of each pixel's 4-connected segment.
 
-    A pixel gets -1 if it is ignored, if its segment has fewer than `min_pixels` pixels, or if its segment is
-    not among the `max_segments` largest.
+    Each ignored pixel is a segment of its own.
     """
-    first = np.empty(ids.size, np.int32)
-    first_pixels(ids, IGNORE_LABEL, first)
-    areas = np.bincount(first, minlength=ids.size)
-    large = np.flatnonzero((areas >= min_pixels) & (ids.ravel() != IGNORE_LABEL))
-    kept = large[np.lexsort((large, ids.ravel()[large], -areas[large]))][:max_segments]
-    number_at = np.full(ids.size, -1, np.int32)
-    number_at[kept] = np.arange(len(kept))
-    return number_at[first].reshape(ids.shape), ids.ravel()[kept].astype(np.int64)
+    if not has_cpu_kernel(ids, (torch.int64,)) or is_edited(first_pixels_by_hooking):
+        return first_pixels_by_hooking(ids)
+    first = torch.empty_like(ids, dtype=torch.int32, memory_format=torch.contiguous_format).flatten(1)
+    for image, of_image in zip(ids.contiguous().numpy(), first.numpy(), strict=True):
+        segments_numba.first_pixels(image, IGNORE_LABEL, of_image)
+    return first.long()
+
+
+@has_fast_path
+def first_pixels_by_hooking(ids: Int64[Tensor, "B H W"]) -> Int64[Tensor, "B N"]:
+    """Compute `first_pixels` in a fixed number of rounds, which suits a GPU.
+
+    This is FastSV (Zhang, Azad and Hu, 2020). Each round joins neighboring trees and halves their depth.
+    """
+    batch, height, width = ids.shape
+    own = torch.arange(height * width, device=ids.device).expand(batch, -1)
+    padded = F.pad(ids, (1, 1, 1, 1), value=IGNORE_LABEL)
+    neighbors = [own]
+    for down, right in ((-1, 0), (1, 0), (0, -1), (0, 1)):
+        other = padded[:, 1 + down : 1 + down + height, 1 + right : 1 + right + width]
+        is_joined = (other == ids) & (ids != IGNORE_LABEL)
+        neighbors.append(own + is_joined.flatten(1) * (down * width + right))
+    around = torch.cat(neighbors, dim=1)
+    parent = own
+    for _ in range((height * width).bit_length() + SPARE_ROUNDS):
+        grandparent = parent.gather(1, parent)
+        lowest = grandparent.gather(1, around).view(batch, len(neighbors), -1).amin(dim=1)
+        # A pixel that has found nothing writes to itself, so that a GPU's threads do not queue at one root.
+        parent = lowest.scatter_reduce(1, torch.where(lowest < grandparent, parent, own), lowest, "amin")
+    return parent

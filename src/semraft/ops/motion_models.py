@@ -12,14 +12,14 @@ is the quadratic model of Longuet-Higgins and Prazdny (1980). For affine motion,
 
 from typing import Literal, NamedTuple
 
-import numpy as np
 import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.ops.classes import PLANAR, RIGID
+from semraft.ops.constants import constant
 from semraft.ops.kernels.backends import without_autocast
-from semraft.ops.labels import INSTANCE_STEP, largest_segments
+from semraft.ops.labels import INSTANCE_STEP, first_pixels
 from semraft.sample import IGNORE_LABEL
 
 RIDGE = 1e-6
@@ -36,7 +36,7 @@ class SegmentPixels(NamedTuple):
     """The pixels of all modeled segments of a batch, in blocks of `BLOCK_PX` pixels from one segment each."""
 
     pixel: Int64[Tensor, "N P"]
-    """Index into the flattened `B H W`. A segment's last pixel pads its last block, masked by `counts`."""
+    """Index into the flattened `B H W`. A segment's own pixels pad its last block, masked by `counts`."""
     counts: Bool[Tensor, "N P"]
     segment: Int64[Tensor, " N"]
     """Index of the block's segment within the whole batch."""
@@ -46,58 +46,73 @@ class SegmentPixels(NamedTuple):
     scale_px: Float[Tensor, " S"]
     """Root mean square distance of a segment's pixels from its centroid, divided by sqrt(2)."""
     size: Float[Tensor, " S"]
-    """Number of pixels in each segment."""
+    """Number of pixels in each segment, or 1 for an empty one."""
     planar: Bool[Tensor, " S"]
-    label: Int64[Tensor, " S"]
 
 
 def model_segments(segments: Int64[Tensor, "B H W"], min_pixels: int, max_segments: int) -> SegmentPixels:
     """Collect each image's `max_segments` largest connected segments among the classes with a motion model.
 
+    An image with fewer segments gets empty ones. On a GPU, empty blocks fill up the largest possible number,
+    so that no shape depends on the labels.
+
     Args:
         segments: Segment ids from `ops.labels.segment_ids`.
     """
-    ids = segments.cpu().numpy()
-    modelled = np.isin(np.arange(INSTANCE_STEP), (*PLANAR, *RIGID))
-    ids = np.where(modelled[ids % INSTANCE_STEP], ids, IGNORE_LABEL)
-    order, sizes, labels = [], [], []
-    for number, image in enumerate(ids):
-        numbers, largest_ids = largest_segments(image, min_pixels, max_segments)
-        size = np.bincount(numbers.ravel() + 1, minlength=len(largest_ids) + 1)
-        # NumPy sorts 16-bit integers ten times as fast.
-        pixels = numbers.ravel().astype(np.int16).argsort(kind="stable")[size[0] :]
-        order.append(pixels + number * image.size)
-        sizes.append(size[1:])
-        labels.append(largest_ids % INSTANCE_STEP)
-    arrays = _in_blocks(np.concatenate(order), np.concatenate(sizes), ids.shape[-2:])
-    label = np.concatenate(labels)
-    return SegmentPixels(
-        *(torch.from_numpy(array).to(segments.device) for array in (*arrays, np.isin(label, PLANAR), label))
-    )
-
-
-def _in_blocks(
-    order: Int64[np.ndarray, " Q"], size: Int64[np.ndarray, " S"], frame: tuple[int, int]
-) -> tuple[np.ndarray, ...]:
-    """Build the fields of `SegmentPixels` up to `size` from pixel indices that are sorted by segment."""
-    height, width = frame
-    starts, ends = np.cumsum(size) - size, np.cumsum(size)
-    number = np.repeat(np.arange(len(size)), size)
-    position = np.stack([order % width, order // width % height]).astype(np.float64)
-    offset = position - (np.add.reduceat(position, starts, axis=1) / size)[:, number]
-    scale = np.sqrt(np.add.reduceat(np.square(offset).sum(0) / 2, starts) / size)
-    scale[scale == 0] = 1  # A segment of a single pixel has no extent.
-    x, y = (offset / scale[number]).astype(np.float32)
-
+    device = segments.device
+    order, start, size, label = _largest_segments(segments, min_pixels, max_segments)
     blocks = -(-size // BLOCK_PX)
-    segment = np.repeat(np.arange(len(size)), blocks)
-    first_block = np.cumsum(blocks) - blocks
-    start = starts[segment] + BLOCK_PX * (np.arange(len(segment)) - first_block[segment])
-    place = start[:, None] + np.arange(BLOCK_PX)
-    counts = place < ends[segment, None]
-    place = np.minimum(place, ends[segment, None] - 1)
-    floats = scale.astype(np.float32), size.astype(np.float32)
-    return order[place], counts, segment, x[place] * counts, y[place] * counts, *floats
+    end_block = blocks.cumsum(0)
+    knows_count = segments.is_cpu and not torch.compiler.is_compiling()
+    block = torch.arange(
+        int(end_block[-1]) if knows_count else len(order) // BLOCK_PX + len(size), device=device
+    )
+    segment = torch.searchsorted(end_block, block, right=True).clamp(max=len(size) - 1)
+    place = BLOCK_PX * (block - (end_block - blocks)[segment])[:, None] + torch.arange(
+        BLOCK_PX, device=device
+    )
+    counts = place < size[segment, None]
+    size = size.clamp(min=1)
+    pixel = order[(start[segment, None] + place % size[segment, None]) % len(order)]
+
+    def mean_of_segments(values: Float[Tensor, "K N P"]) -> Float[Tensor, "K S"]:
+        sums = (values * counts).sum(dim=2)
+        return sums.new_zeros(len(sums), len(size)).index_add(1, segment, sums) / size
+
+    height, width = segments.shape[1:]
+    position = torch.stack([pixel % width, pixel // width % height])
+    position = position.double() if segments.is_cpu else position.float()  # Not every GPU has float64.
+    offset = position - mean_of_segments(position)[:, segment, None]
+    scale = mean_of_segments(offset.square()).mean(dim=0).sqrt()
+    scale = torch.where(scale == 0, 1, scale)  # A segment of a single pixel has no extent.
+    x, y = (offset / scale[segment, None] * counts).float()
+    is_planar = torch.isin(label, constant(PLANAR, device))
+    return SegmentPixels(pixel, counts, segment, x, y, scale.float(), size.float(), is_planar)
+
+
+def _largest_segments(
+    segments: Int64[Tensor, "B H W"], min_pixels: int, max_segments: int
+) -> tuple[Int64[Tensor, " Q"], Int64[Tensor, " S"], Int64[Tensor, " S"], Int64[Tensor, " S"]]:
+    """Sort the pixels of a batch by segment, and return the start, the size and the class of the largest."""
+    batch, pixels = len(segments), segments[0].numel()
+    labels = segments % INSTANCE_STEP
+    is_modeled = torch.isin(labels, constant((*PLANAR, *RIGID), segments.device))
+    firsts, order = first_pixels(torch.where(is_modeled, segments, IGNORE_LABEL)).sort(dim=1, stable=True)
+    index = torch.arange(pixels + 1, device=segments.device)
+    starts = torch.searchsorted(firsts, index.repeat(batch, 1))
+    sizes = starts.diff()  # A segment's size stands at its first pixel.
+    sizes = torch.where(is_modeled.flatten(1) & (sizes >= min_pixels), sizes, 0)
+    # Of two segments of one size, the earlier one is preferred.
+    first = (sizes * pixels - index[:-1]).topk(min(max_segments, pixels)).indices
+    earlier_pixels = pixels * torch.arange(batch, device=segments.device)[:, None]
+    start = starts.gather(1, first) + earlier_pixels
+    label = labels.flatten(1).gather(1, first)
+    return (
+        (order + earlier_pixels).flatten(),
+        start.flatten(),
+        sizes.gather(1, first).flatten(),
+        label.flatten(),
+    )
 
 
 def model_residuals(

@@ -5,7 +5,7 @@ The files may have additional keys, for example from other versions. The schema 
 
 import re
 from collections.abc import Mapping
-from typing import Annotated, Any, NotRequired, Required, TypedDict
+from typing import Annotated, Any, Literal, NotRequired, Required, TypedDict
 
 import msgspec
 
@@ -190,7 +190,7 @@ class ExtensionEntry(TypedDict):
 
 
 class CodeEdits(TypedDict):
-    """The edits of semraft's networks and losses with which a run has trained from some step on."""
+    """The edits of semraft's code with which a run has trained from some step on."""
 
     after_step: Count
     files: dict[str, str]
@@ -202,6 +202,19 @@ class VideoEncoder(TypedDict):
 
     after_step: int
     name: str
+
+
+type StepForm = Literal["eager", "compiled", "captured"]
+
+
+class StepPlan(TypedDict, total=False):
+    """How a run has computed its steps after `after_step`. Another library's network has no lookup."""
+
+    after_step: Required[int]
+    form: Required[StepForm]
+    recompute: str
+    lookup: str
+    kernels: str
 
 
 class Environment(TypedDict, total=False):
@@ -231,6 +244,7 @@ class Environment(TypedDict, total=False):
     """The terms that had a value, but no gradient, in the trial before the first step."""
     threads: int
     video_encoders: list[VideoEncoder]
+    steps: list[StepPlan]
 
 
 def edits_of(environment: Mapping[str, Any]) -> list[CodeEdits]:

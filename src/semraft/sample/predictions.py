@@ -21,16 +21,17 @@ class View:
     """A scaled and optionally flipped crop of a frame (`ops.crops`). Offsets are in pixels of the frame.
 
     Without flipping, pixel (i, j) of the view is the point (top + i / scale, left + j / scale) of the frame.
+    In a training step, the numbers and the flips are scalar tensors on the device.
     """
 
     size: tuple[int, int]
     """The height and width of the view, in pixels of the view."""
-    top_px: float
-    left_px: float
-    scale: float
+    top_px: float | torch.Tensor
+    left_px: float | torch.Tensor
+    scale: float | torch.Tensor
     """The number of view pixels per frame pixel."""
-    upside_down: bool = False
-    left_to_right: bool = False
+    upside_down: bool | torch.Tensor = False
+    left_to_right: bool | torch.Tensor = False
 
 
 @accepts_old_pickles
@@ -53,6 +54,8 @@ class Prediction:
         mixtures: For each flow, the two logits and two log scales that `losses.laplace_mixture` reads.
         uncertainty: The expected absolute error of each component of the last flow, in pixels. SEA-RAFT's
             is at least 1 px.
+        largest_correlations: The largest magnitude in each lookup. RAFT and SEA-RAFT add it in a run.
+        mask_logits: The nine logits of some pixels in their last convex upsampling, also only in a run.
     """
 
     flows: list[Float[torch.Tensor, "B 2 H W"]]
@@ -67,6 +70,8 @@ class Prediction:
     classes: ClassList = ()
     mixtures: list[Float[torch.Tensor, "B 4 H W"]] | None = None
     uncertainty: Float[torch.Tensor, "B H W"] | None = None
+    largest_correlations: Float[torch.Tensor, " T"] | None = None
+    mask_logits: Float[torch.Tensor, "N 9"] | None = None
 
     def __getitem__(self, index: object) -> NoReturn:
         """Explain the result to a program that expects the list or the tuple of RAFT's own code."""

@@ -5,6 +5,7 @@ from inspect import unwrap
 from typing import Any
 
 import torch
+from jaxtyping import Bool
 from torch import Tensor
 
 
@@ -14,6 +15,9 @@ class EagerAdamW(torch.optim.AdamW):
     torch wraps these methods to hide them from `torch.compile`. The wrappers import `torch._dynamo`, which
     takes as long as importing torch, and which each run of a study would repeat.
     """
+
+    found_inf: Tensor | None = None
+    """The flag on which torch's fused kernel skips a step."""
 
     add_param_group = unwrap(torch.optim.AdamW.add_param_group)
     load_state_dict = unwrap(torch.optim.AdamW.load_state_dict)
@@ -28,10 +32,16 @@ class EagerAdamW(torch.optim.AdamW):
                     self._match_strides(weight, weight.grad)
         return unwrap(torch.optim.AdamW.step)(self, closure)
 
+    def step_unless(self, is_skipped: Bool[Tensor, ""]) -> None:
+        """Take a step unless a flag is set. The fused kernel reads it on the device."""
+        if self.defaults["fused"]:
+            self.found_inf = is_skipped.float()
+            self.step()
+        elif not is_skipped:  # Only a CPU has an unfused step.
+            self.step()
+
     def _accelerator_graph_capture_health_check(self) -> None:
-        """Skip torch's check for weights on the CPU. It would initialize CUDA, and so occupy a GPU."""
-        if not all(weight.is_cpu for group in self.param_groups for weight in group["params"]):
-            super()._accelerator_graph_capture_health_check()
+        """Skip torch's check, which would initialize CUDA beside a CPU. A fused step is always capturable."""
 
     def _match_strides(self, weight: Tensor, gradient: Tensor) -> None:
         """Give a weight's tensors one layout. The CPU's fused kernel assumes that without checking it."""

@@ -10,7 +10,7 @@ from semraft.models.memory import FrozenRunningStats
 from semraft.models.network import FlowNetwork
 from semraft.ops.crops import draw_view, view_image, view_labels
 from semraft.ops.kernels.backends import autocast
-from semraft.sample import FlowBatch, Prediction, Viewed
+from semraft.sample import FlowBatch, Prediction, View, Viewed
 
 UPDATES = 4
 """Maximum number of iterations of an extra pass. On a crop of a third of the height and width, a pass then
@@ -18,15 +18,19 @@ takes 8.5 % of a step with 12 iterations."""
 _VIEWS = 4  # Separates this random stream from the loader's streams.
 
 
+def draw_step_view(config: RunConfig, step: int, batch: FlowBatch) -> View:
+    """Sample the crop of a step's extra passes. It is the same for all samples and processes."""
+    return draw_view(batch.valid.shape[1:], np.random.default_rng([config.seed, step, 0, _VIEWS]))
+
+
 def add_passes(
-    prediction: Prediction, model: nn.Module, batch: FlowBatch, config: RunConfig, step: int
+    prediction: Prediction, model: nn.Module, batch: FlowBatch, config: RunConfig, view: View
 ) -> None:
     """Fill the fields `backward_flow`, `still` and `viewed` of a prediction, if a loss term reads them.
 
-    `still` and `viewed` use one crop that depends only on the seed and the step, so it is the same for all
-    samples and processes. Both have gradients, and the backward flow has none. The running statistics of
-    batch norm do not change. Pass the model itself, because DistributedDataParallel expects one forward pass
-    per step.
+    `still` and `viewed` run on the crop `view`. Both have gradients, and the backward flow has none. The
+    running statistics of batch norm do not change. Pass the model itself, because DistributedDataParallel
+    expects one forward pass per step.
     """
     assert config.precision != "auto"
     needed, device = needed_passes(config.loss), batch.image1.device
@@ -41,8 +45,6 @@ def add_passes(
         model.train()
     if not needed & {"still", "viewed"}:
         return
-    height, width = batch.image1.shape[-2:]
-    view = draw_view((height, width), np.random.default_rng([config.seed, step, 0, _VIEWS]))
     image1, image2 = view_image(batch.image1, view), view_image(batch.image2, view)
     labels1, labels2 = (
         None if labels is None else view_labels(labels, view) for labels in (batch.labels1, batch.labels2)

@@ -11,7 +11,7 @@ from pathlib import Path
 from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
-from semraft.distributed import joined_processes
+from semraft.distributed import StopReason, joined_processes
 from semraft.models.kernel_choice import use_kernels
 from semraft.ops.kernels.backends import cpu_by_default, has_autocast, without_autocast
 from semraft.system.notices import collect_warnings
@@ -22,8 +22,7 @@ from semraft.training.open_session import open_session
 from semraft.training.records.refused_files import record_refused_file
 from semraft.training.session import OpenBatches
 from semraft.training.state import TrainingState
-from semraft.training.step import training_step
-from semraft.training.step_result import StepResult, copy_result
+from semraft.training.step import StepResult, training_step
 
 
 @cpu_by_default()
@@ -100,29 +99,26 @@ def train(
                 has_own_loop,
                 alter_start,
                 device_warnings,
+                stop_after,
             ) as session:
                 if validate_only:
                     session.validate(keep_pairs=True)
                     return run
-                # A CUDA graph overwrites its outputs in the next step, while the statistics still read them.
-                needs_copies = has_own_loop or session.state.has_other_code
-                session.monitor.copies_gradients = needs_copies
-                steps_left = None if stop_after is None else max(0, stop_after - session.state.step)
+                state = session.state
+                steps_left = None if stop_after is None else max(0, stop_after - state.step)
                 for batch in islice(session.batches(), steps_left):
-                    state = session.state
+                    session.monitor.prepare(state.step + 1)
                     separates = separates_terms(session.config, state.step + 1)
-                    result = step(state, batch, session.config, separates, session.local_stop_reason)
-                    with session.timer.timing("statistics"):
-                        if needs_copies:
-                            result = copy_result(result)
-                        session.monitor.observe(result, batch)
-                        if session.roll_back_if_needed(result, batch):
-                            break
-                        session.log(result, batch)
+                    result = step(state, batch, session.config, separates, session.fast_step)
+                    stop_reason = session.agree_on_stop_reason()
+                    is_last = stop_reason is not StopReason.NONE or state.step == stop_after
+                    if session.read_rows(result, batch, is_last):
+                        break
                     session.validate_and_save()
-                    session.end_if_agreed(result.ending)
+                    session.end_if_agreed(stop_reason)
                 else:
                     session.timer.warn_if_waiting()
                     session.monitor.end()
                     return run
+            del session  # The next session needs the memory of the graph.
             resume = True

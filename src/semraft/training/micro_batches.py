@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import asdict
 
 import torch
-from torch import nn
+from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from semraft.config import LossConfig, OptimConfig, RunConfig, flat
@@ -19,7 +19,7 @@ from semraft.sample import FlowBatch, Prediction
 from semraft.system.full_memory import naming_memory_remedies
 from semraft.system.notices import option
 
-type LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
+type LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, Tensor]], Objective]
 
 
 def pairs_at_once(optim: OptimConfig) -> int:

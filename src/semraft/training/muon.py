@@ -5,8 +5,6 @@ gives all directions the same step, so rare classes are learned early. `torch.op
 of convolutions.
 """
 
-from typing import Any
-
 import torch
 from jaxtyping import Float
 from torch import Tensor
@@ -40,11 +38,6 @@ def orthogonalize(matrix: Float[Tensor, "M N"]) -> Float[Tensor, "M N"]:
 class AdamWWithMuon(EagerAdamW):
     """AdamW, except that Muon updates the parameter groups with the entry `muon`."""
 
-    def add_param_group(self, param_group: dict[str, Any]) -> None:
-        super().add_param_group(param_group)
-        # The gradient scaler must skip a step that overflowed itself, instead of leaving it to fused AdamW.
-        self._step_supports_amp_scaling = False
-
     @torch.no_grad()
     def step(self, closure: None = None) -> None:  # type: ignore[override]
         groups = self.param_groups
@@ -58,12 +51,14 @@ class AdamWWithMuon(EagerAdamW):
                 if weight.grad is not None:
                     self._update(weight, weight.grad, group["lr"], group["weight_decay"])
 
-    def _update(self, weight: Tensor, gradient: Tensor, rate: float, decay: float) -> None:
+    def _update(self, weight: Tensor, gradient: Tensor, rate: float | Tensor, decay: float) -> None:
         state = self.state[weight]
         if not state:  # AdamW expects a step counter in each state that it loads.
-            state.update(step=torch.zeros(()), exp_avg=torch.zeros_like(weight))
-        state["step"] += 1
-        state["exp_avg"].lerp_(gradient, 1 - MOMENTUM)
-        direction = orthogonalize(gradient.lerp(state["exp_avg"], MOMENTUM).flatten(1))
-        weight.mul_(1 - rate * decay)
-        weight.sub_(direction.view_as(weight), alpha=rate * UPDATE_RMS * max(direction.shape) ** 0.5)
+            state.update(step=weight.new_zeros(()), exp_avg=torch.zeros_like(weight))
+        momentum = state["exp_avg"].lerp(gradient, 1 - MOMENTUM)
+        direction = orthogonalize(gradient.lerp(momentum, MOMENTUM).flatten(1))
+        size = torch.as_tensor(-rate * UPDATE_RMS * max(direction.shape) ** 0.5).to(weight.dtype)
+        moved = torch.addcmul(weight * (1 - rate * decay), direction.view_as(weight), size)
+        updated = state["step"] + 1, momentum, moved
+        for old, new in zip((state["step"], state["exp_avg"], weight), updated, strict=True):
+            old.copy_(new if self.found_inf is None else torch.where(self.found_inf != 0, old, new))

@@ -1,6 +1,7 @@
 """Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
+import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
@@ -14,10 +15,11 @@ from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.loss_warmup import describe_idle_terms
 from semraft.data.loader import TrainingBatch, usable_workers
-from semraft.distributed import TrainingStopped, by_all
+from semraft.distributed import TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.export.private_names import portable_history
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
+from semraft.losses.shares import NoGradient
 from semraft.losses.terms import TERMS
 from semraft.models.trained_code import describe_other_equations, layers_of
 from semraft.models.training_history import history_of, history_of_run
@@ -43,16 +45,21 @@ from semraft.training.checks.plugin_checks import try_plugin_parts, try_validati
 from semraft.training.checks.validation_pairs import separate_validation
 from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.decoded_fields import for_training, for_validation
+from semraft.training.fast_step import FastStep
 from semraft.training.fixed_pairs import FixedPairs
-from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
-from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
+from semraft.training.plan import plan_steps
 from semraft.training.progress.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.progress.run_timer import RunTimer, loading_remedy
 from semraft.training.records.code_changes import record_code_changes, require_same_code
 from semraft.training.records.data_changes import record_new_files, require_same_data
-from semraft.training.records.environment import add_warnings, editing_environment, read_environment
+from semraft.training.records.environment import (
+    add_warnings,
+    editing_environment,
+    read_environment,
+    record_plan,
+)
 from semraft.training.records.extended_runs import (
     keep_planned_weights,
     record_extension,
@@ -84,6 +91,7 @@ def open_session(
     has_own_loop: bool = False,
     alter_start: Callable[[TrainingState], None] | None = None,
     device_warnings: Sequence[str] = (),
+    stop_after: int | None = None,
 ) -> Iterator[Session]:
     """Open a new or resumed run for training. See `loop.train` for the other arguments.
 
@@ -116,11 +124,15 @@ def open_session(
                 _write_records(session, asked, device, record, changes, without_gradient)
             _open_outputs(session, device, held)
         share_batch_norm(session.state, session.config, device, processes.is_main)
+        last_step = min(stop_after or math.inf, session.config.optim.steps)
+        session.plan = plan_steps(session.state, session.config, device, int(last_step) - session.state.step)
+        session.fast_step = FastStep(form=session.plan["form"], loss=session.config.loss)
         starting.close()
         with by_all(processes):
             if processes.is_main and session.state.step < session.config.optim.steps:
                 with editing_environment(run) as environment:
                     add_warnings(environment, [*device_warnings, *issued])
+                record_plan(run, session.plan)
         session.state.share(device)
         session.state.model.train()
         try:
@@ -128,11 +140,12 @@ def open_session(
             session.validate_start()
             yield session
         except BaseException as error:
+            if isinstance(error, NoGradient):
+                session.monitor.judge(stopped=True)
+                raise TrainingFailed(str(error)) from error
             session.save_on_exit(error)
             if session.is_asked() and study_of(run):
                 (run / directory.INTERRUPTED).touch()
-            if isinstance(error, NoShare):
-                session.monitor.judge(stopped=True)
             if isinstance(error, KeyboardInterrupt):
                 raise TrainingStopped(session.stopped()) from None
             raise
@@ -188,7 +201,7 @@ def _prepare(
         record_frame_height([state.model, state.scored], config, training)
     record = None
     if resume:
-        state.restore(run, device)
+        state.restore(run)
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
@@ -290,18 +303,7 @@ def _open_outputs(session: Session, device: torch.device, held: ExitStack) -> No
         session.tracker = held.enter_context(directory.Tracker(run, state.step + 1, writers))
     if clearml:  # This runs on exit, before the tracker closes the task.
         held.push(lambda _, error, __: clearml.record_outcome(error, state.step == config.optim.steps))
-    session.monitor = Monitor(
-        run=run,
-        config=config,
-        model=state.model,
-        optimizer=state.optimizer,
-        scaler=state.scaler,
-        statistics=state.statistics,
-        step=state.step,
-        tracker=session.tracker,
-        backlog=Backlog(device),
-    )
-    held.enter_context(closing(session.monitor))
+    session.monitor = Monitor(run=run, config=config, state=state, tracker=session.tracker)
     remedy = loading_remedy(session.fixed_pairs.datasets, session.workers, device)
     session.timer = RunTimer(run if is_main else None, remedy)
     if state.step < config.optim.steps:  # A finished run keeps its file.

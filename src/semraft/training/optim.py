@@ -4,6 +4,7 @@ from collections.abc import Collection
 from typing import Any
 
 import torch
+from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import OptimConfig
@@ -12,9 +13,7 @@ from semraft.training.adamw import EagerAdamW, can_fuse
 from semraft.training.muon import AdamWWithMuon, is_hidden_matrix
 
 
-def make_optimizer(
-    model: nn.Module, config: OptimConfig, extra: Collection[nn.Parameter] = ()
-) -> torch.optim.AdamW:
+def make_optimizer(model: nn.Module, config: OptimConfig, extra: Collection[nn.Parameter] = ()) -> EagerAdamW:
     """Create AdamW for the trainable parameters of a model, and for `extra` ones without weight decay.
 
     The optimizer is fused if `can_fuse` allows it. Its step counters are then on the device.
@@ -30,15 +29,8 @@ def make_optimizer(
     )
     for group in groups[1:]:
         optimizer.add_param_group(group)
-
-    def wait_for_overflow_flag(stepped: Any, *_: object) -> None:
-        """Copy the gradient scaler's flag to the CPU. Fused AdamW reads its own copy without waiting."""
-        if (flag := getattr(stepped, "found_inf", None)) is not None:
-            stepped.found_inf = flag.cpu()
-
-    if extra:  # They are on the CPU.
+    if extra:
         optimizer.add_param_group({"params": list(extra), "weight_decay": 0.0})
-        optimizer.register_step_pre_hook(wait_for_overflow_flag)
 
     def as_made(loading: torch.optim.Optimizer, saved: dict[str, Any]) -> dict[str, Any]:
         """Replace a checkpoint's `fused` with the device's, and its weight decay with the configured one."""
@@ -70,6 +62,12 @@ def _parameter_groups(model: nn.Module, config: OptimConfig) -> list[dict[str, A
     return [shared, *(group for group in (heads, matrices) if group["params"])]
 
 
+def set_rate(optimizer: torch.optim.Optimizer, rate: float | Tensor) -> None:
+    """Set the learning rate of each parameter group."""
+    for group in optimizer.param_groups:
+        group["lr"] = rate * group.get("rate_factor", 1)
+
+
 def average_decay(step: int, config: OptimConfig, given: bool) -> float:
     """Return the decay of the moving average at optimizer step `step`, counted from 1.
 
@@ -81,7 +79,7 @@ def average_decay(step: int, config: OptimConfig, given: bool) -> float:
 
 
 @torch.no_grad()
-def move_average(average: nn.Module, model: nn.Module, decay: float) -> None:
+def move_average(average: nn.Module, model: nn.Module, decay: Float[Tensor, ""]) -> None:
     """Update a moving average to decay * average + (1 - decay) * weights.
 
     Batch norm statistics are averaged in the same way, and integer buffers are copied. A tensor with several
@@ -93,6 +91,9 @@ def move_average(average: nn.Module, model: nn.Module, decay: float) -> None:
     averaged = {name: value for value, name in names.items()}
     current = model.state_dict(keep_vars=True)
     floats = [name for name, value in averaged.items() if value.is_floating_point()]
-    torch._foreach_lerp_([averaged[name] for name in floats], [current[name] for name in floats], 1 - decay)
+    averages = [averaged[name] for name in floats]
+    changes = torch._foreach_sub([current[name] for name in floats], averages)
+    torch._foreach_mul_(changes, (1 - decay).to(averages[0].dtype))
+    torch._foreach_add_(averages, changes)
     for name in averaged.keys() - floats:
         averaged[name].copy_(current[name])

@@ -1,20 +1,25 @@
 """A training session: the state and the open files of one process while it trains a run."""
 
 import math
+from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+
+import torch
 
 from semraft import distributed
 from semraft.config import DECODERS, RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
+from semraft.losses.schedules import follows_flow_loss, is_measured
 from semraft.models.network import reference_tensor
 from semraft.runs import directory
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
+from semraft.runs.schema import StepPlan
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.atomic import append_line
@@ -26,23 +31,36 @@ from semraft.system.progress_bar import print_result
 from semraft.system.quoting import shell_command
 from semraft.system.stop_requests import catching_stop_signals, interruptible_wait
 from semraft.training.checks.gradient_checks import describe_failed_step
+from semraft.training.fast_step import FastStep
 from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.head_training import supervised_heads
-from semraft.training.monitor.backlog import postponed
+from semraft.training.monitor.gradient_stats import has_statistics
 from semraft.training.monitor.monitor import Monitor, is_judged
+from semraft.training.plan import configured_lookup
 from semraft.training.progress.clearml_tracker import ClearMLSession
 from semraft.training.progress.run_timer import RunTimer
 from semraft.training.progress.score_lines import validation_line
 from semraft.training.progress.window_metrics import add_step, end_window
+from semraft.training.records.environment import record_plan
 from semraft.training.records.resuming import has_finished
 from semraft.training.recovery import goes_back, keep_sound
+from semraft.training.row import Row, start_reading
 from semraft.training.state import TrainingState, link_checkpoint
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
 type OpenBatches = Callable[..., Generator[TrainingBatch]]
 """`data.loader.training_batches`, or a function with the same arguments."""
+
+
+class UnreadStep(NamedTuple):
+    """A step whose row is on its way from the device."""
+
+    result: StepResult
+    batch: FlowBatch
+    skipped: tuple[Any, ...]
+    read_row: Callable[[], Row]
 
 
 @dataclass(kw_only=True, slots=True)
@@ -65,6 +83,9 @@ class Session:
     """The metric files. None in all processes except the main one."""
     monitor: Monitor = field(init=False)
     progress: Any = field(init=False)
+    plan: StepPlan = field(init=False)
+    fast_step: FastStep = field(init=False)
+    unread: deque[UnreadStep] = field(default_factory=deque)
     is_late: Callable[[], bool]
     is_asked: Callable[[], bool]
     saved_step: int
@@ -87,13 +108,23 @@ class Session:
             self.timer.check_if_settled()
             yield batch
 
-    def local_stop_reason(self) -> StopReason:
-        """Return this process's reason, if any, to stop after the current step."""
+    def agree_on_stop_reason(self) -> StopReason:
+        """Return the most severe reason of all processes to stop after the latest step."""
         if isinstance(self.upcoming, Exception):
-            return StopReason.UNREADABLE
-        if self.upcoming is None:  # This is the last step anyway.
-            return StopReason.NONE
-        return StopReason.LATE if self.is_late() else StopReason.ASKED if self.is_asked() else StopReason.NONE
+            reason = StopReason.UNREADABLE
+        elif self.upcoming is None:  # This is the last step anyway.
+            reason = StopReason.NONE
+        else:
+            reason = (
+                StopReason.LATE
+                if self.is_late()
+                else StopReason.ASKED
+                if self.is_asked()
+                else StopReason.NONE
+            )
+        # This group exchanges values between the hosts, and so does not wait for a device.
+        severity = distributed.largest_over_processes(torch.tensor(float(reason)), self.processes.patient)
+        return StopReason(int(severity))
 
     def validate_start(self) -> None:
         """Validate the session's initial weights, if a validation is scheduled and has not been done yet.
@@ -119,48 +150,70 @@ class Session:
     def _is_validated(self, step: int) -> bool:
         return self.config.optim.ends_cycle(step) or step % self.config.validate_every == 0
 
-    def roll_back_if_needed(self, result: StepResult, batch: FlowBatch) -> bool:
-        """Roll the run back if its verdict requires it, and return whether it must be resumed.
+    def read_rows(self, result: StepResult, batch: FlowBatch, is_last: bool) -> bool:
+        """Record the steps so far, and return whether the run was rolled back and must be resumed.
+
+        The row of an ordinary step on a GPU is read after the next step has been queued.
 
         Raises:
-            TrainingFailed: The verdict ends the run, or the loss or the gradient is not finite.
+            TrainingFailed: The verdict ends the run, or a loss or a gradient is not finite.
         """
-        is_done = result.ending is not StopReason.NOT_FINITE
-        may_go_back = not is_done or is_judged(result.step, self.config)
-        if self.config.when_worse != "go-on" and may_go_back:
-            self.monitor.wait()
-            if goes_back(self.monitor, self.state):
+        self.unread.append(UnreadStep(result, batch, self.skipped, start_reading(result.row)))
+        may_wait = not is_last and not batch.flow.is_cpu and self._is_ordinary(result.step)
+        while len(self.unread) > may_wait:
+            result, batch = self._record(self.unread.popleft())
+            has_failed = bool(result.row.has_failed)
+            if has_failed:
+                self.state.step = result.step - 1  # The device has skipped all updates since then.
+            if self._may_go_back(result.step, has_failed) and goes_back(self.monitor, self.state):
                 return True
-        if is_done:
-            return False
-        raise TrainingFailed(describe_failed_step(self.state, result, batch, self.config))
+            if has_failed:
+                raise TrainingFailed(describe_failed_step(self.state, result, batch, self.config))
+            if self._is_logged(result.step):
+                with self.timer.timing("statistics"):
+                    self._end_window(result, batch)
+        return False
 
-    def log(self, result: StepResult, batch: FlowBatch) -> None:
-        """Write the records of a step, and the metrics of the logging window if it ends with this step."""
-        step, config = result.step, self.config
-        for problem in self.skipped:  # Each process records the pairs that it skipped.
-            append_line(self.run / directory.SKIPPED, {"step": step, **problem})
-        for name, weight in result.measured.items() if self.processes.is_main else ():
-            line = {"step": step, "term": name, "weight": weight}
-            append_line(self.run / directory.WEIGHTS, line)
-            inform(f"loss term {name}: weight {weight:.4g}, measured up to step {step}")
-        add_step(self.state.window, result, config.loss)
-        if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
-            self._count_idle()
-            metrics = postponed(end_window(self.state, result, batch, config))
-            self.monitor.backlog.add(step, lambda: self._write_metrics(step, metrics()))
+    def _is_ordinary(self, step: int) -> bool:
+        """Return whether the next step can be queued before anything is known of this one."""
+        config = self.config
+        is_saved = self._is_validated(step) or step % config.checkpoint_every == 0
+        is_examined = self._is_logged(step) or has_statistics(config, step) or self._may_go_back(step)
+        is_probed = any(is_measured(chosen, step + 1) for chosen in config.loss.terms)
+        return not (is_saved or is_examined or is_probed or follows_flow_loss(config.loss))
 
-    def _write_metrics(self, step: int, values: dict[str, float]) -> None:
-        if self.tracker is not None:
-            self.tracker.log(step, "train", values)
-            epe = "" if math.isnan(values.get("epe", math.nan)) else f", train EPE={values['epe']:.2f}"
-            # The training thread draws the bar, so that a closed pipe cannot fail the records.
-            self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}", refresh=False)
+    def _is_logged(self, step: int) -> bool:
+        return step % self.config.log_every == 0 or self.config.optim.ends_cycle(step)
 
-    def _finish_records(self) -> None:
-        """Wait for the records of all steps so far. They must precede a validation and a checkpoint."""
+    def _may_go_back(self, step: int, has_failed: bool = False) -> bool:
+        return self.config.when_worse != "go-on" and (has_failed or is_judged(step, self.config))
+
+    def _record(self, unread: UnreadStep) -> tuple[StepResult, FlowBatch]:
+        """Wait for the row of a step, and add it to the records."""
+        result = replace(unread.result, row=unread.read_row())
+        step, state = result.step, self.state
         with self.timer.timing("statistics"):
-            self.monitor.wait()
+            self.monitor.observe(result, unread.batch)
+            if not result.row.has_failed:
+                for problem in unread.skipped:  # Each process records the pairs that it skipped.
+                    append_line(self.run / directory.SKIPPED, {"step": step, **problem})
+                for name, weight in result.measured.items() if self.processes.is_main else ():
+                    append_line(self.run / directory.WEIGHTS, {"step": step, "term": name, "weight": weight})
+                    inform(f"loss term {name}: weight {weight:.4g}, measured up to step {step}")
+                state.term_weights.follow(result.row.logged, self.config.loss)
+                add_step(state.window, result.row.logged)
+        if self.fast_step.form != self.plan["form"]:
+            self.plan |= {"after_step": step - 1, "form": self.fast_step.form}
+            record_plan(self.run, self.plan)
+        return result, unread.batch
+
+    def _end_window(self, result: StepResult, batch: FlowBatch) -> None:
+        self._count_idle()
+        values = end_window(self.state, result, batch, self.config)  # All processes take part.
+        if self.tracker is not None:
+            self.tracker.log(result.step, "train", values)
+            epe = "" if math.isnan(values.get("epe", math.nan)) else f", train EPE={values['epe']:.2f}"
+            self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}", refresh=False)
 
     def _count_idle(self) -> None:
         """Count the consecutive steps with a zero gradient, and end the run if there are too many."""
@@ -189,7 +242,6 @@ class Session:
             self.validate()
         elif step % config.checkpoint_every == 0:
             with self.timer.timing("checkpoints"), by_all(self.processes):
-                self._finish_records()
                 if self.tracker is not None and not self._skips(LAST):
                     self._save()
                     keep_sound(self.run, step, config)
@@ -201,7 +253,6 @@ class Session:
 
         The first pairs are saved for the report after the last step, or if `keep_pairs` is set.
         """
-        self._finish_records()
         with self.timer.timing("validation"):
             self._validate(keep_pairs)
         self.timer.write()
@@ -210,7 +261,8 @@ class Session:
         state, config = self.state, self.config
         keep_pairs |= state.step == config.optim.steps or config.tracker == "clearml"
         device = str(reference_tensor(state.model).device)
-        with naming_memory_remedies(device, "a validation", _validation_remedy(config)):
+        remedy = _validation_remedy(config)
+        with naming_memory_remedies(device, "a validation", remedy), configured_lookup(state.model, config):
             scored = validate(
                 state.scored,
                 self.validation,
@@ -274,22 +326,17 @@ class Session:
         Nothing is saved if the run has failed, because its previous checkpoint is healthier, or after an
         OSError, because the disk may be full. Nor is a step saved whose records could not be written.
         """
-        try:
-            self.monitor.backlog.wait()
-        except Exception as error:
-            if error is not reason:
-                warn(f"step {self.state.step} is not saved, because its records are incomplete: {error}")
-            return
         # Ctrl-C also ends a `tee` of the output, which is no fault of the disk.
         is_unsafe = isinstance(reason, TrainingFailed | OSError) and not isinstance(reason, BrokenPipeError)
         if self.tracker is None or is_unsafe or not self.state.go_back():
             return
-        if self.state.step > self.saved_step:
-            try:
+        try:
+            has_failed = self.unread and self._record(self.unread.pop())[0].row.has_failed
+            if self.state.step > self.saved_step and not has_failed:
                 with self.timer.timing("checkpoints"):
                     self._save()
-            except OSError as error:
-                warn(f"step {self.state.step} could not be saved: {error}")
+        except (OSError, RuntimeError) as error:  # The disk is full, or the device has failed.
+            warn(f"step {self.state.step} could not be saved: {error}")
 
     def _end_if_asked(self) -> None:
         """Interrupt a validation between two pairs if a stop signal has arrived."""

@@ -41,6 +41,7 @@ from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
 from semraft.system.files import link_file
+from semraft.training.adamw import EagerAdamW
 from semraft.training.optim import make_optimizer
 from semraft.training.records.optimizer_groups import regroup_as_saved
 
@@ -82,9 +83,11 @@ class TrainingState:
     """The module that a step calls: the model, or its DistributedDataParallel wrapper."""
     average: FlowNetwork | None
     """The moving average of the model's weights, if the configuration enables it."""
-    optimizer: torch.optim.Optimizer
+    optimizer: EagerAdamW
     scaler: torch.amp.GradScaler
     term_weights: TermWeights
+    has_failed: Tensor
+    """A flag on the device that a loss or gradient was not finite. All further updates are skipped."""
     plugins: list[PluginRecord] = field(default_factory=list)
     """The plugins whose parts the run uses."""
     can_separate_terms: bool = True
@@ -92,7 +95,7 @@ class TrainingState:
     step: int = 0
     """Number of completed steps."""
     window: dict[str, Tensor] = field(default_factory=dict)
-    """Sums over all processes for the current logging window, on the device, and its number of `steps`."""
+    """Sums over all processes for the current logging window, and its number of `steps`."""
     statistics: list[dict[str, Tensor]] = field(default_factory=list)
     """Statistics of the steps since the last line of pulse.jsonl."""
     best: float = float("inf")
@@ -116,6 +119,11 @@ class TrainingState:
         """Whether a step may run the code of a plugin or of another library."""
         return bool(self.plugins) or isinstance(self.model, CustomNetwork)
 
+    @property
+    def trained(self) -> list[nn.Parameter]:
+        """The parameters of the model that get gradients."""
+        return [parameter for parameter in self.model.parameters() if parameter.requires_grad]
+
     def share(self, device: torch.device) -> None:
         """Wrap the model for distributed training. All processes start from the main process's weights."""
         if process_count() > 1:
@@ -123,11 +131,9 @@ class TrainingState:
             self.network = DistributedDataParallel(self.model, device_ids=ids)
 
     def end_step(self) -> None:
-        """Take a snapshot after a step has been completed and logged."""
+        """Take a snapshot after a step. The window and the statistics may still lack its row."""
         self.whole = replace(
             self,
-            window=dict(self.window),
-            statistics=list(self.statistics),
             term_weights=replace(self.term_weights, shares=dict(self.term_weights.shares)),
             whole=None,
             buffers=() if self.model.batch_norm_is_frozen else tuple(b.clone() for b in self.model.buffers()),
@@ -142,7 +148,7 @@ class TrainingState:
         whole = self.whole
         if whole is None or whole.step != self.step:
             return False
-        self.window, self.statistics, self.best = whole.window, whole.statistics, whole.best
+        self.best = whole.best
         self.term_weights = whole.term_weights
         for buffer, kept in zip(self.model.buffers(), whole.buffers, strict=False):
             buffer.copy_(kept)
@@ -190,11 +196,11 @@ class TrainingState:
         with atomic_write(path) as file:
             file.write(packed.getbuffer())
 
-    def restore(self, run: Path, device: torch.device) -> None:
+    def restore(self, run: Path) -> None:
         """Restore a run's last checkpoint."""
         saved, path = load_last_checkpoint(run), run / CHECKPOINTS / "last.pt"
         try:
-            self._restore(saved, device)
+            self._restore(saved)
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
             reason = next(iter(str(error).splitlines()), type(error).__name__)
             raise DamagedFile(path, f"does not match {run / directory.CONFIG}: {reason}") from error
@@ -225,7 +231,7 @@ class TrainingState:
         for group in self.optimizer.param_groups:
             group["params"].sort(key=lambda weight: places.get(weight, 0))
 
-    def _restore(self, saved: TrainingCheckpoint, device: torch.device) -> None:
+    def _restore(self, saved: TrainingCheckpoint) -> None:
         if self.average is not None:
             self.average.load_state_dict(saved["model"])
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
@@ -245,9 +251,7 @@ class TrainingState:
                 raise ValueError("the optimizer's moments do not match the shapes of the parameters")
         self.scaler.load_state_dict(saved["scaler"])
         self.step, self.best = saved["step"], saved["best"]
-        self.window = {
-            name: value if name == "steps" else value.to(device) for name, value in saved["window"].items()
-        }
+        self.window = saved["window"]
         self.statistics = saved.get("pulses", [])
         weights = self.term_weights
         weights.shares = saved.get("measured", {})
@@ -280,13 +284,15 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         {head for chosen in config.loss.terms for head in TERMS[chosen.name].taught_heads(chosen)}
     )
     average = copy_network(model).requires_grad_(False) if config.optim.ema else None
-    term_weights = TermWeights.initial(config.loss)
+    model._is_observed = True
+    term_weights = TermWeights.initial(config.loss, device)
     return TrainingState(
         model=model,
         network=model,
         average=average,
         optimizer=make_optimizer(model, config.optim, term_weights.log_variances.values()),
         term_weights=term_weights,
+        has_failed=torch.zeros((), dtype=torch.bool, device=device),
         plugins=used_plugins(config),
         _edits=json.dumps(edits_of_network(model)),
         scaler=torch.amp.GradScaler(device.type, enabled=config.precision == "float16"),

@@ -9,13 +9,11 @@ from torch import nn
 
 from semraft.config import ModelConfig
 from semraft.evaluation import validate
-from semraft.evaluation.batches import accepts_batches, split_into_batches
+from semraft.evaluation.batches import split_into_batches
 from semraft.evaluation.evaluate import evaluate
 from semraft.models.running.network import run_batch
 from semraft.models.weights import build_model
 from semraft.sample import DamagedFile
-from semraft.training.monitor.gradient_stats import ActivationRanges
-from semraft.training.monitor.mask_samples import MaskSamples
 from tests.helpers import make_sample
 from tests.unit.evaluation.samples import make_dataset
 
@@ -93,10 +91,3 @@ def test_a_users_network_gets_one_pair_per_call(rng: np.random.Generator, batch_
     edit(model)
     evaluate(validate.network_predictor(model, 1), make_dataset([make_sample(rng, 64, 72)] * 2))
     assert batch_sizes == [1, 1]
-
-
-def test_the_hooks_of_a_runs_monitor_allow_batches():
-    model = build_model(ModelConfig(arch="large"), seed=0)
-    ActivationRanges(model)
-    MaskSamples(model)
-    assert accepts_batches(model)

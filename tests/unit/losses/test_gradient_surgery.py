@@ -14,8 +14,9 @@ from torch import Tensor, nn
 
 from semraft.config import LossConfig, TermConfig
 from semraft.losses import gradient_surgery as module
-from semraft.losses.gradient_surgery import batch_gradients, combine, constrain, term_gradients
+from semraft.losses.gradient_surgery import batch_gradients, combine, constrain
 from semraft.losses.objective import Objective
+from semraft.losses.shares import loss_of
 from semraft.sample import required
 
 VECTORS = arrays(np.float64, 7, elements=st.floats(-1e3, 1e3).map(lambda value: round(value, 3)))
@@ -100,7 +101,11 @@ def gradients_by(
     values = {name: value[None] for name, value in losses.items()}
     objective = Objective(total=losses["flow_loss"], values=values)
     flow = batch_gradients(8 * losses["flow_loss"], parameters)
-    terms = term_gradients(objective, weights, parameters, config, lambda loss: 8 * loss)
+    terms = {
+        name: batch_gradients(8 * weight * loss_of(name, objective, config), parameters)
+        for name, weight in weights.items()
+        if weight
+    }
     return combine(flow, terms, config)
 
 

@@ -10,13 +10,15 @@ from semraft.config import LossConfig, OptimConfig, RunConfig, TermConfig, parse
 from semraft.config.loss_warmup import MEASURED_STEPS
 from semraft.losses.objective import Objective
 from semraft.losses.schedules import TermWeights, changing_weights, is_measured, scheduled_frac
-from semraft.losses.shares import NoGradient, never_acting, share_gradients, update_shares
+from semraft.losses.shares import FLOW, NoGradient, gradients_of, loss_of, never_acting, update_shares
 
 SHARED = TermConfig(name="label-warp", share=0.4)
 
 
 def measure_shares(weights, losses, parameters, config, step, loss_scale):
-    return update_shares(weights, share_gradients(losses, parameters, config, step, loss_scale), config, step)
+    names = FLOW, *(chosen.name for chosen in config.terms)
+    gradients = {name: gradients_of(loss_scale * loss_of(name, losses, config), parameters) for name in names}
+    return update_shares(weights, gradients, config, step)
 
 
 def test_schedules_are_functions_of_the_step() -> None:
@@ -64,7 +66,7 @@ def test_a_weight_falls_with_the_flow_loss() -> None:
 
     def follow(value: float) -> None:
         values = {"flow_loss": torch.tensor([value, value / 2])}  # The sum over iterations is `value`.
-        weights.learn(Objective(total=torch.zeros(()), values=values), {}, config.loss)
+        weights.follow(values, config.loss)
 
     def weight() -> float:
         return weights.at(1, config)["matching"]
@@ -84,7 +86,7 @@ def test_a_weight_falls_with_the_flow_loss() -> None:
     assert weight() == pytest.approx(3 / 4)
     level = weights.flow_level
     other = config_of(TermConfig(name="matching"))
-    weights.learn(Objective(total=torch.zeros(()), values={}), {}, other.loss)
+    weights.follow({}, other.loss)
     assert weights.flow_level is level
 
 
@@ -158,17 +160,21 @@ VALUES = {
     "matching_loss": torch.tensor([7.0]),
     "smoothness_loss": torch.tensor([1.0, 1.0]),
 }
-LOSSES = Objective(total=torch.zeros(()), values=VALUES)
+
+
+def effective_weights(learnt):
+    return learnt.with_learned({name: torch.tensor(weight) for name, weight in learnt.at(1, LEARNT).items()})
 
 
 def test_the_gradient_of_a_log_variance_is_that_of_the_formula() -> None:
     learnt = TermWeights.initial(LEARNT.loss)
-    assert learnt.known_log_variances() == {"label-warp": 0.0, "smoothness": 0.0}
-    assert learnt.at(1, LEARNT) == {"label-warp": 3.0, "matching": 2.0, "smoothness": 1.0}
+    assert list(learnt.log_variances) == ["label-warp", "smoothness"]
+    assert effective_weights(learnt) == {"label-warp": 3.0, "matching": 2.0, "smoothness": 1.0}
     with torch.no_grad():
         learnt.log_variances["label-warp"].fill_(0.7)
-    weights = learnt.at(1, LEARNT) | {"smoothness": 0.0}
-    learnt.learn(LOSSES, weights, LEARNT.loss)
+    weights = effective_weights(learnt)
+    del weights["smoothness"]
+    learnt.learn(VALUES, weights, LEARNT.loss)
     s = torch.tensor(0.7, requires_grad=True)
     loss = 3 * (torch.exp(-s) * 0.8 + s / 2)
     loss.backward()
@@ -186,8 +192,8 @@ def test_a_learned_weight_converges_to_its_optimum() -> None:
     learnt = TermWeights.initial(LEARNT.loss)
     optimizer = torch.optim.Adam(learnt.log_variances.values(), lr=0.05)
     for _ in range(400):
-        weights = learnt.at(1, LEARNT)
-        learnt.learn(LOSSES, weights, LEARNT.loss)
+        weights = effective_weights(learnt)
+        learnt.learn(VALUES, weights, LEARNT.loss)
         optimizer.step()
     assert weights["label-warp"] == pytest.approx(3 / 1.6, rel=1e-3)
     assert weights["smoothness"] == pytest.approx(1 / 3, rel=1e-3)

@@ -15,7 +15,7 @@ from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.objective import objective, term_inputs
 from semraft.losses.terms import TERMS, check_terms, needed_passes
 from semraft.ops.classes import CLASSES, PLANAR, RIGID, THINGS
-from semraft.ops.labels import largest_segments, segment_ids, unique_labels
+from semraft.ops.labels import first_pixels, first_pixels_by_hooking, segment_ids, unique_labels
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, Prediction
 
 EVERYTHING = frozenset(OPTIONAL_FIELDS)
@@ -73,25 +73,28 @@ def test_segment_ids_and_present_classes() -> None:
     assert torch.equal(found[places][known], ids[known])
 
 
-def test_largest_segments(rng: np.random.Generator) -> None:
-    ids = np.full((9, 14), 255)
-    ids[0:3, 0:4], ids[3:5, 4:8], ids[6:9, 0:14], ids[0:2, 10:12] = 7, 7, 522, 7
-    numbers, values = largest_segments(ids, min_pixels=5, max_segments=9)
-    assert values.tolist() == [522, 7, 7]
-    assert [(numbers == n).sum() for n in range(3)] == [42, 12, 8]
-    assert (numbers == -1).sum() == 9 * 14 - 42 - 12 - 8
-    maze = rng.choice([0, 7, 255], (40, 60))  # Random regions include branches that merge further down.
-    numbers, values = largest_segments(maze, min_pixels=1, max_segments=maze.size)
-    assert (numbers == -1).tolist() == (maze == 255).tolist()
-    found = 0
-    for value in (0, 7):
-        parts, count = connected(maze == value)
-        for part in range(1, count + 1):
-            assert len(set(numbers[parts == part])) == 1
-        found += count
-    assert len(values) == found == numbers.max() + 1
-    numbers, values = largest_segments(ids, min_pixels=1, max_segments=1)
-    assert (values.tolist(), (numbers == 0).sum()) == ([522], 42)
+def spiral(height: int, width: int) -> np.ndarray:
+    ids = np.zeros((height, width), np.int64)
+    for ring in range(0, min(height, width) // 2, 2):
+        bottom, right = height - 1 - ring, width - 1 - ring
+        ids[ring, max(ring - 2, 0) : right + 1] = ids[bottom, ring : right + 1] = 7
+        ids[ring : bottom + 1, right] = ids[ring + 2 : bottom + 1, ring] = 7
+    return ids
+
+
+@pytest.mark.parametrize("find", [first_pixels, first_pixels_by_hooking])
+def test_each_pixel_gets_the_first_of_its_segment(find, rng: np.random.Generator) -> None:
+    """Random regions have branches that merge further down, and a spiral has the longest paths."""
+    maps = np.stack(
+        [rng.choice([0, 7, 255], (40, 60), p=[0.6, 0.3, 0.1]), spiral(40, 60), spiral(40, 60)[::-1]]
+    )
+    for ids, found in zip(maps, find(torch.from_numpy(maps)), strict=True):
+        expected = np.arange(ids.size).reshape(ids.shape)
+        for value in (0, 7):
+            parts, count = connected(ids == value)
+            for part in range(1, count + 1):
+                expected[parts == part] = expected[parts == part].min()
+        assert found.tolist() == expected.ravel().tolist()
 
 
 def test_needs_follow_the_options() -> None:

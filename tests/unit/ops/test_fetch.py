@@ -2,12 +2,18 @@
 
 import torch
 
-from semraft.ops.fetch import copy_to_cpu
+from semraft.ops.fetch import start_copy_to_cpu
 
 
-def test_what_is_on_the_cpu_stays_as_it_is() -> None:
-    value = torch.ones(2, requires_grad=True)
-    (found,) = copy_to_cpu([value])
-    assert found.data_ptr() == value.data_ptr()
-    assert not found.requires_grad
-    assert copy_to_cpu([]) == []
+def test_a_copy_keeps_the_types_and_survives_a_change_of_the_tensors() -> None:
+    tensors = [
+        torch.ones(2, 3, requires_grad=True),
+        torch.tensor(True),
+        torch.tensor([0.1], dtype=torch.float64),
+    ]
+    expected = [tensor.detach().clone() for tensor in tensors]
+    finish = start_copy_to_cpu(tensors)
+    tensors[2].zero_()
+    copies = finish()
+    torch.testing.assert_close(copies, expected, rtol=0, atol=0)
+    assert not copies[0].requires_grad

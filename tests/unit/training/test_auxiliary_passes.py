@@ -14,7 +14,7 @@ from semraft.config import LossConfig, RunConfig, parse_term
 from semraft.losses.objective import Objective, objective
 from semraft.sample import FlowBatch, Prediction
 from semraft.training import loop, step
-from semraft.training.auxiliary_passes import UPDATES, add_passes
+from semraft.training.auxiliary_passes import UPDATES, add_passes, draw_step_view
 from tests.unit.training.tiny_run import config_of
 
 HEIGHT, WIDTH = 80, 112
@@ -68,7 +68,7 @@ def of_step(model: nn.Module, batch: FlowBatch, number: int, *terms: str) -> tup
         loss=LossConfig(terms=tuple(map(parse_term, terms))), num_updates=6, precision="float32", seed=3
     )
     prediction = model(batch.image1, batch.image2, 2)
-    add_passes(prediction, model, batch, config, number)
+    add_passes(prediction, model, batch, config, draw_step_view(config, number, batch))
     return prediction, objective(prediction, batch, config.loss)
 
 
@@ -129,7 +129,7 @@ def test_batch_norm_learns_nothing_and_all_else_does() -> None:
         model.recompute = mode
         prediction = model(image1, image2, 1)
         before = {name: value.clone() for name, value in model.named_buffers()}
-        add_passes(prediction, model, batch, config, 1)
+        add_passes(prediction, model, batch, config, draw_step_view(config, 1, batch))
         losses = objective(prediction, batch, config.loss)
         gradients.append(torch.autograd.grad(losses.total, list(model.parameters())))
         assert all(torch.equal(value, before[name]) for name, value in model.named_buffers())
@@ -149,7 +149,9 @@ def test_passes_run_in_the_precision_of_the_step() -> None:
     found: dict[str, tuple[Tensor, Objective]] = {}
     for precision in ("float32", "bfloat16"):
         prediction = model(batch.image1, batch.image2, 1)
-        add_passes(prediction, model, batch, replace(config, precision=precision), 1)
+        add_passes(
+            prediction, model, batch, replace(config, precision=precision), draw_step_view(config, 1, batch)
+        )
         assert prediction.still is not None
         found[precision] = prediction.still.flow.detach(), objective(prediction, batch, config.loss)
     (flow, full), (rounded, half) = found.values()

@@ -11,9 +11,9 @@ import torch
 
 from semraft.config import LossConfig, RunConfig, changed, parse_term
 from semraft.distributed import TrainingStopped
-from semraft.training import gradient_sums, loop, step
+from semraft.training import loop, step
 from semraft.training.state import TrainingState
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult
 from tests.unit.training.tiny_run import CONFIG, last
 
 pytestmark = pytest.mark.extended
@@ -43,16 +43,16 @@ def first_gradients(
 ) -> dict[str, torch.Tensor | None]:
     """Return the gradients of the first step, before clipping."""
     seen: dict[str, torch.Tensor | None] = {}
-    clip = gradient_sums.clip
+    clip = step.clip_gradients
 
-    def watched(model: Any, clip_norm: float) -> torch.Tensor:
+    def watched(state: Any, clip_norm: float) -> torch.Tensor:
         if not seen:
-            of_all = {name: parameter.grad for name, parameter in model.named_parameters()}
+            of_all = {name: parameter.grad for name, parameter in state.model.named_parameters()}
             seen.update({name: None if found is None else found.clone() for name, found in of_all.items()})
-        return clip(model, clip_norm)
+        return clip(state, clip_norm)
 
     with monkeypatch.context() as patch:
-        patch.setattr(gradient_sums, "clip", watched)
+        patch.setattr(step, "clip_gradients", watched)
         loop.train(replace(config, optim=replace(config.optim, steps=1)), run)
     return seen
 

@@ -22,7 +22,7 @@ from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult
 from tests.systems import handling
 from tests.unit.training.tiny_run import CONFIG, Killed, last, two_batches, validated_at
 

@@ -19,10 +19,8 @@ from semraft.results.diagnosis.record import RecordReader
 from semraft.results.diagnosis.term_symptoms import dead_term
 from semraft.sample import FlowBatch
 from semraft.training import loop
-from semraft.training.monitor.gradient_stats import ActivationRanges
 from semraft.training.state import TrainingState, initial_state
-from semraft.training.step import training_step
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult, training_step
 from tests.helpers import collate, make_sample
 from tests.unit.training.tiny_run import CONFIG, last
 
@@ -107,8 +105,8 @@ def test_micro_batches_give_the_gradient_of_the_batch(case: str, sizes: tuple[in
             assert distance(result.losses.values[name], values) < ROUNDING, name
         assert distance(result.losses.total, whole.losses.total) < ROUNDING
         assert distance(result.prediction.flow, whole.prediction.flow) < ROUNDING
-        for name, gradients in whole.gradients.terms.items():
-            assert distance(flat(result.gradients.terms[name]), flat(gradients)) < ROUNDING
+        for name, gradients in whole.gradients.items():
+            assert distance(flat(result.gradients[name]), flat(gradients)) < ROUNDING
         for name, sums in whole_state.term_weights.shares.items():
             assert distance(state.term_weights.shares[name], sums) < ROUNDING
 
@@ -145,9 +143,9 @@ def test_the_monitor_sees_the_whole_batch_with_a_loss_scale() -> None:
         config = changed(with_terms(BASE, "semantic-v1:0.5"), optim={"micro_batch": size}, num_updates=1)
         state = initial_state(config, torch.device("cpu"))
         state.model.double().train()
-        ranges = ActivationRanges(state.model)
-        gradients = training_step(state, batch, config, separate_terms=True).gradients
-        found.append([gradient_of(state), flat(gradients.flow), torch.stack(list(ranges.take().values()))])
+        result = training_step(state, batch, config, separate_terms=True)
+        observed = [result.row.pulse[name] for name in ("correlation_abs_max", "upsampling_top_weight")]
+        found.append([gradient_of(state), flat(result.gradients["flow_loss"]), *observed])
     for whole, split in zip(*found, strict=True):
         assert distance(split, whole) < 1e-6  # The ranges are kept in float32.
 

@@ -68,7 +68,7 @@ def test_the_average_of_a_few_steps_is_of_these_steps() -> None:
         for name, value in model.state_dict().items():
             if name in expected:
                 expected[name] = decay * expected[name] + (1 - decay) * value.double()
-        move_average(average, model, decay)
+        move_average(average, model, torch.tensor(decay, dtype=torch.float64))
     assert of_start < 1e-9
     assert average_decay(10**6, config, given=False) == average_decay(1, config, given=True) == 0.999
     found = average.state_dict()
@@ -106,20 +106,26 @@ def test_the_update_is_torchs_with_gradients_and_moments_of_any_layout(dtype, ge
     torch.testing.assert_close(model.weight, expected, rtol=0, atol=1e-12)
 
 
-def test_parameters_on_the_cpu_wait_for_the_overflow_flag_of_the_scaler():
-    class Flag:
-        def cpu(self):
-            raise InterruptedError
-
-    optimizer = make_optimizer(nn.Linear(2, 2), OptimConfig(), [nn.Parameter(torch.zeros(()))])
-    optimizer.found_inf = Flag()
-    with pytest.raises(InterruptedError):
-        optimizer.step()
+@pytest.mark.parametrize("kind", ["fused", "unfused", "muon"])
+def test_a_skipped_step_changes_no_weight_and_no_moment(kind):
+    model = nn.ModuleDict({"decoder": nn.Linear(2, 3), "other": nn.Linear(2, 3)})
+    if kind == "unfused":
+        model.other.weight = nn.Parameter(torch.ones(2, 3).T)
+    optimizer = make_optimizer(model, OptimConfig(head_optimizer="muon" if kind == "muon" else "adamw"))
+    states = []
+    for gradient in (1.0, torch.nan, 1.0):
+        for parameter in model.parameters():
+            parameter.grad = torch.full_like(parameter, gradient)
+        optimizer.step_unless(torch.tensor(gradient).isnan())
+        moments = [value for state in optimizer.state.values() for value in state.values()]
+        states.append(torch.cat([value.detach().flatten() for value in (*model.parameters(), *moments)]))
+    assert torch.equal(states[1], states[0])
+    assert (states[2] != states[1]).all()
 
 
 def test_a_layer_with_two_names_moves_once() -> None:
     average, model = (nn.Sequential(*[nn.BatchNorm1d(1)] * 2) for _ in range(2))
     nn.init.ones_(model[0].bias)
     model[0].running_mean.fill_(1)
-    move_average(average, model, 0.9)
+    move_average(average, model, torch.tensor(0.9))
     assert (average[0].bias.item(), average[0].running_mean.item()) == pytest.approx((0.1, 0.1))

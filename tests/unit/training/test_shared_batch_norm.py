@@ -14,7 +14,7 @@ import semraft
 from semraft.config import RunConfig, changed, with_terms
 from semraft.models.batch_norm import synchronize_norms
 from semraft.plugins.registry import use_plugins
-from semraft.training import shared_batch_norm
+from semraft.training import plan, shared_batch_norm
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
 from tests.helpers import collate, make_sample
@@ -93,6 +93,7 @@ def one_step(samples):
     with use_plugins([networks, plugin_of(TERMS={"first": semraft.Term(values=only_in_the_first_process)})]):
         state = initial_state(config, CPU)
         shared_batch_norm.share_batch_norm(state, config, CPU, is_main=True)
+        plan.plan_steps(state, config, CPU, 1)
         state.share(CPU)
         training_step(state, collate(pairs), config, separate_terms=True)
     means = [value for name, value in state.model.named_buffers() if name.endswith("running_mean")]
@@ -105,7 +106,7 @@ def step_in_process(rank, folder):
         patch.object(shared_batch_norm, "SYNCHRONIZING_DEVICES", ("cpu",)),
         patch.object(nn.SyncBatchNorm, "forward", synchronized_forward),
         patch.object(DistributedDataParallel, "_passing_sync_batchnorm_handle"),
-        patch.object(shared_batch_norm, "choose_recompute", return_value=("nothing", "ends")[rank]),
+        patch.object(plan, "choose_recompute", return_value=("nothing", "ends")[rank]),
     ):
         torch.save(one_step([rank]), folder / str(rank))
     torch.distributed.barrier()

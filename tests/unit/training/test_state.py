@@ -74,16 +74,16 @@ def test_checkpoint_tensors_are_restored_to_their_devices(tmp_path: Path) -> Non
     saved.statistics = [{"epe_px": torch.ones(())}]
     saved.save(tmp_path / CHECKPOINTS / "last.pt", CONFIG)
     state = initial_state(CONFIG, ELSEWHERE)
-    state.restore(tmp_path, ELSEWHERE)
+    state.restore(tmp_path)
     *of_network, of_log_variance = devices(state.optimizer.state_dict()["state"]).values()
     assert all(set(of.values()) == {"meta"} for of in of_network)
-    assert set(of_log_variance.values()) == {"cpu"}
+    assert set(of_log_variance.values()) == {"meta"}
     for of in ("model", "average"):
         assert set(devices(getattr(state, of).state_dict()).values()) == {"meta"}
     weights = state.term_weights
-    assert devices(state.window) == {"flow_loss": "meta", "steps": "cpu"}
+    assert devices(state.window) == {"flow_loss": "cpu", "steps": "cpu"}
     assert devices(state.term_weights.shares) == {"semantic-v1": "cpu"}
-    assert (weights.flow_level.device, weights.log_variances["semantic-v1"].device) == (CPU, CPU)
+    assert (weights.flow_level.device, weights.log_variances["semantic-v1"].device) == (CPU, ELSEWHERE)
     assert state.step == 1
 
 

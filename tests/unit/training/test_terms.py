@@ -11,7 +11,7 @@ import torch
 from semraft.config.loss_warmup import MEASURED_STEPS
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import Objective, objective
-from semraft.training import gradient_sums, loop, step
+from semraft.training import loop, step
 from tests.unit.training.tiny_run import config_of
 
 pytestmark = pytest.mark.extended
@@ -79,14 +79,14 @@ def test_a_head_stands_still_until_its_term_weighs(tmp_path: Path, monkeypatch: 
     seen: list[list[torch.Tensor | None]] = []
     config = config_of("occlusion:share=0.3", steps=1)
     config = replace(config, model=replace(config.model, heads=("occlusion", "decoder")))
-    clip = gradient_sums.clip
+    clip = step.clip_gradients
 
-    def watched(model: Any, clip_norm: float) -> torch.Tensor:
-        heads = model.occlusion_head, model.decoder
+    def watched(state: Any, clip_norm: float) -> torch.Tensor:
+        heads = state.model.occlusion_head, state.model.decoder
         seen.extend([parameter.grad for parameter in head.parameters()] for head in heads)
-        return clip(model, clip_norm)
+        return clip(state, clip_norm)
 
-    monkeypatch.setattr(gradient_sums, "clip", watched)
+    monkeypatch.setattr(step, "clip_gradients", watched)
     loop.train(config, tmp_path / "run")
     assert all(gradient is not None and not gradient.any() for gradient in seen[0])
     assert all(gradient is None for gradient in seen[1])

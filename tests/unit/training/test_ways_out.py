@@ -27,7 +27,7 @@ from semraft.sample import DamagedFile
 from semraft.system.notices import SemraftWarning
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult
 from tests.patience import PATIENCE_S
 from tests.systems import limit_files, needs_signals
 from tests.unit.training.tiny_run import CONFIG as ONE_CHECKPOINT_A_STEP

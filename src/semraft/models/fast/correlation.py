@@ -9,9 +9,10 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from semraft.ops.kernels.backends import without_autocast
-from semraft.ops.kernels.conv2d import in_fast_format
+from semraft.ops.kernels.backends import products_in_tf32, without_autocast
+from semraft.ops.kernels.conv2d import computed_in, in_fast_format
 from semraft.ops.kernels.first_order import kernel_backward
+from semraft.ops.kernels.regions import is_compiled
 from semraft.system.notices import inform
 
 type Tensors = tuple[Tensor, ...]
@@ -123,15 +124,34 @@ class _ReadOnce(torch.autograd.Function):
         return gradient.new_zeros(()), None, None, None
 
 
+class _ProductInTF32(torch.autograd.Function):
+    """A batch of matrix products on tensor cores. TF32 holds all bits of features from half precision."""
+
+    @staticmethod
+    def forward(ctx: Any, rows: Tensor, columns: Tensor) -> Tensor:
+        ctx.save_for_backward(rows, columns)
+        with products_in_tf32():
+            return rows @ columns
+
+    @staticmethod
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, Tensor]:
+        rows, columns = ctx.saved_tensors
+        with products_in_tf32():
+            return gradient @ columns.mT, (gradient.mT @ rows).mT
+
+
+_multiply_in_tf32: Callable[..., Tensor] = _ProductInTF32.apply
 _share: Callable[..., Tensor] = _Share.apply
 _read_once: Callable[..., Tensor] = _ReadOnce.apply
 
 
 def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
+    is_from_half = features1.is_cuda and computed_in(features1).itemsize == 2
+    multiply = _multiply_in_tf32 if is_from_half and is_compiled() else torch.matmul
     with without_autocast(features1.device):
         rows = features1.permute(0, 2, 3, 1).flatten(1, 2) / features1.shape[1] ** 0.5
         volumes = [
-            torch.matmul(rows, features.flatten(2)).view(-1, *features.shape[2:]) for features in averaged2
+            multiply(rows, features.flatten(2)).view(-1, *features.shape[2:]) for features in averaged2
         ]
     return Read(
         tensors=tuple(volumes),

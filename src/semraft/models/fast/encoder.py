@@ -15,6 +15,7 @@ from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish, ma
 from semraft.ops.kernels.cpu.normalization import instance_norm, normalize
 from semraft.ops.kernels.equations import has_fast_path, is_edited, runs_as_written
 from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.regions import is_compiled
 from semraft.ops.kernels.switch import is_transformed
 
 
@@ -34,12 +35,21 @@ def conv_norm_relu(
     y = convolve_once(x, convolution.weight, convolution.bias, convolution.stride[0])
     if has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
         return _normalized_by_loops(y, norm, rectify)
+    if isinstance(norm, nn.InstanceNorm2d) and is_compiled():
+        y = _instance_norm_in_layout(y, norm.eps)
     # Group norm with one channel per group equals instance norm, and is faster in channels_last.
-    if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
+    elif y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
         y = F.group_norm(y, y.shape[1], eps=norm.eps)
     else:
         y = norm(y)
     return F.relu(y, inplace=True) if rectify else y
+
+
+def _instance_norm_in_layout(y: Tensor, eps: float) -> Tensor:
+    """Compute instance norm for the compiler. torch's own would copy the tensor out of channels_last."""
+    wide = y.to(torch.promote_types(y.dtype, torch.float32))
+    variance, mean = torch.var_mean(wide, dim=(2, 3), keepdim=True, correction=0)
+    return ((wide - mean) * torch.rsqrt(variance + eps)).to(y.dtype)
 
 
 def _end_block(y: Tensor, convolution: nn.Module, norm: nn.Module, x: Tensor, layers: nn.Module) -> Tensor:

@@ -35,12 +35,12 @@ from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish
 from semraft.ops.kernels.cpu.unrolled import LANES
 from semraft.ops.kernels.equations import (
     has_fast_path,
-    has_user_hooks,
     is_built_in,
     is_edited,
     runs_as_written,
 )
-from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.plain_layers import has_hooks, is_plain
+from semraft.ops.kernels.regions import region
 from semraft.ops.kernels.switch import fixed_shape
 
 type Kernels = Mapping[nn.Module, Kernel]
@@ -59,7 +59,7 @@ def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Flo
     for layer, following in zip(layers, [*layers, None][1:], strict=True):
         if is_rectified:
             is_rectified = False  # The convolution has applied this ReLU.
-        elif layer in kernels and fixed_shape(x)[1] == fixed_shape(kernels[layer].weight)[1]:
+        elif layer in kernels and fixed_shape(x)[1] == kernels[layer].in_channels:
             is_rectified = following is not None and is_plain(following, nn.ReLU)
             x = convolve(x, kernels[layer], is_rectified)
         else:
@@ -77,7 +77,7 @@ def takes_prepared(layer: Any) -> bool:
     kind: Any = type(layer)
     if not kind.__module__.startswith("semraft.models.fast.") or "forward" in layer.__dict__:
         return False
-    if has_user_hooks(layer) or runs_as_written(kind.__base__.forward):
+    if has_hooks(layer) or runs_as_written(kind.__base__.forward):
         return False
     return torch.compiler.is_compiling() or is_built_in(kind.forward)
 
@@ -87,7 +87,7 @@ def with_prepared(layer: Any, context: Float[Tensor, "B C h w"]) -> Any:
 
     Anything that has no fast path is returned as it is.
     """
-    return partial(layer, prepared=layer.prepare(context)) if takes_prepared(layer) else layer
+    return partial(layer, prepared=region(layer.prepare)(context)) if takes_prepared(layer) else layer
 
 
 class FastMotionEncoder(MotionEncoder):

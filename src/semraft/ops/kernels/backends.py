@@ -71,13 +71,18 @@ def exact_float32(device: torch.device) -> Iterator[None]:
         yield
 
 
+def products_in_tf32() -> contextlib.AbstractContextManager[None]:
+    """Return a context in which CUDA rounds the factors of a float32 matrix product to 10 bits."""
+    return _set_precision("cuda", "matmul", "tf32")
+
+
 @shared_setting
 def _exact_on_cpu() -> Iterator[None]:
     """Undo `torch.set_float32_matmul_precision` for oneDNN, which has its own switches."""
     with contextlib.ExitStack() as stack:
         for operation in ("matmul", "conv"):
             if getattr(torch.backends.mkldnn, operation).fp32_precision in ("tf32", "bf16"):
-                stack.enter_context(_exact_precision("mkldnn", operation))
+                stack.enter_context(_set_precision("mkldnn", operation))
         yield
 
 
@@ -87,7 +92,7 @@ def _exact_on_cuda() -> Iterator[None]:
     allowed_tf32 = _read_older_switch()
     with contextlib.ExitStack() as stack:
         # Nothing can restore the default of cuDNN's operations, so it is overruled from above.
-        stack.enter_context(_exact_precision("cuda", "all"))
+        stack.enter_context(_set_precision("cuda", "all"))
         # What still uses TF32 was set explicitly. torch has two sets of switches, and reading an older one
         # raises an error if the sets disagree. The older ones come first, so that they stay readable.
         if allows_tf32 := _read_older_switch():
@@ -97,19 +102,19 @@ def _exact_on_cuda() -> Iterator[None]:
         with contextlib.suppress(RuntimeError):
             if (before := torch.get_float32_matmul_precision()) != "highest":
                 # Restoring the older switch overwrites these two.
-                stack.enter_context(_exact_precision("mkldnn", "matmul"))
-                stack.enter_context(_exact_precision("cuda", "matmul"))
+                stack.enter_context(_set_precision("mkldnn", "matmul"))
+                stack.enter_context(_set_precision("cuda", "matmul"))
                 torch.set_float32_matmul_precision("highest")
                 stack.callback(torch.set_float32_matmul_precision, before)
         for operation in ("conv", "matmul"):
             if torch._C._get_fp32_precision_getter("cuda", operation) == "tf32":
-                stack.enter_context(_exact_precision("cuda", operation))
+                stack.enter_context(_set_precision("cuda", operation))
         yield
 
 
 @contextlib.contextmanager
-def _exact_precision(backend: str, operation: str) -> Iterator[None]:
-    """Set one precision to "ieee". Afterwards, a value that was inherited is inherited again.
+def _set_precision(backend: str, operation: str, precision: str = "ieee") -> Iterator[None]:
+    """Set the precision of one kind of operation. Afterwards, a value that was inherited is inherited again.
 
     An operation inherits its precision from its backend, and the backend from a main switch.
     """
@@ -122,7 +127,7 @@ def _exact_precision(backend: str, operation: str) -> Iterator[None]:
             above.callback(write, parent, "all", read(parent, "all"))
             write(parent, "all", "none")
         previous_precision = read(backend, operation)
-    write(backend, operation, "ieee")
+    write(backend, operation, precision)
     try:
         yield
     finally:

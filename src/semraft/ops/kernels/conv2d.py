@@ -16,11 +16,14 @@ from semraft.ops.kernels.backends import has_autocast
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu.convolution import function as fused
 from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.regions import is_compiled
 from semraft.ops.kernels.switch import fixed_shape, is_transformed
 
 CONTIGUOUS_IS_FASTER = torch.backends.cpu.get_cpu_capability() in ("DEFAULT", "AVX2")
 """Without AVX-512, the backward pass of a channels_last convolution takes up to three times as long as a
 contiguous one. With AVX-512 it takes half as long, and a fifth as long in bfloat16."""
+ALIGNED_CHANNELS = 8
+"""Tensor cores read multiples of this many channels. cuDNN copies any other tensor before each use."""
 
 
 class Kernel(NamedTuple):
@@ -30,6 +33,13 @@ class Kernel(NamedTuple):
     bias: Float[Tensor, " K"] | None
     spectrum: Float[Tensor, "..."] | None = None
     mirrored_spectrum: Float[Tensor, "..."] | None = None
+    unpadded: tuple[int, int] | None = None
+    """The output and input channels of the layer, if zeros have been added to the weights."""
+
+    @property
+    def in_channels(self) -> int:
+        """The number of channels that the layer reads."""
+        return self.unpadded[1] if self.unpadded else fixed_shape(self.weight)[1]
 
 
 def prepare(
@@ -42,10 +52,16 @@ def prepare(
     """
     if not suits_fused(weight, like):
         dtype = computed_in(like)
+        unpadded = None
+        if dtype.itemsize == 2 and is_compiled():  # Only fused kernels pad the inputs at no cost.
+            unpadded = weight.shape[0], weight.shape[1]
+            outputs, inputs = (-channels % ALIGNED_CHANNELS for channels in unpadded)
+            weight = F.pad(weight, (0, 0, 0, 0, 0, inputs, 0, outputs))
+            bias = None if bias is None else F.pad(bias, (0, outputs))
         # On the CPU, oneDNN reorders the weights into its internal format.
         laid_out = torch.preserve_format if like.device.type == "cpu" else fast_format(like)
         weight = weight.to(dtype, memory_format=laid_out)
-        return Kernel(weight, None if bias is None else bias.to(dtype))
+        return Kernel(weight, None if bias is None else bias.to(dtype), unpadded=unpadded)
     mirrored = fused.make_spectrum(weight, like, mirror=True) if torch.is_grad_enabled() else None
     return Kernel(weight, bias, fused.make_spectrum(weight, like), mirrored)
 
@@ -57,12 +73,12 @@ def convolve(
 
     Several inputs are concatenated along the channels.
     """
-    weight, bias, spectrum, mirrored = kernel
+    weight, bias, spectrum, mirrored, unpadded = kernel
     parts = [x] if isinstance(x, Tensor) else x
     if spectrum is not None and suits_fused(weight, *parts):
         return fused.convolve(parts, weight, bias, (spectrum, mirrored), 1, rectify)
     x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
-    if _kernel_size(weight) == (1, 1) and x.device.type == "cpu" and not is_transformed():
+    if _kernel_size(weight) == (1, 1) and x.device.type == "cpu" and not (unpadded or is_transformed()):
         # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
         y = F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
     else:
@@ -80,13 +96,17 @@ def convolve_once(
         )
     if stride == 1:
         return convolve(x, prepare(weight, bias, x), rectify)
-    y = direct(x, Kernel(weight, bias), stride)
+    y = direct(x, prepare(weight, bias, x) if is_compiled() else Kernel(weight, bias), stride)
     return F.relu(y, inplace=True) if rectify else y
 
 
 def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Float[Tensor, "B K h w"]:
     """Apply PyTorch's `conv2d`, padded so that a stride of 1 preserves the size."""
     padding = [side // 2 for side in _kernel_size(kernel.weight)]
+    if kernel.unpadded:
+        outputs, inputs = kernel.unpadded
+        x = F.pad(x.to(kernel.weight.dtype), (0, 0, 0, 0, 0, kernel.weight.shape[1] - inputs))
+        return F.conv2d(in_fast_format(x), kernel.weight, kernel.bias, stride, padding)[:, :outputs]
     if x.device.type != "cpu" or not torch.is_grad_enabled() or not CONTIGUOUS_IS_FASTER or is_transformed():
         return F.conv2d(x, kernel.weight, kernel.bias, stride, padding)
     y = F.conv2d(x.contiguous(), kernel.weight, kernel.bias, stride, padding)

@@ -6,10 +6,8 @@ from functools import cache
 from typing import Any
 
 import torch
-from torch import nn
 
-from semraft.ops.kernels.plain_layers import has_global_hooks, has_hooks, list_hooks
-from semraft.ops.kernels.switch import ignores_observers, needs_plain
+from semraft.ops.kernels.switch import needs_plain
 from semraft.storage import own_code
 from semraft.storage.code_digests import follow_names, parse_source, split_definitions
 from semraft.system.notices import inform
@@ -44,15 +42,6 @@ def is_built_in(function: object) -> bool:
     if module.startswith("jaxtyping."):
         return is_built_in(getattr(function, "__wrapped__", None))
     return module.startswith("semraft.")
-
-
-def has_user_hooks(layer: nn.Module) -> bool:
-    """Return whether a layer has hooks other than semraft's own, which are written for the fast paths too."""
-    if not has_hooks(layer):
-        return False
-    if torch.compiler.is_compiling() or (has_global_hooks() and not ignores_observers()):
-        return True
-    return not all(is_built_in(getattr(hook, "func", hook)) for hook in list_hooks(layer))
 
 
 def is_edited(equations: Callable[..., Any]) -> bool:

@@ -34,12 +34,6 @@ def has_hooks(layer: nn.Module) -> bool:
     )
 
 
-def list_hooks(layer: nn.Module) -> list[object]:
-    """Return the hooks that are registered on a layer itself."""
-    tables = layer._forward_pre_hooks, layer._forward_hooks, layer._backward_pre_hooks, layer._backward_hooks
-    return [hook for table in tables for hook in table.values()]
-
-
 def has_global_hooks() -> bool:
     """Return whether a hook is registered for all modules, as `FlopCounterMode` does."""
     return bool(

@@ -17,8 +17,8 @@ from semraft.sample import FlowBatch
 from semraft.system.notices import option, warn
 from semraft.training.micro_batches import explain_out_of_memory, split_batch
 from semraft.training.state import TrainingState
-from semraft.training.step import predict, seeded_step, select_loss_function
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult, predict, select_loss_function
+from semraft.training.trials import keeping_buffers, seeded_step
 
 EPSILON_ADVICE = "add an epsilon inside each root, power, logarithm and divisor, also at masked pixels"
 
@@ -27,16 +27,17 @@ EPSILON_ADVICE = "add an epsilon inside each root, power, logarithm and divisor,
 def trial_pass(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Iterator[None]:
     """Let a `with` block run the network as the next step would, and restore its buffers afterwards."""
     model = state.model.train()
-    buffers = [buffer.clone() for buffer in model.buffers()]
     device = batch.image1.device
     model.zero_grad(set_to_none=True)
     try:
-        with explain_out_of_memory(config, device), seeded_step(config.seed, state.step, device):
+        with (
+            explain_out_of_memory(config, device),
+            seeded_step(config.seed, state.step, device),
+            keeping_buffers(model),
+        ):
             yield
     finally:
         model.zero_grad(set_to_none=True)
-        for buffer, kept in zip(model.buffers(), buffers, strict=False):
-            buffer.detach().copy_(kept)
 
 
 def has_finite_gradient(model: nn.Module) -> bool:
@@ -48,7 +49,7 @@ def has_finite_gradient(model: nn.Module) -> bool:
 
 def find_terms_without_gradient(state: TrainingState, losses: Objective, config: RunConfig) -> list[str]:
     """Warn of each weighted term that is not zero and reaches no trained parameter, and list these terms."""
-    trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
+    trained = state.trained
     names = []
     for chosen in config.loss.terms:
         values = losses.values[TERMS[chosen.name].scalar]
@@ -100,8 +101,9 @@ def describe_failed_step(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
 ) -> str:
     """Explain a step whose loss or gradient is not finite. All processes must call this together."""
-    non_finite_losses = [name for name, values in result.losses.values.items() if not values.isfinite().all()]
-    quantity = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
+    logged = result.row.logged
+    non_finite_losses = [name for name in result.losses.values if not logged[name].isfinite().all()]
+    quantity = "gradient"
     has_only_head_rate = config.model.has_frozen_flow and config.optim.head_lr
     rate = option("optim.head_lr" if has_only_head_rate else "optim.learning_rate")
     advice = f"the last checkpoint is intact; start a new run with a lower {rate}"
@@ -112,6 +114,8 @@ def describe_failed_step(
         advice = f"the last checkpoint is intact; {EPSILON_ADVICE}"
     if non_finite_losses:
         quantity = f"loss {' and '.join(non_finite_losses)}"
+    if result.row.pulse["total_loss"].isfinite() and not logged["total_loss"].isfinite():
+        quantity = "loss of another process"
     place = f"step {result.step}, samples {', '.join(batch.ids)}"
     return f"{quantity} not finite at {place}: the weights were not updated and {advice}"
 
@@ -124,7 +128,7 @@ def try_shares(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Non
     doubtful = [chosen.name for chosen in shares if not PASSES.issuperset(TERMS[chosen.name].heads)]
     if state.step or not doubtful or config.model.has_frozen_flow:
         return
-    trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
+    trained = state.trained
     with trial_pass(state, batch, config):
         values = _losses_of(state, split_batch(batch, config.optim)[0], config).values
         of_flow = gradients_of(values[FLOW].sum(), trained)

@@ -29,7 +29,8 @@ from semraft.training.checks.gradient_checks import (
 from semraft.training.micro_batches import add_losses, count_pixels, micro_batch_losses, split_batch
 from semraft.training.read_fields import has_custom_terms
 from semraft.training.state import TrainingState
-from semraft.training.step import predict, seeded_step, select_loss_function
+from semraft.training.step import predict, select_loss_function
+from semraft.training.trials import seeded_step
 
 ROUNDING = 1e-4
 """The relative difference between two sums in float32 that still counts as rounding."""
@@ -95,7 +96,7 @@ def _try_backward(
             "that its `heads` lists, without argmax or detach"
         )
     try:
-        gradients_of(total, [parameter for parameter in model.parameters() if parameter.requires_grad])
+        gradients_of(total, state.trained)
     except Exception:  # An error that has another cause recurs in the backward pass.
         state.can_separate_terms = False
     without_gradient = find_terms_without_gradient(state, losses, config)

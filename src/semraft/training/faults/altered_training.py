@@ -1,6 +1,6 @@
 """The training loop with injected faults or with the bugs of the original study's code."""
 
-from collections.abc import Callable
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -8,16 +8,17 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from torch import nn
+from torch import Tensor
 
-from semraft.config import RunConfig, TermConfig
+from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.architectures import ARCHITECTURES
-from semraft.distributed import StopReason
+from semraft.losses.objective import Objective
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
-from semraft.sample import FlowBatch
+from semraft.sample import FlowBatch, Prediction
 from semraft.system.notices import option, warn
 from semraft.training import loop
+from semraft.training.fast_step import FastStep
 from semraft.training.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.training.faults.fault_config import (
     HALF_SOFTMAX,
@@ -33,9 +34,9 @@ from semraft.training.faults.half_softmax import (
     upsampling_with,
 )
 from semraft.training.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
+from semraft.training.micro_batches import LossFunction
 from semraft.training.state import TrainingState
-from semraft.training.step import training_step
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult, select_loss_function, training_step
 
 TIMES_THE_RATE = 30
 V1_WEIGHTS = {"v1-weight": 20.0, "v1-constant": 5.0}
@@ -102,17 +103,19 @@ def altered_step(
     batch: FlowBatch,
     config: RunConfig,
     separate_terms: bool = False,
-    local_stop_reason: Callable[[], StopReason] = lambda: StopReason.NONE,
+    fast_step: FastStep | None = None,
 ) -> StepResult:
     """Run `training_step` with the run's alterations."""
     losses = partial(objective_as_it_was, altered) if altered.difference(OF_UPSAMPLING) else None
+    if fault.kind == "normalization" and state.step + 1 >= fault.step:
+        losses = partial(_over_all_pixels, losses or select_loss_function(config))
     config = inject(fault, config, state)
     with ExitStack() as held:
         if HALF_SOFTMAX in altered:
             held.enter_context(upsampling_with(state.model, upsample_with_half_softmax))
         if UNSCALED_MASK in altered:
             held.enter_context(without_factor(state))
-        return training_step(state, batch, config, separate_terms, local_stop_reason, losses)
+        return training_step(state, batch, config, separate_terms, fast_step, losses)
 
 
 def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunConfig:
@@ -127,8 +130,6 @@ def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunCo
         optim = replace(optim, learning_rate=TIMES_THE_RATE * optim.learning_rate)
     elif fault.kind == "no-clipping":
         optim = replace(optim, clip_norm=0.0)
-    elif fault.kind == "normalization":
-        loss = replace(loss, normalize="all")
     elif fault.kind in V1_WEIGHTS:
         heavy = TermConfig(name="semantic-v1", weight=V1_WEIGHTS[fault.kind])
         loss = replace(loss, terms=tuple(heavy if term.name == heavy.name else term for term in loss.terms))
@@ -138,13 +139,22 @@ def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunCo
         state.model.batch_norm_is_frozen = False
         state.model.train()
     elif fault.kind == "half-overflow" and step == fault.step and isinstance(state.model, RAFT | SeaRAFT):
-        # Prepend the hook, so that the monitor's hooks see the overflow.
-        state.model.update_block.motion_encoder.register_forward_pre_hook(_through_half, prepend=True)
+        state.model._altered_correlation = _through_half
     return replace(config, loss=loss, optim=optim)
 
 
-def _through_half(module: nn.Module, inputs: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Scale the correlations (the first input) until the largest values overflow, and round to float16."""
-    correlation, *rest = inputs
+def _over_all_pixels(
+    compute_losses: LossFunction,
+    prediction: Prediction,
+    batch: FlowBatch,
+    config: LossConfig,
+    weights: Mapping[str, Tensor],
+) -> Objective:
+    """Average the flow loss over all pixels. The step's statistics keep the configured mean."""
+    return compute_losses(prediction, batch, replace(config, normalize="all"), weights)
+
+
+def _through_half(correlation: Tensor) -> Tensor:
+    """Scale the correlations until the largest values overflow, and round them to float16."""
     factor = 2 * torch.finfo(torch.float16).max / correlation.detach().abs().amax().clamp(min=1e-6)
-    return (correlation * factor).half().to(correlation.dtype), *rest
+    return (correlation * factor).half().to(correlation.dtype)

@@ -13,10 +13,11 @@ from torch import Tensor
 from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
 from semraft.losses.flow_loss import supervised_pixels
-from semraft.losses.objective import Objective, objective, term_inputs
+from semraft.losses.objective import Objective, objective, term_inputs, weighted
 from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum, stack_unless_cpu
 from semraft.losses.terms import TERMS
 from semraft.ops.classes import CLASSES
+from semraft.ops.kernels.regions import region
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction
 
 NOTHING_PX = {"as-zero": 0.0, "as-65504": 65504.0}
@@ -41,18 +42,17 @@ def objective_as_it_was(
     prediction: Prediction,
     batch: FlowBatch,
     config: LossConfig,
-    weights: Mapping[str, float],
+    weights: Mapping[str, Tensor],
 ) -> Objective:
     """Compute `objective` with the masking and averaging alterations in `altered`."""
     values = objective(prediction, batch, config, weights).values
     if "broadcast-flow-mask" in altered:
-        values["flow_loss"] = broadcast_flow_values(prediction, batch, config)
-    if altered & {"v1-broadcast-mask", "v1-mean-all"} and "semantic-v1" in weights:
-        values["semantic_loss"] = v1_values(altered, prediction, batch, config)
+        values["flow_loss"] = region(broadcast_flow_values)(prediction, batch, config)
+    if altered & {"v1-broadcast-mask", "v1-mean-all"} and "semantic_loss" in values:
+        values["semantic_loss"] = region(v1_values)(altered, prediction, batch, config)
     total = refinement_sum(values["flow_loss"], config.gamma)
     for name, weight in weights.items():
-        if weight != 0:
-            total = total + weight * refinement_sum(values[TERMS[name].scalar], config.gamma)
+        total = total + weighted(weight, refinement_sum(values[TERMS[name].scalar], config.gamma))
     return Objective(total=total, values=values)
 
 

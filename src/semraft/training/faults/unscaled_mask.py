@@ -37,8 +37,7 @@ def without_factor(state: TrainingState) -> Iterator[None]:
     A higher rate for the enlarged layer would differ in the weight decay, AdamW's epsilon and the clipping.
     """
     head = _find_mask_head(state.model)
-    # The hook comes first, so that the monitor's hook sees the true logits.
-    with head.register_forward_hook(lambda _, __, mask: mask / RAFT_FACTOR, prepend=True):
+    with head.register_forward_hook(lambda _, __, mask: mask / RAFT_FACTOR):
         _scale_last_layer(state, RAFT_FACTOR)
         try:
             yield

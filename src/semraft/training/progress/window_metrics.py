@@ -1,45 +1,31 @@
 """Training metrics of a logging window, which covers the steps since the last line of metrics.jsonl."""
 
 import math
-from collections.abc import Callable
+from collections.abc import Mapping
 
 import torch
 from torch import Tensor
 
-from semraft.config import LossConfig, RunConfig
-from semraft.distributed import all_gather_objects, mean_over_processes
+from semraft.config import RunConfig
+from semraft.distributed import all_gather_objects
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.schedules import changing_weights
-from semraft.losses.terms import TERMS
 from semraft.metrics import pool
 from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.models.iterative import IterativeNetwork
 from semraft.ops.endpoint import endpoint_error_sums
-from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.state import TrainingState
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult
 
 
-def add_step(window: dict[str, Tensor], result: StepResult, config: LossConfig) -> None:
-    """Add the losses of a step, averaged over all processes, to the sums of a logging window.
+def add_step(window: dict[str, Tensor], logged: Mapping[str, Tensor]) -> None:
+    """Add the logged values of a step to the sums of a window.
 
-    The sums also include the gradient norm, the log variances of learned weights and, with gradient surgery,
-    the kept fraction of each term's gradient. This does not synchronize with the device. The sums cover all
-    processes after every step, so a checkpoint holds the complete window even if other processes have died.
+    The values cover all processes, so a checkpoint holds the complete window even if others have died.
     """
-    losses, gradients = result.losses, result.gradients
-    values = {"total_loss": losses.total, "gradient_norm": gradients.norm, **losses.values}
-    for name, value in result.log_variances.items():
-        values[f"{TERMS[name].scalar}_log_variance"] = torch.tensor(value, device=losses.total.device)
-    if config.has_surgery:
-        for chosen in config.terms:
-            whole = torch.ones((), device=losses.total.device)  # For a term that surgery did not change.
-            values[f"{TERMS[chosen.name].scalar}_kept_frac"] = gradients.kept_frac.get(chosen.name, whole)
-    flat = mean_over_processes(torch.cat([number.float().view(-1) for number in values.values()]))
-    parts = torch.split(flat, [number.numel() for number in values.values()])
-    for (name, number), part in zip(values.items(), parts, strict=True):
-        window[name] = window.get(name, 0) + part.view(number.shape)
+    for name, value in logged.items():
+        window[name] = window.get(name, 0) + value
     window["steps"] = window.get("steps", torch.zeros(())) + 1
 
 
@@ -50,8 +36,7 @@ def window_means(window: dict[str, Tensor], gamma: float, skipped: int = 0) -> d
     """
     steps = float(window.pop("steps"))
     means: dict[str, float] = {}
-    sums = copy_to_cpu(list(window.values()))
-    for name, summed in zip(window, sums, strict=True):
+    for name, summed in window.items():
         value = summed / steps
         if value.ndim == 0:
             means[name] = float(value)
@@ -65,29 +50,20 @@ def window_means(window: dict[str, Tensor], gamma: float, skipped: int = 0) -> d
 
 def end_window(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
-) -> Callable[[], dict[str, float]]:
-    """Take the window that ends with this step from the state, and begin the next one.
-
-    Returns:
-        A function that computes the window's metrics, even after later steps. All processes must call it.
-    """
-    sums = dict(state.window)
-    state.window.clear()
+) -> dict[str, float]:
+    """Compute the metrics of the window that ends with the latest step. All processes must call this."""
     flows = result.prediction.flows
     # SEA-RAFT's flow before the first iteration would shift the iterations' numbers.
     skipped = len(flows[: -config.num_updates]) if isinstance(state.model, IterativeNetwork) else 0
-    rates = {"learning_rate": state.optimizer.param_groups[0]["lr"]}
+    values = window_means(state.window, config.loss.gamma, skipped)
+    if not config.model.has_frozen_flow:
+        values |= batch_metrics(Prediction(flows=flows[skipped:]), batch)
+    values["learning_rate"] = state.optimizer.param_groups[0]["lr"]
     for group in state.optimizer.param_groups:
         if "rate_factor" in group:
-            rates["head_learning_rate"] = group["lr"]
-
-    def compute_metrics() -> dict[str, float]:
-        values = window_means(sums, config.loss.gamma, skipped)
-        if not config.model.has_frozen_flow:
-            values |= batch_metrics(Prediction(flows=flows[skipped:]), batch)
-        return values | rates | changing_weights(config.loss, result.weights)
-
-    return compute_metrics
+            values["head_learning_rate"] = group["lr"]
+    weights = {chosen.name: float(result.row.pulse[f"weight_{chosen.name}"]) for chosen in config.loss.terms}
+    return values | changing_weights(config.loss, weights)
 
 
 def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from semraft.runs.directory import ENVIRONMENT
-from semraft.runs.schema import Environment, warnings_of
+from semraft.runs.schema import Environment, StepPlan, warnings_of
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 
@@ -30,3 +30,13 @@ def add_warnings(environment: Environment, issued: Sequence[str]) -> None:
     """Add the warnings that a record does not yet have. A run's study and its report show them."""
     if new := [text for text in dict.fromkeys(issued) if text not in warnings_of(environment)]:
         environment["warnings"] = [*environment.get("warnings", []), *new]
+
+
+def record_plan(run: Path, plan: StepPlan) -> None:
+    """Record how a run computes its next steps, unless the earlier ones were computed in the same way."""
+    with editing_environment(run) as environment:
+        earlier = [
+            entry for entry in environment.get("steps", []) if entry["after_step"] < plan["after_step"]
+        ]
+        is_same = earlier and earlier[-1] | {"after_step": plan["after_step"]} == plan
+        environment["steps"] = earlier if is_same else [*earlier, plan]

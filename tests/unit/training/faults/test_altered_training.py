@@ -12,7 +12,6 @@ import torch
 
 from semraft.config import RunConfig, parse_term, to_json
 from semraft.data import open_dataset
-from semraft.distributed import StopReason
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.training.faults.altered_recipes import ALTERED_RECIPES
@@ -45,44 +44,35 @@ def batch() -> FlowBatch:
 
 def observed(
     config: RunConfig, batch: FlowBatch, steps: int, run: Path
-) -> tuple[StopReason, list[dict[str, float]]]:
-    """Train on one batch, and return the outcome of the last step and the lines of pulse.jsonl."""
+) -> tuple[bool, list[dict[str, float]]]:
+    """Train on one batch, and return whether the last step failed and the lines of pulse.jsonl."""
     state = initial_state(config, torch.device("cpu"))
     state.model.train()
     run.mkdir(exist_ok=True)
     (run / "config.json").write_text(to_json(config))
-    monitor = Monitor(
-        run=run,
-        config=config,
-        model=state.model,
-        optimizer=state.optimizer,
-        scaler=state.scaler,
-        statistics=state.statistics,
-        tracker=Mock(spec=directory.Tracker),
-    )
+    monitor = Monitor(run=run, config=config, state=state, tracker=Mock(spec=directory.Tracker))
     for _ in range(steps):
         result = altered_step(frozenset(), fault_of(config.altered), state, batch, config)
         monitor.observe(result, batch)
-    return result.ending, [json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()]
+    return bool(result.row.has_failed), [
+        json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()
+    ]
 
 
 def lines_of(fault: Fault, batch: FlowBatch, steps: int, run: Path) -> list[dict[str, float]]:
     return observed(config_of(fault), batch, steps, run)[1]
 
 
-@pytest.mark.parametrize(
-    "fault", ["learning-rate", "normalization", "no-clipping", "v1-weight", "v1-constant"]
-)
+@pytest.mark.parametrize("fault", ["learning-rate", "no-clipping", "v1-weight", "v1-constant"])
 def test_faults_change_the_configuration(fault: Fault) -> None:
     config = config_of(fault)
     state = initial_state(config, torch.device("cpu"))
     assert inject(fault_of(config.altered), config, state) == config
     state.step = STEP - 1
     after = inject(fault_of(config.altered), config, state)
-    optim, loss = config.optim, config.loss
+    optim = config.optim
     expected = {
         "learning-rate": replace(config, optim=replace(optim, learning_rate=30 * optim.learning_rate)),
-        "normalization": replace(config, loss=replace(loss, normalize="all")),
         "no-clipping": replace(config, optim=replace(optim, clip_norm=0.0)),
     }
     if fault in expected:
@@ -131,8 +121,8 @@ def test_batch_norm_learns_again(batch: FlowBatch, tmp_path: Path) -> None:
 
 
 def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_path: Path) -> None:
-    ending, lines = observed(config_of("half-overflow"), batch, 2, tmp_path)
-    assert ending is StopReason.NOT_FINITE
+    has_failed, lines = observed(config_of("half-overflow"), batch, 2, tmp_path)
+    assert has_failed
     assert [line["step"] for line in lines] == [1, 2]
     assert lines[0]["correlation_abs_max"] is not None
     assert lines[1]["correlation_abs_max"] is None  # JSON has no infinity.

@@ -11,10 +11,10 @@ from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.data.augment import resize
 from semraft.data.loader import TrainingBatch
 from semraft.sample import FlowSample
+from semraft.training.data_checks import between_frac
 from semraft.training.faults import faulty_batches as faults
 from semraft.training.faults.fault_config import SOUND, Fault, FaultConfig
 from semraft.training.faults.faulty_batches import faulty_batches, flow_not_scaled
-from semraft.training.monitor.data_checks import between_frac
 from semraft.training.run_data import training_data
 
 DATA = DataConfig(

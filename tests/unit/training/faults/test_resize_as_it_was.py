@@ -20,7 +20,7 @@ from semraft.training.faults import altered_training
 from semraft.training.faults.altered_training import altered_step
 from semraft.training.faults.as_it_was import resize_as_it_was
 from semraft.training.state import TrainingState
-from semraft.training.step_result import StepResult
+from semraft.training.step import StepResult
 from tests.helpers import make_sample
 
 SIZE, CROPS = (13, 19), [(24, 31), (11, 40), (9, 12)]

@@ -35,13 +35,7 @@ def run(tmp_path: Path) -> Path:
 
 def monitor_of(run: Path, state: TrainingState, config: RunConfig = CONFIG, writes: bool = True) -> Monitor:
     return Monitor(
-        run=run,
-        config=config,
-        model=state.model,
-        optimizer=state.optimizer,
-        scaler=state.scaler,
-        statistics=state.statistics,
-        tracker=Mock(spec=directory.Tracker) if writes else None,
+        run=run, config=config, state=state, tracker=Mock(spec=directory.Tracker) if writes else None
     )
 
 

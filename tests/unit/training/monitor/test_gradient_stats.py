@@ -8,13 +8,13 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft.config import LossConfig, ModelConfig, RunConfig, WorldConfig, parse_term
+from semraft.config import LossConfig, ModelConfig, RunConfig, WorldConfig, changed, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.data import open_dataset
-from semraft.losses.gradient_surgery import StepGradients, combine, flow_gradient, term_gradients
+from semraft.losses.gradient_surgery import combine
 from semraft.losses.objective import Objective, objective
 from semraft.losses.reduction import refinement_sum
-from semraft.losses.shares import Gradients, gradients_of
+from semraft.losses.shares import FLOW, gradients_of, loss_of
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.runs import directory
@@ -52,28 +52,22 @@ def model() -> RAFT:
 
 def losses_of(model: RAFT, batch: FlowBatch) -> tuple[Prediction, Objective]:
     prediction = model(batch.image1, batch.image2, 3)
-    return prediction, objective(prediction, batch, LOSS, WEIGHTS)
+    return prediction, objective(prediction, batch, LOSS)
 
 
 def separated(
     losses: Objective, model: RAFT, config: LossConfig = LOSS, weights: dict[str, float] = WEIGHTS
 ) -> dict[str, float]:
-    """Return the gradient statistics of a step with a loss scale of 1024."""
+    """Return the gradient statistics of some losses."""
     parameters = list(model.parameters())
-
-    def scale(loss: torch.Tensor) -> torch.Tensor:
-        return 1024 * loss
-
-    kept_frac: dict[str, torch.Tensor] = {}
-    terms = term_gradients(losses, weights, parameters, config, scale)
-    if not config.has_surgery:
-        flow = flow_gradient(gradients_of(scale(losses.total), parameters), terms)
-    else:
-        flow = gradients_of(scale(refinement_sum(losses.values["flow_loss"], config.gamma)), parameters)
-        _, kept_frac = combine(flow, terms, config)
-    one = torch.ones(())
-    found = StepGradients(flow=flow, terms=terms, kept_frac=kept_frac, loss_scale=scale(one), norm=one)
-    values = gradient_stats.gradient_statistics(found, [name for name, _ in model.named_parameters()])
+    terms = {
+        name: gradients_of(weight * loss_of(name, losses, config), parameters)
+        for name, weight in weights.items()
+    }
+    flow = gradients_of(loss_of(FLOW, losses, config), parameters)
+    kept_frac = combine(flow, terms, config)[1] if config.has_surgery else {}
+    names = [name for name, _ in model.named_parameters()]
+    values = gradient_stats.gradient_statistics({FLOW: flow, **terms}, kept_frac, names)
     return {name: float(value) for name, value in values.items()}
 
 
@@ -119,23 +113,6 @@ def test_a_batch_without_flow_truth_has_no_flow_gradient(model: RAFT, batch: Flo
     assert all(values[f"cosine_{name}_update"] == 0 for name in acting)
 
 
-def length(gradients: Gradients) -> float:
-    (gradient,) = gradients
-    assert gradient is not None
-    return float(gradient.norm())
-
-
-def test_rounding_noise_is_not_a_flow_gradient() -> None:
-    """The flow gradient is the total minus the terms' gradients, which leaves rounding noise here."""
-    generator = torch.Generator().manual_seed(0)
-    terms = {name: [torch.randn(1000, generator=generator)] for name in ("one", "other")}
-    total = terms["other"][0] * (1 + 1e-6) + terms["one"][0]
-    assert (total - terms["one"][0] - terms["other"][0]).norm() > 0
-    assert length(flow_gradient([total], terms)) == 0
-    louder = total + 1e-3 * torch.randn(1000, generator=generator)
-    assert length(flow_gradient([louder], terms)) > 0
-
-
 def test_a_term_that_is_held_has_the_share_it_is_let(model: RAFT, batch: FlowBatch) -> None:
     _, losses = losses_of(model, batch)
     free, held = (separated(losses, model, replace(LOSS, share_cap=cap)) for cap in (0.0, 0.01))
@@ -146,12 +123,19 @@ def test_a_term_that_is_held_has_the_share_it_is_let(model: RAFT, batch: FlowBat
         assert held[asked] == pytest.approx(free[asked], rel=1e-4)
 
 
-def test_a_term_without_weight_has_no_gradient(model: RAFT, batch: FlowBatch) -> None:
-    prediction = model(batch.image1, batch.image2, 2)
-    weights = WEIGHTS | {"semantic-v1": 0.0}
-    values = separated(objective(prediction, batch, LOSS, weights), model, LOSS, weights)
-    assert "gradient_norm_signed-distance" in values
-    assert not any("semantic-v1" in name for name in values)
+@pytest.mark.usefixtures("scaled")
+def test_the_probe_has_the_weighted_terms_and_changes_no_state(batch: FlowBatch) -> None:
+    loss = LossConfig(terms=(parse_term("semantic-v1:0"), parse_term("signed-distance:3,where=things")))
+    config = RunConfig(model=ModelConfig(arch="large"), loss=loss, num_updates=1, precision="float32")
+    config = changed(config, optim={"clip_norm": 0.0})
+    probed, plain = initial_state(config, CPU), initial_state(config, CPU)
+    gradients = training_step(probed, batch, config, separate_terms=True).gradients
+    training_step(plain, batch, config)
+    assert list(gradients) == [FLOW, "signed-distance"]
+    torch.testing.assert_close(probed.model.state_dict(), plain.model.state_dict(), rtol=0, atol=0)
+    of_flow, of_term = (torch.cat([part.flatten() for part in of_loss]) for of_loss in gradients.values())
+    total = torch.cat([parameter.grad.flatten() for parameter in plain.trained])
+    assert (of_flow + of_term - total).norm() < 1e-4 * total.norm()
 
 
 @pytest.fixture(scope="module")
@@ -185,26 +169,10 @@ def test_every_recipe_has_gradient_statistics(name: str, one_pair: FlowBatch, tm
 
 
 def monitor_of(state: TrainingState, config: RunConfig, run: Path) -> Monitor:
-    return Monitor(
-        run=run,
-        config=config,
-        model=state.model,
-        optimizer=state.optimizer,
-        scaler=state.scaler,
-        statistics=state.statistics,
-        tracker=Mock(spec=directory.Tracker),
-    )
+    return Monitor(run=run, config=config, state=state, tracker=Mock(spec=directory.Tracker))
 
 
-def test_activations_and_updates(model: RAFT, batch: FlowBatch) -> None:
-    model.train()
-    ranges = gradient_stats.ActivationRanges(model)
-    model(batch.image1, batch.image2, 2)
-    found = {name: float(value) for name, value in ranges.take().items()}
-    ranges.close()
-    assert ranges.take() == {}
-    # With normalized features, correlations and their interpolations are at most sqrt(C).
-    assert 0 < found["correlation_abs_max"] <= 8.001
+def test_the_size_of_an_update(model: RAFT) -> None:
     before = gradient_stats.shared_weights(model)
     with torch.no_grad():
         for parameter in model.update_block.parameters():
@@ -226,6 +194,6 @@ def test_when_there_are_statistics() -> None:
         assert separated == [every, 2 * every]
 
 
-def test_a_statistic_that_was_not_measured_is_left_out() -> None:
-    numbers = {"known": torch.tensor(2.0), "unknown": torch.tensor(torch.nan)}
-    assert gradient_stats.read_statistics(numbers) == {"known": 2.0}
+def test_a_compiled_run_has_a_longer_interval() -> None:
+    config = RunConfig(loss=LOSS, compile="auto")
+    assert [step for step in range(1, 1201) if gradient_stats.separates_terms(config, step)] == [600, 1200]

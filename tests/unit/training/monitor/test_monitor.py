@@ -9,13 +9,15 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft.distributed import StopReason
-from semraft.losses.gradient_surgery import StepGradients
+import semraft
+from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, Prediction
 from semraft.storage.atomic import append_line
 from semraft.training.monitor.monitor import Monitor, is_judged
+from semraft.training.optim import set_rate
+from semraft.training.row import Row, pass_statistics, update_statistics
 from semraft.training.state import TrainingState
-from tests.helpers import result_of
+from semraft.training.step import StepResult
 from tests.unit.training.monitor.monitored import CONFIG, monitor_of, run, state, state_of
 
 __all__ = ["run", "state"]  # pytest finds imported fixtures by name.
@@ -23,22 +25,27 @@ __all__ = ["run", "state"]  # pytest finds imported fixtures by name.
 FLOW = torch.zeros(1, 2, 8, 16)
 
 
-def observe(monitor: Monitor, step: int, length_px: float, **fields: Any) -> None:
+def observe(monitor: Monitor, step: int, length_px: float, has_failed=False, gradients=None) -> None:
     """Observe a step with flow of the given length, zero ground truth and the scheduled learning rate."""
-    for group in monitor.optimizer.param_groups:
-        group["lr"] = monitor.config.optim.rate_at(step - 1)
     features = torch.zeros(1, 3, 1, 2)
     flow = FLOW + torch.tensor([length_px, 0.0])[None, :, None, None]
     prediction = Prediction(flows=[flow], features1=features, features2=features)
     image, valid = torch.rand(1, 3, 8, 16), torch.ones(1, 8, 16, dtype=torch.bool)
     batch = FlowBatch(ids=("a",), image1=image, image2=image, flow=FLOW, valid=valid)
-    monitor.observe(result_of(step=step, prediction=prediction, **fields), batch)
+    values = {"flow_loss": torch.zeros(1), "matching_loss": torch.zeros(1)}
+    losses = Objective(total=torch.zeros(()), values=values)
+    set_rate(monitor.state.optimizer, torch.tensor(monitor.config.optim.rate_at(step - 1)))
+    pulse = pass_statistics(prediction, losses, {}, batch, monitor.config)
+    row = Row(torch.tensor(has_failed), {}, pulse | update_statistics(monitor.state, torch.ones(())))
+    result = StepResult(
+        step=step, prediction=prediction, losses=losses, row=row, measured={}, gradients=gradients or {}
+    )
+    monitor.observe(result, batch)
 
 
-def separated(state: TrainingState) -> StepGradients:
+def separated(state: TrainingState):
     """Return unit gradients that come only from the flow loss."""
-    flow = [torch.ones_like(parameter) for parameter in state.model.parameters() if parameter.requires_grad]
-    return StepGradients(flow=flow, loss_scale=torch.ones(()), norm=torch.ones(()))
+    return {"flow_loss": [torch.ones_like(parameter) for parameter in state.trained]}
 
 
 def lines_of(run: Path) -> list[dict[str, Any]]:
@@ -49,8 +56,7 @@ def test_each_line_is_the_mean_of_its_steps(run: Path, state: TrainingState) -> 
     monitor = monitor_of(run, state, replace(CONFIG, health_every=3))
     tracker = cast(Mock, monitor.tracker)
     for step in range(1, 5):
-        plain = StepGradients(norm=torch.ones(()))
-        observe(monitor, step, float(step), gradients=separated(state) if step == 3 else plain)
+        observe(monitor, step, float(step), gradients=separated(state) if step == 3 else None)
     lines = lines_of(run)
     assert [(line["step"], line["epe_px"]) for line in lines] == [(2, 1.5), (4, 3.5)]
     assert [call.args[0] for call in tracker.log_health.call_args_list] == [1, 3]
@@ -98,25 +104,18 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
 
 def test_a_step_that_moved_no_weight_leaves_its_line(run: Path, state: TrainingState) -> None:
     monitor = monitor_of(run, state)
-    observe(monitor, 7, 3.0, ending=StopReason.NOT_FINITE)
+    observe(monitor, 7, 3.0, has_failed=True)
     (line,) = lines_of(run)
     assert (line["step"], line["epe_px"], state_of(run)) == (7, 3, "stopped")
     assert "gradient_norm" not in line
 
 
-def test_ranges_are_of_the_training_alone(run: Path, state: TrainingState) -> None:
-    monitor = monitor_of(run, state, replace(CONFIG, health_every=2))
-    image = 5 * torch.rand(1, 3, 64, 64).round()
-    seen = []
-    for step in (1, 2, 3):
-        state.model.train()
-        state.model(image, image, 1)
-        state.model.eval()
-        state.model(51 * image, image, 1)
-        seen.append(float(monitor.ranges._largest))
-        observe(monitor, step, 1.0, gradients=separated(state))
-    assert len(set(seen)) == 1
-    monitor.close()
-    assert not state.model.update_block.motion_encoder._forward_hooks
-    assert not state.model.update_block.motion_encoder._forward_pre_hooks
-    assert not state.model.context_encoder._forward_hooks
+def test_only_the_training_passes_of_a_run_are_observed(state: TrainingState) -> None:
+    image = 255 * torch.rand(2, 3, 64, 72)
+    trained = state.model.train()(image, image, 3)
+    # With normalized features, correlations and their interpolations are at most sqrt(C).
+    assert trained.largest_correlations.tolist() == pytest.approx([8] * 3, abs=2)
+    assert trained.mask_logits.shape == (2 * 2 * 2 * 64, 9)
+    for model in (state.model.eval(), semraft.raft_tiny().train()):
+        prediction = model(image, image, 1)
+        assert (prediction.largest_correlations, prediction.mask_logits) == (None, None)

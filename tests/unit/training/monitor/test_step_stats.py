@@ -2,24 +2,21 @@
 
 import math
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import torch
 from torch import Tensor, nn
 
-from semraft.config import DataConfig, LossConfig, OptimConfig, RunConfig
+from semraft.config import DataConfig, LossConfig, OptimConfig, RunConfig, parse_term
 from semraft.data import open_dataset
 from semraft.data.loader import training_sample
 from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, Prediction
-from semraft.training.monitor.step_stats import (
-    UpdateReader,
-    batch_statistics,
-    flow_statistics,
-    line_every,
-    line_of,
-)
-from tests.helpers import REAL_DATA, collate, needs_real_data, result_of
+from semraft.training.data_checks import batch_statistics
+from semraft.training.monitor.step_stats import line_every, line_of, pulse_of
+from semraft.training.row import Row, flow_statistics, pass_statistics, update_statistics
+from tests.helpers import REAL_DATA, collate, needs_real_data
 
 CONFIG = RunConfig(loss=LossConfig(max_flow_px=50.0), optim=OptimConfig(steps=100, clip_norm=2.0))
 
@@ -50,7 +47,9 @@ def test_samples_that_fit_better_otherwise_are_counted() -> None:
     valid[3, :16, 40:56] = True
     hidden = torch.zeros_like(valid)
     hidden[4] = True
-    found = batch_statistics(replace(sound, flow=flow, valid=valid, occluded1=hidden), CONFIG)
+    found = batch_statistics(
+        replace(sound, flow=flow, valid=valid, occluded1=hidden), CONFIG.loss.max_flow_px
+    )
     assert {name: float(value) for name, value in found.items() if name.endswith("_samples")} == {
         "checked_samples": 4,
         "seen_samples": 6,
@@ -71,7 +70,7 @@ def test_real_pictures_are_read_as_they_are() -> None:
     batch = replace(batch, image1=batch.image1.float(), image2=batch.image2.float())
 
     def found(**changed: Tensor) -> dict[str, Tensor]:
-        return batch_statistics(replace(batch, **changed), config)
+        return batch_statistics(replace(batch, **changed), config.loss.max_flow_px)
 
     sound = found()
     assert (sound["seen_samples"], sound["swapped_samples"], sound["scaled_samples"]) == (12, 0, 0)
@@ -107,16 +106,18 @@ def standing(noise: float, exposure: float, seed: int = 0, count: int = 6) -> Fl
 def test_a_standing_camera_is_no_fault(noise: float, exposure: float) -> None:
     """With a stationary camera, static pixels still differ by noise and exposure."""
     batch = standing(noise, exposure)
-    found = batch_statistics(batch, CONFIG)
+    found = batch_statistics(batch, CONFIG.loss.max_flow_px)
     assert (found["seen_samples"], found["false_still_samples"], found["trusted_frac"]) == (6, 0, 1)
     assert float(found["between_classes_frac"]) == pytest.approx(1 / 3)
     # Everything moves, but the ground truth is zero outside the center, as if it were missing.
     spoiled = moved(6, flow=batch.flow)
-    assert batch_statistics(spoiled, CONFIG)["false_still_samples"] == 6
+    assert batch_statistics(spoiled, CONFIG.loss.max_flow_px)["false_still_samples"] == 6
     hidden = replace(spoiled, occluded1=(batch.flow == 0).all(dim=1))
-    assert batch_statistics(hidden, CONFIG)["false_still_samples"] == 0
+    assert batch_statistics(hidden, CONFIG.loss.max_flow_px)["false_still_samples"] == 0
     assert (
-        batch_statistics(replace(batch, flow=torch.zeros_like(batch.flow)), CONFIG)["false_still_samples"]
+        batch_statistics(replace(batch, flow=torch.zeros_like(batch.flow)), CONFIG.loss.max_flow_px)[
+            "false_still_samples"
+        ]
         == 0
     )
 
@@ -143,8 +144,8 @@ def test_errors_lengths_and_losses() -> None:
     prediction = Prediction(flows=[flowing((9.0, 12.0)), last], features1=features, features2=features)
     values = {"flow_loss": torch.tensor([3.0, 2.0]), "matching_loss": torch.tensor([0.5, 0.25])}
     losses = Objective(total=torch.tensor(9.0), values=values)
-    result = result_of(prediction=prediction, losses=losses, weights={"matching": 0.3})
-    found = flow_statistics(result, batch, CONFIG)
+    config = replace(CONFIG, loss=replace(CONFIG.loss, terms=(parse_term("matching:1"),)))
+    found = pass_statistics(prediction, losses, {"matching": torch.tensor(0.3)}, batch, config)
     expected = {
         "first_epe_px": 10.0,
         "epe_px": 5 * 0.9,
@@ -156,21 +157,24 @@ def test_errors_lengths_and_losses() -> None:
         "value_matching": 0.25,
         "weight_matching": 0.3,
     }
-    assert {name: float(value) for name, value in found.items()} == pytest.approx(expected)
+    assert {name: float(found[name]) for name in expected} == pytest.approx(expected)
     over_all = replace(CONFIG, loss=replace(CONFIG.loss, normalize="all"))
-    found = flow_statistics(replace(result, weights={}), batch, over_all)
+    found = flow_statistics(prediction, batch, over_all.loss)
     assert float(found["l1_px"]) == pytest.approx(7 * 9 / 12)
     assert float(found["epe_px"]) == pytest.approx(4.5)
+
+
+def read_update(model, optimizer, config, step):
+    state = SimpleNamespace(model=model, optimizer=optimizer, trained=list(model.parameters()))
+    return pulse_of(Row(torch.tensor(False), {}, update_statistics(state, torch.tensor(7.0))), step, config)
 
 
 def test_what_a_step_did_with_its_gradient() -> None:
     model = nn.Sequential(nn.Conv2d(3, 2, 1), nn.BatchNorm2d(2), nn.BatchNorm2d(3))
     model[1].running_mean, model[2].running_mean = torch.tensor([1.0, 2.0]), torch.tensor([3.0, 4.0, 5.0])
-    optimizer = torch.optim.AdamW(model.parameters(), lr=2 * CONFIG.optim.rate_at(4))
-    norm = torch.tensor(7.0)
-    before = UpdateReader(model, optimizer).read(norm, CONFIG, 4)()
+    optimizer = torch.optim.AdamW(model.parameters(), lr=torch.tensor(2 * CONFIG.optim.rate_at(4)))
+    before = read_update(model, optimizer, CONFIG, 4)
     assert float(before["optimizer_steps_missing"]) == 4
-    assert "clipped_ratio_max" not in before
     for parameter in model.parameters():
         parameter.grad = torch.zeros_like(parameter)
     weight = model[0].weight
@@ -178,7 +182,7 @@ def test_what_a_step_did_with_its_gradient() -> None:
     weight.grad[0, 0], weight.grad[1, 2] = 3.0, 4.0
     for _ in range(2):
         optimizer.step()
-    found = UpdateReader(model, optimizer).read(norm, CONFIG, 5)()
+    found = read_update(model, optimizer, CONFIG, 5)
     assert {name: float(value) for name, value in found.items()} == pytest.approx(
         {
             "gradient_norm": 7,
@@ -189,7 +193,7 @@ def test_what_a_step_did_with_its_gradient() -> None:
         }
     )
     free = replace(CONFIG, optim=replace(CONFIG.optim, clip_norm=0.0))
-    assert "clipped_ratio_max" not in UpdateReader(model, optimizer).read(norm, free, 5)()
+    assert "clipped_ratio_max" not in read_update(model, optimizer, free, 5)
 
 
 def test_a_line_of_several_steps() -> None:
@@ -202,19 +206,6 @@ def test_a_line_of_several_steps() -> None:
     assert line_of(pulses) == {"a_px": 3.0, "b_max": 2.0, "c_samples": 7.0, "late": 5.0}
 
 
-def test_numbers_from_a_checkpoint_meet_those_of_the_device(monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a resume, half of the window's values come from the checkpoint and are on the CPU."""
-    met: list[str] = []
-
-    def cat(values: list[Tensor]) -> Tensor:  # `meta` tensors are not on the CPU and have no values.
-        met.extend(value.device.type for value in values)
-        return torch.full((len(values),), 3.0)
-
-    monkeypatch.setattr(torch, "cat", cat)
-    assert line_of([{"epe_px": torch.ones(())}, {"epe_px": torch.ones((), device="meta")}]) == {"epe_px": 2.0}
-    assert met == ["meta"]
-
-
 def test_a_run_has_a_thousand_lines_or_one_a_step() -> None:
     of = [line_every(replace(CONFIG, optim=OptimConfig(steps=steps))) for steps in (1, 1999, 2000, 100_000)]
     assert of == [1, 1, 2, 100]
@@ -222,8 +213,8 @@ def test_a_run_has_a_thousand_lines_or_one_a_step() -> None:
 
 def test_batch_norm_without_running_statistics_has_no_sum() -> None:
     model = nn.BatchNorm2d(2, track_running_stats=False)
-    found = UpdateReader(model, torch.optim.AdamW(model.parameters())).read(torch.tensor(7.0), CONFIG, 1)()
-    assert found.keys() == {"gradient_norm", "rate_ratio", "optimizer_steps_missing"}
+    found = read_update(model, torch.optim.AdamW(model.parameters(), torch.tensor(0.1)), CONFIG, 1)
+    assert found.keys() == {"gradient_norm", "rate_ratio", "optimizer_steps_missing", "clipped_ratio_max"}
 
 
 def test_a_batch_without_ground_truth_does_not_lower_the_error_of_its_line():

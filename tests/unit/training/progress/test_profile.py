@@ -144,7 +144,7 @@ def test_a_term_with_a_share_is_trained_while_it_is_profiled(monkeypatch):
     weights = []
 
     def record_weights(*arguments):
-        weights.append(training_step(*arguments).weights["smoothness"])
+        weights.append(training_step(*arguments).row.pulse["weight_smoothness"])
 
     monkeypatch.setattr(profile, "training_step", record_weights)
     monkeypatch.setattr(profile, "STEPS", 1)

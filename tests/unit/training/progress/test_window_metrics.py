@@ -1,17 +1,19 @@
 """The metrics of a logging window use only valid pixels, and are averaged over steps."""
 
 import math
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 
 from semraft.config import LossConfig, parse_term
-from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
+from semraft.losses.schedules import TermWeights
 from semraft.sample import Prediction
 from semraft.training.progress.window_metrics import add_step, batch_metrics, window_means
-from tests.helpers import collate, make_sample, result_of
+from semraft.training.row import logged_statistics
+from tests.helpers import collate, make_sample
 
 
 @pytest.mark.parametrize("poison", [1e6, math.nan])
@@ -38,9 +40,10 @@ def test_means_over_steps_and_refinements() -> None:
             total=torch.tensor(factor), values={"flow_loss": factor * torch.tensor([2.0, 4.0])}
         )
         kept = {"matching": torch.tensor(0.5)}
-        gradients = StepGradients(kept_frac=kept, norm=torch.tensor(10 * factor))
-        result = result_of(losses=losses, gradients=gradients, log_variances={"census": factor})
-        add_step(window, result, config)
+        state = SimpleNamespace(
+            term_weights=TermWeights(log_variances={"census": torch.nn.Parameter(torch.tensor(factor))})
+        )
+        add_step(window, logged_statistics(state, losses, torch.tensor(10 * factor), kept, config))
     assert window_means(window, 0.5) == {
         "total_loss": 2,
         "gradient_norm": 20,

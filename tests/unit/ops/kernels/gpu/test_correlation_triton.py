@@ -51,7 +51,11 @@ def set_up(device: str) -> None:
 def moved(value: Any, device: str) -> Any:
     if isinstance(value, list | tuple):
         return [moved(entry, device) for entry in value]
-    return value.to(device) if isinstance(value, Tensor) else value
+    if not isinstance(value, Tensor):
+        return value
+    # The whole storage moves, because it holds the guards.
+    storage = torch.empty(0, dtype=value.dtype, device=value.device).set_(value.untyped_storage())
+    return storage.to(device, copy=True).as_strided(value.shape, value.stride(), value.storage_offset())
 
 
 def call(device: str, function: str, arguments: tuple[Any, ...]) -> tuple[Any, Any]:

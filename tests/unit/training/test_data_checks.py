@@ -1,7 +1,6 @@
 """The checks of a batch against a point-by-point reference, and their response to injected faults."""
 
 import math
-from collections.abc import Callable
 
 import numpy as np
 import pytest
@@ -10,15 +9,13 @@ import torch
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.sample import FlowBatch
-from semraft.training.monitor.data_checks import (
+from semraft.training.data_checks import (
     CUT,
     FACTORS,
     STRIDE_PX,
-    Readings,
     at_points,
     between_frac,
     read,
-    read_by_tensors,
 )
 from tests.helpers import collate
 
@@ -64,9 +61,8 @@ def by_hand(batch: FlowBatch, number: int, change: str, factor: float = 1.0) -> 
     return len(missed), sum(missed) / len(missed)
 
 
-@pytest.mark.parametrize("way", [read, read_by_tensors])
-def test_against_point_by_point(batch: FlowBatch, way: Callable[..., Readings]) -> None:
-    found = way(batch.image1, batch.image2, batch.flow, batch.valid)
+def test_against_point_by_point(batch: FlowBatch) -> None:
+    found = read(batch.image1, batch.image2, batch.flow, batch.valid)
     for number in range(3):
         points, given = by_hand(batch, number, "given")
         assert int(found.points[number]) == points
@@ -91,14 +87,11 @@ def test_a_misread_flow_fits_worse_than_its_reading(batch: FlowBatch) -> None:
     assert (standing.scaled > 0.01).all()  # Zero motion must not count as scaled flow.
 
 
-def test_both_ways_see_the_same_standstill(batch: FlowBatch) -> None:
-    flow = torch.where(batch.valid[:, None], batch.flow, torch.nan)
-    flow[:, :, 20:50, 30:80] = 0
-    results = [way(batch.image1, batch.image2, flow, batch.valid) for way in (read, read_by_tensors)]
-    assert (results[0].standing_points > 0).all()
-    for one, other in zip(*results, strict=True):
-        assert one.dtype == other.dtype
-        torch.testing.assert_close(one, other, rtol=1e-4, atol=1e-5)
+def test_unknown_flow_is_not_read(batch: FlowBatch) -> None:
+    valid = batch.valid.clone()
+    valid[:, 20:50, 30:80] = False
+    flows = (torch.where(valid[:, None], batch.flow, filling) for filling in (0, torch.nan))
+    torch.testing.assert_close(*(read(batch.image1, batch.image2, flow, valid) for flow in flows))
 
 
 def test_pixels_that_seem_to_stand_still(batch: FlowBatch) -> None:

@@ -1,0 +1,155 @@
+"""The fast step gives the results of the eager one, and a run does not rely on it otherwise."""
+
+import json
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+import torch
+
+from semraft.config import changed, with_terms
+from semraft.models import memory
+from semraft.ops.kernels import regions
+from semraft.system.notices import SemraftWarning
+from semraft.training import fast_step, loop, plan
+from semraft.training.state import initial_state
+from tests.unit.training.tiny_run import CONFIG, last
+
+pytestmark = pytest.mark.extended
+
+COMPILED = replace(CONFIG, compile="always")
+needs_compiler = pytest.mark.skipif(not shutil.which("g++"), reason="torch.compile needs g++ on a CPU")
+
+
+def results_of(*arguments):
+    done = subprocess.run(
+        [sys.executable, "-m", "tests.compiled_steps", *arguments], capture_output=True, text=True
+    )
+    assert done.returncode == 0, done.stderr
+    results = json.loads(done.stdout)
+    assert results.get("form", "compiled") == "compiled", done.stderr
+    return results
+
+
+def test_a_new_rate_and_a_new_weight_act_without_another_compilation():
+    results = results_of("new_scalars")
+    first, second = results["graphs"]
+    assert 5 <= first == second <= 12  # The three iterations share their graphs.
+    assert results["weight"] == pytest.approx(7, rel=1e-3)
+    assert results["moved"] == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "case",
+    [
+        "all_terms",
+        *(f"network {arch} float32" for arch in ("small", "large", "sea-raft-s")),
+        pytest.param("inductor", marks=needs_compiler),
+    ],
+)
+def test_each_region_is_one_graph_with_the_eager_gradient(case):
+    """The eager step has Winograd's convolutions, and a ReLU near zero amplifies their rounding."""
+    results = results_of(*case.split())
+    assert results["loss"] < 1e-3
+    assert results["gradient"] < 1e-2
+
+
+@pytest.mark.slow
+def test_padded_channels_change_only_the_rounding():
+    results = results_of("network", "tiny", "bfloat16")
+    assert results["loss"] < 1e-2
+    assert results["gradient"] < 0.1
+
+
+@pytest.mark.slow
+@needs_compiler
+def test_fused_kernels_keep_the_roundings_to_half_precision():
+    results = results_of("roundings")
+    eager_error, compiled_error = results["softmax"]
+    assert compiled_error == pytest.approx(eager_error, rel=0.05)
+    assert eager_error > 1e-3
+    assert results["parts"] < 2**-8
+
+
+def forms_of(run):
+    steps = json.loads((run / "environment.json").read_text("utf-8"))["steps"]
+    return [(entry["after_step"], entry["form"]) for entry in steps]
+
+
+def with_wrong_loss(function, *arguments, **options):
+    result = function(*arguments, **options)
+    return 1.1 * result if getattr(function, "__name__", "") == "sequence_values" else result
+
+
+def with_wrong_gradient(function, *arguments, **options):
+    result = function(*arguments, **options)
+    return (
+        result.detach() + 2 * (result - result.detach())
+        if getattr(function, "__name__", "") == "features"
+        else result
+    )
+
+
+def without_compiler(function, *arguments, **options):
+    raise RuntimeError("no compiler\nmore details")
+
+
+@pytest.fixture(scope="module")
+def eager(tmp_path_factory):
+    return loop.train(changed(CONFIG, optim={"ema": 0.9}), tmp_path_factory.mktemp("eager") / "run")
+
+
+@pytest.mark.parametrize(
+    ("call", "reason"),
+    [
+        (with_wrong_loss, "loss differs"),
+        (with_wrong_gradient, "gradient"),
+        (without_compiler, r"no compiler\)$"),
+    ],
+)
+def test_a_run_continues_eagerly_as_if_nothing_had_been_tried(call, reason, eager, tmp_path, monkeypatch):
+    monkeypatch.setattr(fast_step, "compile_regions", lambda: call)
+    with pytest.warns(SemraftWarning, match=f"eager step.*{reason}"):
+        loop.train(changed(COMPILED, optim={"ema": 0.9}), tmp_path)
+    assert forms_of(tmp_path) == [(0, "eager")]
+    for part in ("model", "unaveraged"):
+        torch.testing.assert_close(last(tmp_path)[part], last(eager)[part], rtol=0, atol=0)
+
+
+def test_the_fast_step_waits_until_every_term_has_its_weight(tmp_path, monkeypatch):
+    def call(function, *arguments, **options):
+        compiled_steps.add(len((tmp_path / "pulse.jsonl").read_text("utf-8").splitlines()) + 1)
+        return regions._call(function, *arguments, **options)
+
+    compiled_steps = set()
+    monkeypatch.setattr(fast_step, "compile_regions", lambda: call)
+    loop.train(changed(with_terms(COMPILED, "smoothness:share=0.2"), optim={"steps": 10}), tmp_path)
+    assert compiled_steps == {9, 10}
+
+
+def test_a_run_records_each_change_of_its_choices(tmp_path):
+    config = replace(CONFIG, validate_every=1)
+    loop.train(config, tmp_path, stop_after=1)
+    loop.train(config, tmp_path, resume=True, stop_after=2)
+    loop.train(replace(config, kernels="plain"), tmp_path, resume=True)
+    choices = {"form": "eager", "recompute": "ends", "lookup": "all-pairs"}
+    assert json.loads((tmp_path / "environment.json").read_text("utf-8"))["steps"] == [
+        {"after_step": 0, **choices, "kernels": "numba"},
+        {"after_step": 2, **choices, "kernels": "plain"},
+    ]
+
+
+def test_free_memory_is_asked_once_and_a_validation_chooses_again(monkeypatch):
+    config = changed(CONFIG, data={"crop": (256, 512)})
+    state = initial_state(config, torch.device("cpu"))
+    monkeypatch.setattr(memory, "free_bytes", lambda device: 10**6)
+    monkeypatch.setattr(plan, "largest_over_processes", lambda value: 2)  # This device holds no values.
+    monkeypatch.setattr(plan, "choose_kernels", lambda *_: "some kernels")
+    plan.plan_steps(state, config, torch.device("meta"), 4)
+    assert (state.model.recompute, state.model.correlation) == ("everything", "on-demand")
+    with plan.configured_lookup(state.model, config):
+        assert state.model.correlation == "auto"
+    assert state.model.correlation == "on-demand"
