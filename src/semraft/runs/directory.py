@@ -148,10 +148,10 @@ def scalar_name(split: str, metric: str) -> str:
     return f"{split}-{metric}"
 
 
-class ScalarWriter(Protocol):
-    """A tracker that draws each scalar under its name."""
+class GroupedWriter(Protocol):
+    """A further tracker, which arranges the scalars by their split or their group of statistics."""
 
-    def add_scalar(self, name: str, value: float, step: int, /) -> None:
+    def add_to_group(self, group: str, name: str, value: float, step: int, /) -> None:
         """Record one scalar."""
 
     def close(self) -> None:
@@ -161,15 +161,15 @@ class ScalarWriter(Protocol):
 class Tracker:
     """Writes the metrics of one run to metrics.jsonl, TensorBoard and any additional trackers."""
 
-    def __init__(self, run: Path, first_step: int, others: Sequence[ScalarWriter] = ()) -> None:
+    def __init__(self, run: Path, first_step: int, others: Sequence[GroupedWriter] = ()) -> None:
         self._metrics, self._health = run / METRICS, run / HEALTH
         self._events = EventFile(run, first_step)
-        self._writers: list[ScalarWriter] = [self._events, *others]
+        self._others = others
 
     def log(self, step: int, split: str, values: Mapping[str, float]) -> None:
         """Write one split's metrics at one step to metrics.jsonl and to all trackers."""
         append_line(self._metrics, {"step": step, "split": split, **values})
-        self._send(step, {scalar_name(split, name): value for name, value in values.items()})
+        self._send(step, split, {scalar_name(split, name): value for name, value in values.items()})
 
     def log_health(self, step: int, values: Mapping[str, float]) -> None:
         """Write the monitor's statistics at one step to health.jsonl and to all trackers."""
@@ -178,12 +178,13 @@ class Tracker:
 
     def draw(self, step: int, group: str, values: Mapping[str, float]) -> None:
         """Send scalars to the trackers as GROUP-NAME, without writing them to a .jsonl file."""
-        self._send(step, {f"{group}-{name}": value for name, value in values.items()})
+        self._send(step, group, {f"{group}-{name}": value for name, value in values.items()})
 
-    def _send(self, step: int, scalars: Mapping[str, float]) -> None:
+    def _send(self, step: int, group: str, scalars: Mapping[str, float]) -> None:
         for name, value in scalars.items():
-            for writer in self._writers:
-                writer.add_scalar(name, value, step)
+            self._events.add_scalar(name, value, step)
+            for writer in self._others:
+                writer.add_to_group(group, name, value, step)
         self._events.flush()
 
     def __enter__(self) -> Tracker:
@@ -192,5 +193,6 @@ class Tracker:
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         # On a full disk, closing fails too. That must not hide the error that ended training.
         with suppress(OSError) if error else nullcontext(), ExitStack() as writers:
-            for writer in self._writers:
+            writers.enter_context(closing(self._events))
+            for writer in self._others:
                 writers.enter_context(closing(writer))

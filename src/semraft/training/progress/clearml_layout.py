@@ -1,4 +1,4 @@
-"""The presentation of a run in ClearML: tags, hyperparameters and flow images."""
+"""The presentation of a run in ClearML: tags, plot titles, hyperparameters and flow images."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -7,12 +7,18 @@ from typing import Any
 import numpy as np
 
 from semraft.config import flat
+from semraft.metrics import OF_HEADS
 from semraft.ops.color import flow_to_color
 from semraft.runs.schema import PAIR_LAYOUT, PAIR_MAY_LACK
 from semraft.runs.study_layout import STUDY, Membership, outermost_study, study_of
 from semraft.sample import Image
 from semraft.storage.npz import read_npz
 from semraft.storage.records import read_json
+
+HEADLINE_SCALARS = ("1px", "kitti-epe", "kitti-f1")
+"""The curves that the original study compared. Each keeps its own plot, as in that study's tasks."""
+_ERRORS = ("epe", "epe-pooled", "epe_image_mean", "fl", "f1", "outliers_3px_pct")
+_ACCURACIES = ("1px", "3px", "5px")
 
 
 def study_tags(run: Path) -> list[str]:
@@ -22,6 +28,33 @@ def study_tags(run: Path) -> list[str]:
     folder = outermost_study(study)
     name = read_json(folder / STUDY, Membership).get("name", folder.name)
     return list(dict.fromkeys([name, folder.name]))
+
+
+def plot_title(scalar: str, group: str) -> str:
+    """Return the title of the plot that shows a scalar. Within the plot, the series keeps the scalar's name.
+
+    Args:
+        scalar: The name of the scalar.
+        group: Its split, `health` or `pulse`.
+
+    Examples:
+        >>> plot_title("flow_loss", "train"), plot_title("viper-val-3px", "viper-val")
+        ('train loss', 'viper-val accuracy')
+    """
+    if scalar in HEADLINE_SCALARS:
+        return scalar
+    metric = scalar.removeprefix(f"{group}-")
+    if group in ("health", "pulse"):
+        return group
+    if metric in _ERRORS:
+        return f"{group} error"
+    if metric in _ACCURACIES:
+        return f"{group} accuracy"
+    if metric in OF_HEADS:
+        return f"{group} heads"
+    if metric.endswith("_loss"):
+        return f"{group} loss"
+    return metric if metric == "learning_rate" else f"{group} details"
 
 
 def hyperparameters(config: Mapping[str, Any]) -> dict[str, Any]:

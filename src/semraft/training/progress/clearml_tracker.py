@@ -22,7 +22,7 @@ from semraft.runs.schema import VerdictFile
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, read_text
 from semraft.system.notices import warn
-from semraft.training.progress.clearml_layout import flow_image, hyperparameters, study_tags
+from semraft.training.progress.clearml_layout import flow_image, hyperparameters, plot_title, study_tags
 
 PROJECT = "semraft"
 FOLDER = "clearml"
@@ -110,10 +110,10 @@ class ClearMLSession:
             task.register_abort_callback(self._stop_training, ABORT_S)
         return task
 
-    def add_scalar(self, name: str, value: float, step: int) -> None:
+    def add_to_group(self, group: str, name: str, value: float, step: int) -> None:
         """Report one value of a curve. Non-finite values are skipped, because ClearML would show 0."""
         if math.isfinite(value):
-            self._task.get_logger().report_scalar(name, name, value, iteration=step)
+            self._task.get_logger().report_scalar(plot_title(name, group), name, value, iteration=step)
 
     def add_flow_images(self, step: int) -> None:
         """Report the pairs that the validation at `step` has saved as debug samples."""
@@ -176,7 +176,7 @@ class ClearMLSession:
         name = self._run.resolve().name
         model = OutputModel(self._task, name=name, framework="PyTorch", base_model_id=earlier)
         if self._offline:
-            model._get_base_model().locked = False  # The SDK reads this attribute, but lacks it offline.
+            model._get_base_model().locked = False  # clearml 2.1 reads this attribute, but lacks it offline.
             # Given a file, the SDK would record the path of a temporary copy, which an import cannot find.
             model.update_weights(register_uri=best.as_uri())
             return

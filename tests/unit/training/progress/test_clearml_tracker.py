@@ -10,10 +10,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from semraft.runs.directory import Tracker
 from semraft.runs.foreign.curves import find_curve_files, read_curves
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
-from semraft.training.progress.clearml_layout import hyperparameters, study_tags
+from semraft.training.progress.clearml_layout import hyperparameters, plot_title, study_tags
 from tests.patience import PATIENCE_S
 from tests.unit.training.progress.clearml_runs import DIVERGES, IN_A_STUDY, STEPS, STOP_STEP
 
@@ -120,10 +121,10 @@ def test_a_resumed_run_continues_its_task_without_a_gap(online):
     assert [e["iter"] for e in scalars if e["metric"] == "kitti-f1"] == [2, 4, STEPS]
 
 
-def test_each_scalar_has_a_plot_of_its_name(online):
+def test_scalars_are_grouped_under_a_few_titles(online):
     scalars = [e for e in events_of(online, "a", "training_stats_scalar") if e["metric"][0] != ":"]
     assert len({event["variant"] for event in scalars}) > 100
-    assert all(event["metric"] == event["variant"] for event in scalars)
+    assert len({event["metric"] for event in scalars}) <= 16
 
 
 def test_project_hyperparameters_and_console_are_recorded(online):
@@ -217,6 +218,37 @@ def test_rejected_credentials_are_one_line(online):
     assert online.codes["rejected"] == 2
     assert "clearml-init" in online.stderr
     assert not (online.folder / "rejected").exists()
+
+
+@pytest.mark.parametrize(
+    ("scalar", "title"),
+    [
+        ("semantic_loss", "train loss"),
+        ("viper-val-miou_pct", "viper-val heads"),
+        ("viper-val-covered_f1_pct", "viper-val heads"),
+        ("viper-val-iou_pct_road", "viper-val details"),
+        ("flow_loss_iter_003", "train details"),
+        ("kitti-epe-pooled", "kitti error"),
+        ("kitti-2012-f1", "kitti-2012 error"),
+        ("virtual-kitti-val-1px", "virtual-kitti-val accuracy"),
+        ("viper-train-epe", "viper-train error"),
+        ("health-share_pct_semantic-v1", "health"),
+    ],
+)
+def test_plot_titles(scalar, title):
+    assert plot_title(scalar, title.split()[0]) == title
+
+
+@pytest.mark.parametrize("split", ["kitti-raw-val", "my_data-val", "pulse-val", "night-train-val"])
+def test_a_curve_is_drawn_under_its_split(split, tmp_path):
+    titles = []
+    writer = SimpleNamespace(
+        add_to_group=lambda group, name, *_: titles.append(plot_title(name, group)),
+        close=list,
+    )
+    with Tracker(tmp_path, 1, [writer]) as tracker:
+        tracker.log(1, split, {"epe": 1.0})
+    assert titles == [f"{split} error"]
 
 
 def test_a_term_has_the_same_hyperparameters_at_any_position():
