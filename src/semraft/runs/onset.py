@@ -33,7 +33,7 @@ class Onset(NamedTuple):
 
 
 def fit_onset(steps: Sequence[int], errors: Sequence[float], clear_rise: float, rivals: int = 1) -> Onset:
-    """Date the rise at the end of two or more positive errors.
+    """Date the rise at the end of two or more errors.
 
     Args:
         clear_rise: The fraction by which an error that stays above the trend has risen, whatever the noise.
@@ -44,7 +44,7 @@ def fit_onset(steps: Sequence[int], errors: Sequence[float], clear_rise: float, 
         >>> fit_onset(range(0, 800, 100), [4, 2.1, 9, 2.0, 2.1, 2.0, 2.9, 3.6], 0.25)
         Onset(healthy_step=500, first_step=600, is_significant=True)
     """
-    logs = np.log(np.minimum(errors, np.finfo(np.float32).max))
+    logs = np.log(np.clip(errors, 1e-9, 1e9))  # Other code may log -1 for a score that it lacks.
     clear = np.log1p(clear_rise)
     smoothed, noise = _separate_noise(logs)
     noise_limit = np.sqrt(MAX_MISFIT) * noise

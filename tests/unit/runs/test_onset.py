@@ -26,6 +26,10 @@ def test_a_rise_that_partly_recedes_is_dated_by_its_beginning():
     assert date([*PLATEAU, 9, 7, 5, 4, 3.6, 3.5, 3.5]) == (6, 7)
 
 
+def test_a_negative_placeholder_does_not_date_the_rise():
+    assert date([*PLATEAU, -1, 2.2, 2.17, 2.21, 3.1, 4.0, 5.2]) == (10, 11)
+
+
 def test_a_very_long_curve_is_dated_to_the_validation(rng):
     errors = np.where(np.arange(20_000) < 12_345, 2, 3) * rng.lognormal(0, 0.02, 20_000)
     assert date(errors.tolist()) == (12_345, 12_346)
