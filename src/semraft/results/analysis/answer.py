@@ -246,7 +246,7 @@ def _describe_table(numbers: Summary) -> Iterator[str]:
     if not numbers["splits"]:
         yield "No run has been validated, so the scores allow no comparison."
     elif not rows:
-        yield "The last scores allow no comparison: it needs finite errors with equal seeds, steps and pairs."
+        yield "The last scores allow no comparison: it needs finite errors of the same seed, step and pairs."
     shown = select_rows(rows)
     yield from (entry["text"] for entry in shown)
     if len(rows) > len(shown):

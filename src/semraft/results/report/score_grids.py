@@ -15,6 +15,7 @@ from semraft.results.analysis.conclusion import (
 )
 from semraft.results.analysis.metric_names import main_metric, metric_label, usual_epe
 from semraft.results.analysis.records import Change, JointComparison, Summary
+from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import tested_changes
 from semraft.results.report.grid import BEST, SIGNIFICANT, Grid
@@ -178,7 +179,9 @@ def change_grid(title: str, entries: Sequence[JointComparison], with_intervals: 
 def _relative(change: Change, with_interval: bool) -> str:
     words = [format_change(change, change["difference"]).rjust(len("+10.0 %"))]
     if with_interval and change["interval"]:
-        words.append(f"({format_interval(change).replace(' %', '')})")
+        level = change["interval"]["confidence"]
+        remark = "" if level == CONFIDENCE else f" at {100 * level:.4g} %"
+        words.append(f"({format_interval(change).replace(' %', '')}{remark})")
     if change["reason"] != "not-significant":
         words.append(verdict_of(change))
     return " ".join(words)

@@ -62,7 +62,7 @@ def _explain_changes(
     numbers: Summary, shown: Sequence[JointComparison], with_intervals: bool
 ) -> Iterator[str]:
     is_tested = any(change["interval"] for entry in shown for change in entry["changes"])
-    yield f"The changes are relative{', with confidence intervals' if is_tested and with_intervals else ''}."
+    yield f"The changes are relative{', with 95 % intervals' if is_tested and with_intervals else ''}."
     if is_tested:
         yield 'Only those marked "better" or "worse" are significant.'
     yield from _explain_metrics([split_metric_name(shown[0]["metric"])[0]])

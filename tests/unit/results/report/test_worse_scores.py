@@ -24,7 +24,8 @@ def in_empty_folder(tmp_path, monkeypatch):
 def report(capsys):
     """Return the answer in the terminal, and the text of the page."""
     assert run(["report", "old", "--out", "old.html"]) == 0
-    answer = " ".join(capsys.readouterr().out.partition("Answer:")[2].split())
+    indented = re.search(r"Answer:(.*(?:\n .*)*)", capsys.readouterr().out)[1]
+    answer = " ".join(indented.split())
     return answer, Path("old.html").read_text("utf-8")
 
 
