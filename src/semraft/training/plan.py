@@ -63,13 +63,15 @@ def _fix_recompute(model: IterativeNetwork, config: RunConfig, device: torch.dev
 
 def _fix_lookup(model: IterativeNetwork, config: RunConfig, device: torch.device) -> tuple[str, str]:
     """Return the kind of lookup, and the library of its kernels."""
-    is_built_in = isinstance(model, RAFT | SeaRAFT)
-    channels = output_channels(model.get_submodule("feature_encoder")) if is_built_in else None
+    # These sizes select only the trial of the kernels, which another network repeats with its own.
+    channels, radius = None, 4
+    if isinstance(model, RAFT | SeaRAFT):
+        channels, radius = output_channels(model.feature_encoder), model.radius
     cells = [-(-side // STRIDE) for side in config.data.crop]
     is_trained = {"flow", "features"}.isdisjoint(config.model.freeze)
     zero = torch.zeros((), device=device, requires_grad=is_trained)
     features = zero.expand(pairs_at_once(config.optim), channels or 1, *cells)
-    kernels = choose_kernels(features, model.levels, getattr(model, "radius", 4))
+    kernels = choose_kernels(features, model.levels, radius)
     if kernels is None:
         return "all-pairs", "plain"
     lookup = choose(model.correlation, features, config.num_updates)

@@ -114,14 +114,10 @@ class Session:
             reason = StopReason.UNREADABLE
         elif self.upcoming is None:  # This is the last step anyway.
             reason = StopReason.NONE
+        elif self.is_late():
+            reason = StopReason.LATE
         else:
-            reason = (
-                StopReason.LATE
-                if self.is_late()
-                else StopReason.ASKED
-                if self.is_asked()
-                else StopReason.NONE
-            )
+            reason = StopReason.ASKED if self.is_asked() else StopReason.NONE
         # This group exchanges values between the hosts, and so does not wait for a device.
         severity = distributed.largest_over_processes(torch.tensor(float(reason)), self.processes.patient)
         return StopReason(int(severity))
@@ -160,7 +156,7 @@ class Session:
         """
         self.unread.append(UnreadStep(result, batch, self.skipped, start_reading(result.row)))
         may_wait = not is_last and not batch.flow.is_cpu and self._is_ordinary(result.step)
-        while len(self.unread) > may_wait:
+        while len(self.unread) > (1 if may_wait else 0):
             result, batch = self._record(self.unread.popleft())
             has_failed = bool(result.row.has_failed)
             if has_failed:
