@@ -99,7 +99,7 @@ def test_both_end_where_the_first_cannot_write(endings: Path) -> None:
 
 def test_both_refuse_a_share_that_cannot_be_measured(endings: Path) -> None:
     for said in ended(endings, "no_gradient"):
-        assert re.match("together: NoShare: .*'smoothness'", said)
+        assert re.match("together: TrainingFailed: .*'smoothness'", said)
 
 
 def test_a_rank_reports_that_the_other_was_killed(endings: Path) -> None:

@@ -5,7 +5,7 @@ px to whole pixels.
 """
 
 from collections.abc import Callable, Mapping
-from functools import partial
+from functools import partial, reduce
 from typing import Any, NamedTuple, cast
 
 import torch
@@ -14,6 +14,7 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.models import update
+from semraft.models.encoder import STRIDE
 from semraft.models.update import ConvGRU, MaskHead, MotionEncoder, UpdateBlock
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import (
@@ -40,7 +41,7 @@ from semraft.ops.kernels.equations import (
     runs_as_written,
 )
 from semraft.ops.kernels.plain_layers import has_hooks, is_plain
-from semraft.ops.kernels.regions import region
+from semraft.ops.kernels.regions import is_compiled, region
 from semraft.ops.kernels.switch import fixed_shape
 
 type Kernels = Mapping[nn.Module, Kernel]
@@ -259,4 +260,27 @@ def upsample_convex(
     """Compute `update.upsample_convex`, with the CPU's kernel if that can be used."""
     if has_cpu_kernel(cells) and not is_edited(update.upsample_convex):
         return upsampling_numba.upsample_convex(cells, mask)
+    if is_compiled() and not is_edited(update.upsample_convex):
+        return _upsample_in_layout(cells, mask)
     return update.upsample_convex(cells, mask)
+
+
+def _upsample_in_layout(cells: Tensor, mask: Tensor) -> Tensor:
+    """Compute `update.upsample_convex` for the compiler, which then reads the mask once in channels_last."""
+    batch, channels, height, width = cells.shape
+    logits = mask.permute(0, 2, 3, 1).unflatten(3, (9, STRIDE**2)).to(cells.dtype)
+    padded = F.pad(cells, (1, 1, 1, 1))
+    neighbors = [padded[:, :, y : y + height, x : x + width, None] for y in range(3) for x in range(3)]
+    # A softmax that is written out needs no kernels for its reductions.
+    largest = reduce(torch.maximum, logits.detach().unbind(3))
+    weights = [(logit - largest).exp() for logit in logits.unbind(3)]
+    total = reduce(torch.add, weights)
+    sums = [
+        reduce(
+            torch.add, [weight * near[:, channel] for weight, near in zip(weights, neighbors, strict=True)]
+        )
+        for channel in range(channels)
+    ]
+    pixels = torch.stack([of_channel / total for of_channel in sums], dim=1)
+    blocks = pixels.unflatten(4, (STRIDE, STRIDE)).transpose(3, 4)
+    return blocks.reshape(batch, channels, STRIDE * height, STRIDE * width)
