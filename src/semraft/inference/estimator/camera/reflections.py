@@ -28,30 +28,30 @@ def find_veiled_road(
     veiled = parts.reflection > MIN_REFLECTION
     if not veiled.any():
         return None
-    change = grays[0] - exposure.recent
-    x, y = gradient(cv2.GaussianBlur(change, (5, 5), 1))
+    changes = [gray - exposure.recent for gray in grays]
+    x, y = gradient(cv2.GaussianBlur(changes[0], (5, 5), 1))
     veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + parts.reflection
     slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane)).tolist()
     rows, columns = (np.arange(side, dtype=np.float32) for side in veiled.shape)
     dip = slope[0] * columns + (slope[1] * rows[:, None] + slope[2])
-    veiled &= (dip > MIN_VEILED_DIP) & ~_find_vehicles(grays, change, road, dip / slope[1])
+    veiled &= (dip > MIN_VEILED_DIP) & ~_find_vehicles(changes, road, dip / slope[1])
     return veiled if veiled.mean() > 0.005 else None
 
 
-def _find_vehicles(grays: list[Gray], change: Map, road: RoadMotion, height_px: np.ndarray) -> Region:
+def _find_vehicles(changes: list[Map], road: RoadMotion, height_px: np.ndarray) -> Region:
     """Find what neither rests nor moves with the road. `height_px` is the camera's height in each pixel.
 
     A vehicle that keeps pace stays in the mean image as a reflection does, but it drifts and sways.
+    `changes` are the images without that mean, in which a shadow behind a reflection moves with the road.
     """
     flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
-    moved = cv2.warpPerspective(grays[1], road_homography(road), change.shape[::-1], flags=flags)
+    first, second = changes
+    moved = cv2.warpPerspective(second, road_homography(road), first.shape[::-1], flags=flags)
     # The windows lie below their pixels, because the road begins right under a vehicle's lowest edge.
-    differences = (
-        np.abs(change),
-        cv2.absdiff(grays[0], moved),
-        np.float32(2) * cv2.absdiff(grays[0], grays[1]),
+    from_mean, from_road, from_rest = (
+        cv2.blur(np.abs(first - other), (7, 7), anchor=(3, 0)) for other in (0, moved, second)
     )
-    is_edge = np.min([cv2.blur(values, (7, 7), anchor=(3, 0)) for values in differences], 0) > VEHICLE_LEVELS
+    is_edge = (np.min([from_mean, from_road, 2 * from_rest], 0) > VEHICLE_LEVELS) & (from_road > from_rest)
     _, parts, boxes, centers = cv2.connectedComponentsWithStats(is_edge.view(np.uint8))
     x, y = np.nan_to_num(centers).astype(int).T
     is_large = boxes[:, cv2.CC_STAT_AREA] > MIN_VEHICLE_AREA * height_px[y, x] ** 2
