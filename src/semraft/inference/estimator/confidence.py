@@ -15,6 +15,7 @@ from semraft.inference.estimator.scene.correspondence.matching import (
     local_mean,
     sample,
 )
+from semraft.ops.bounds import in_frame
 from semraft.ops.classical_flow import search_briefly
 from semraft.sample import Image
 from semraft.sample.geometry.derived import to_gray
@@ -47,7 +48,8 @@ def doubt_contradicted(scene: Scene, image1: Image, image2: Image) -> Scene:
     def measure_error(targets: np.ndarray) -> np.ndarray:
         return local_mean(cv2.absdiff(gray1, sample(gray2, targets)).astype(np.float32), WINDOW_PX)
 
-    error = measure_error(own)
+    # A flow that leaves the image has no match to compare with.
+    error = measure_error(own) * in_frame(*own)
     limit = np.minimum(MAX_RATIO * error, error - MIN_GAIN)
     wins = [(measure_error(rival) < limit) & (length(rival - own) > MIN_DISTANCE_PX) for rival in rivals]
     is_refuted = resize_mask(dilate(close_gaps(np.logical_or(*wins), GAP_PX), 3), scene.moving.shape)
