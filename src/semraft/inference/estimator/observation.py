@@ -218,7 +218,8 @@ def warm_up(
     earlier = (pair for pair in earlier if pair.image1.shape[:2] == pinhole.camera.size)
     follower = CameraFollower.of(pinhole, max_side=first.max_side)
     follower.levels = follow_levels(Observer(), first)
-    rectify = partial(pinhole.rectify_pair, levels=follower.levels)
+    # One pair shows that a clip is clean, but not how much noise the other pairs have.
+    rectify = partial(pinhole.rectify_pair, levels=None if follower.levels.noisiness else follower.levels)
     with ThreadPoolExecutor(1) as spare_core:
         follower.warm_up(spare_core.map(rectify, pairs, buffersize=2), map(rectify, earlier))
     return replace(observer, camera=follower.state, is_warm=True)
