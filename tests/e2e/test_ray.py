@@ -82,7 +82,8 @@ def test_a_run_moves_to_another_node_when_its_node_is_lost(cluster, tmp_path):
 
 def test_a_job_with_a_gpu_has_cores_for_four_loader_workers():
     study = Study(name="a", about="", variants={"base": RunConfig()}, base="base", seeds=(0,))
-    assert runner.engine(study, jobs=None, ray="auto", launcher=()).keywords == {"cores": 5, "gpu": True}
+    engine = runner.engine(study, jobs=None, ray="auto", launcher=())
+    assert engine.keywords == {"cores": 5, "device": "auto"}
 
 
 @pytest.mark.parametrize(

@@ -37,6 +37,7 @@ REMEDIES = {
     "clearml_project": "other",
     "device": "cpu",
     "kernels": "plain",
+    "compile": "auto",
     "model.correlation": "all-pairs",
     "model.recompute": "everything",
     "optim.micro_batch": 1,

@@ -15,11 +15,17 @@ SEALED = ("look.png", "page.html", "table.md", "flow.mp4")
 
 
 @pytest.fixture(autouse=True, params=["0.20.0", "0.21.0", "0.22.0"])
-def proven(request, tmp_path, monkeypatch):
-    """Work in a release's fixture, and return the files whose content and input it has recorded."""
+def release(request, tmp_path, monkeypatch):
+    """Work in a release's fixture."""
     unpack(f"{request.param}-outputs", tmp_path)
     monkeypatch.chdir(tmp_path)
-    return SEALED if request.param == "0.20.0" else tuple(OUTPUTS)
+    return request.param
+
+
+@pytest.fixture
+def proven(release):
+    """The files whose content and input the release has recorded."""
+    return SEALED if release == "0.20.0" else tuple(OUTPUTS)
 
 
 def is_kept(content):
@@ -27,11 +33,14 @@ def is_kept(content):
 
 
 @pytest.mark.parametrize("name", OUTPUTS)
-def test_the_same_command_replaces_the_file(name):
+def test_the_same_command_replaces_the_file(name, release):
     options = ["--restart"] if name == "flow.mp4" else []  # The method has changed.
     content = Path(name).read_bytes()
     assert write_output(name, *options) == 0
-    assert options or is_kept(content)  # Neither release has recorded the options.
+    if release in ("0.20.0", "0.21.0"):  # They have not recorded the options.
+        assert options or is_kept(content)
+    else:
+        assert not Path(EARLIER).exists()
     earlier = sorted(Path(EARLIER).rglob("*"))
     assert write_output(name) == 0
     assert sorted(Path(EARLIER).rglob("*")) == earlier

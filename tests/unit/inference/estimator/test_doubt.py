@@ -14,8 +14,10 @@ from semraft.data.frames import Cut
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.heading import find_lane_direction
 from semraft.inference.estimator.camera.measurements import MIN_LANDMARKS
+from semraft.inference.estimator.confidence import doubt_contradicted
 from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
+from semraft.sample.geometry.types import Scene
 from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
@@ -111,3 +113,22 @@ def test_a_sticker_does_not_move_with_confidence():
         result = stream.push(frame)
     moves = np.linalg.norm(result.flow, axis=2) > 3
     assert (moves & (result.scene.confidence > 0.6))[255:295, 475:565].mean() < 0.05
+
+
+@pytest.mark.parametrize(("shift_px", "confidence"), [(20, 0), (200, 1)])
+def test_only_a_flow_that_stays_in_the_image_can_be_contradicted(shift_px, confidence):
+    image = np.random.default_rng(0).integers(0, 256, (96, 160, 3), np.uint8)
+    flow = np.full((96, 160, 2), shift_px, np.float32)
+    ones = np.ones((96, 160), np.float32)
+    scene = Scene(
+        flow=flow,
+        confidence=ones,
+        moving=ones == 0,
+        status="driving",
+        reason="",
+        has_road=False,
+        camera=None,
+        inverse_depth=None,
+        static_flow=flow,
+    )
+    assert (doubt_contradicted(scene, image, image.copy()).confidence[:60, :120] == confidence).all()

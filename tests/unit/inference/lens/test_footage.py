@@ -43,7 +43,7 @@ def test_a_known_speed_is_found_at_a_varying_frame_rate(tmp_path, monkeypatch, t
     """The follower reports the number of each frame as its speed in km/h."""
 
     def observe(follower, image1, *others):
-        travel = SimpleNamespace(speed_m_s=number_of(image1) / 3.6, speed_std_m_s=1.0)
+        travel = SimpleNamespace(speed_m_s=number_of(image1) / 3.6, speed_std_m_s=0.01)
         return SimpleNamespace(travel=travel)
 
     monkeypatch.setattr(scale.CameraFollower, "warm_up", lambda *arguments: None)

@@ -94,7 +94,7 @@ def test_different_training_data_of_one_name_stops_the_comparison(tmp_path: Path
 def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:
     path = make_run(tmp_path / "cut", steps=(100,), validated=())
     with (path / "metrics.jsonl").open("a") as file:
-        file.write('{"step": 200, "split": "train", "total_loss": null}\n{"step": 300, "spl')
+        file.write('{"step": 200, "split": "train", "total_loss": null}\n{"step": 300, "spl\n')
     (path / "skipped.jsonl").write_text(
         '{"step": 3, "id": "scene/000007", "path": "x.png", "reason": "truncated"}\n'
     )
