@@ -12,7 +12,6 @@ from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.evaluation.export.conversion import convert_weights
-from semraft.inference.objects.pretrained import labeler
 from semraft.models.weights import build_model
 from semraft.storage.output_folder import RECORD
 from tests.unit.data.frames.clips import frame
@@ -196,7 +195,7 @@ class OneCar:
 
 
 def test_label_keeps_corrections_and_the_labels_of_another_input(monkeypatch, capsys):
-    monkeypatch.setattr(labeler, "Labeler", OneCar)
+    monkeypatch.setattr("semraft.inference.label_frames.Labeler", OneCar)
     assert run(LABEL.split()) == 0
     write_ids(Path("frames/instances/f0.png"), np.zeros(frame(0).shape[:2], np.uint8))
     corrected = Path("frames/instances/f0.png").read_bytes()

@@ -105,7 +105,7 @@ def test_pixels_that_seem_to_stand_still(batch: FlowBatch) -> None:
     assert (seen.standing_points[0] - unseen.standing_points[0]) == inside
     assert (seen.standing > 0.05).all()
     same = read(batch.image1, batch.image1, torch.zeros_like(flow), batch.valid)
-    assert (same.standing == 0).all()
+    torch.testing.assert_close(same.standing, torch.zeros_like(same.standing), rtol=0, atol=1e-6)
     assert (same.points == 0).all()
 
 

@@ -239,7 +239,9 @@ def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimat
         outline_objects(scene.moving, sources.objects, sources.readings)
         scene.moving[sources.fixed] = False
     if views.seen.pair.needs_large_flow:
-        scene = doubt_contradicted(scene, views.working.image1, views.working.image2)
+        scene = doubt_contradicted(
+            scene, views.working.image1, views.working.image2, views.seen.pinhole.hints.fixed
+        )
     backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None
     return views.restore(input_flow, scene, backward)
 

@@ -268,7 +268,7 @@ def upsample_convex(
 def _upsample_in_layout(cells: Tensor, mask: Tensor) -> Tensor:
     """Compute `update.upsample_convex` for the compiler, which then reads the mask once in channels_last."""
     batch, channels, height, width = cells.shape
-    logits = mask.permute(0, 2, 3, 1).unflatten(3, (9, STRIDE**2)).to(cells.dtype)
+    logits = torch.unflatten(mask.permute(0, 2, 3, 1), 3, (9, STRIDE**2)).to(cells.dtype)
     padded = F.pad(cells, (1, 1, 1, 1))
     neighbors = [padded[:, :, y : y + height, x : x + width, None] for y in range(3) for x in range(3)]
     # A softmax that is written out needs no kernels for its reductions.
@@ -282,5 +282,5 @@ def _upsample_in_layout(cells: Tensor, mask: Tensor) -> Tensor:
         for channel in range(channels)
     ]
     pixels = torch.stack([of_channel / total for of_channel in sums], dim=1)
-    blocks = pixels.unflatten(4, (STRIDE, STRIDE)).transpose(3, 4)
+    blocks = torch.unflatten(pixels, 4, (STRIDE, STRIDE)).transpose(3, 4)
     return blocks.reshape(batch, channels, STRIDE * height, STRIDE * width)

@@ -15,8 +15,10 @@ MIN_VEILED_DIP = 0.05
 """The minimum angle below the horizon at which reflections can obscure the road, in radians."""
 VEHICLE_LEVELS = 4.0
 """A vehicle's edges differ by this from the recent mean and the moving road, and by half from image 2."""
+ROAD_RATIO = 0.7
+"""An edge belongs to the road if the road's flow reduces its difference from image 2 to this fraction."""
 MIN_VEHICLE_AREA = 0.15
-"""Their area in squared camera heights. A lane mark is smaller."""
+"""The area of a vehicle's edges in squared camera heights. A lane mark is smaller."""
 VEHICLE_REACH = 0.3
 """A vehicle's blank parts lie within this many camera heights of those edges."""
 
@@ -51,7 +53,8 @@ def _find_vehicles(changes: list[Map], road: RoadMotion, height_px: np.ndarray) 
     from_mean, from_road, from_rest = (
         cv2.blur(np.abs(first - other), (7, 7), anchor=(3, 0)) for other in (0, moved, second)
     )
-    is_edge = (np.min([from_mean, from_road, 2 * from_rest], 0) > VEHICLE_LEVELS) & (from_road > from_rest)
+    is_edge = np.min([from_mean, from_road, 2 * from_rest], 0) > VEHICLE_LEVELS
+    is_edge &= from_road > ROAD_RATIO * from_rest
     _, parts, boxes, centers = cv2.connectedComponentsWithStats(is_edge.view(np.uint8))
     x, y = np.nan_to_num(centers).astype(int).T
     is_large = boxes[:, cv2.CC_STAT_AREA] > MIN_VEHICLE_AREA * height_px[y, x] ** 2
