@@ -26,6 +26,8 @@ MEAN = "the mean"
 MEAN_RATIO = "all groups", "ratio to the stored error, %", "the mean of the ratios"
 MIN_RESOLUTIONS = 10
 """A smaller stored error is left out of the mean ratio, because the smallest change moves its ratio far."""
+MAX_SCATTER_FRAC = 0.3
+"""So is an error whose standard deviation exceeds this fraction of it."""
 
 
 class Line(NamedTuple):
@@ -85,6 +87,7 @@ def _compare_mean_ratio(scores: Scores, runs: Runs) -> list[Line]:
         for key, error in stored.items()
         if not key[1].startswith(WITHOUT_GROUND_TRUTH) and error > MIN_RESOLUTIONS * _resolution(key[1])
     ]
+    keys = [key for key in keys if np.std(runs[key], ddof=1) <= MAX_SCATTER_FRAC * stored[key]]
     if not keys:
         return []
     mean_ratio = np.mean([scores[key] / stored[key] for key in keys])
