@@ -13,7 +13,7 @@ from semraft.runs.study_layout import INITIAL, RUNS, START, read_inputs, study_o
 from semraft.storage.atomic import write_text
 from semraft.storage.code_scope import ALL_LAYERS, TRAINING, Scope
 from semraft.storage.identity import Identity, find_changed_code
-from semraft.storage.own_code import find_edits
+from semraft.storage.own_code import Edits, find_edits
 from semraft.storage.records import read_json
 from semraft.storage.user_code import PluginRecord, read_again
 
@@ -34,12 +34,17 @@ def scope_of(environment: Mapping[str, Any], terms: Iterable[Mapping[str, str]])
     return TRAINING.using(names)
 
 
-def find_changed_files(run: Path, files: PluginFiles) -> list[str]:
-    """Name the files in which the code that a run executes has changed since it last trained."""
+def find_changed_files(run: Path, files: PluginFiles, edits: Edits | None = None) -> list[str]:
+    """Name the files in which the code that a run executes has changed since it last trained.
+
+    Args:
+        edits: The result of `find_edits`, which reads the whole source and should serve many runs.
+    """
     if not all((run / name).is_file() for name in (CONFIG, ENVIRONMENT)):
         return []
     environment = read_json(run / ENVIRONMENT, Environment)
-    present = Identity(edits=find_edits(), plugins=_read_plugins(environment, files))
+    edits = find_edits() if edits is None else edits
+    present = Identity(edits=edits, plugins=_read_plugins(environment, files))
     scope = scope_of(environment | {"plugins": present.plugins}, read_settings(run / CONFIG)["loss.terms"])
     return find_changed_code(recorded_code(environment), present, scope)
 
@@ -73,13 +78,14 @@ def find_outdated(study: Path, files: PluginFiles | None = None) -> dict[Path, l
         files = {part: study / file for part, file in read_inputs(study).get("plugins", {}).items()}
     outdated = find_outdated(study / START, files) if (study / START).is_dir() else {}
     of_start = [file for run in outdated if run.parent == study / START / RUNS for file in outdated[run]]
+    edits = find_edits()
     for run in (*sorted(study.glob(f"{RUNS}/*")), *sorted(study.glob(f"{INITIAL}/{RUNS}/*"))):
         if (
             study_of(run) and has_results(run) and is_readable(run)
         ):  # A run without results starts again by itself.
             weights = read_settings(run / CONFIG)["model.weights"] if of_start else ""
             inherited = of_start if Path(weights).parts[-5:-3] == (START, RUNS) else []
-            if changed := sorted({*find_changed_files(run, files), *inherited}):
+            if changed := sorted({*find_changed_files(run, files, edits), *inherited}):
                 outdated[run] = changed
     return outdated
 
