@@ -156,7 +156,7 @@ def test_the_viewer_updates_only_after_a_change_and_keeps_the_state(browser, tmp
       open: [...document.querySelectorAll('details[open] > summary')].map((name) => name.firstChild.data),
       zoomed: charts.filter((chart) => chart.zoom()).map((chart) => [chart.figure.ariaLabel, chart.zoom()]),
       names: [...document.querySelectorAll('.pair[open] .over-name')].map((name) => name.textContent),
-      top: Math.round(document.querySelector('#curves').getBoundingClientRect().top),
+      top: document.querySelector('#curves').getBoundingClientRect().top,
     })"""
     with serving(study) as site:
         for page in opened(browser, f"{site}/#results", has_fake_clock=True):
@@ -179,7 +179,8 @@ def test_the_viewer_updates_only_after_a_change_and_keeps_the_state(browser, tmp
             with page.expect_event("load"):
                 page.clock.run_for(POLL_MS)
             expect(page.locator(".legend")).to_contain_text("v2")
-            assert page.evaluate(state) == before
+            # A browser scrolls by whole pixels, whereas the layout has fractions.
+            assert page.evaluate(state) == before | {"top": pytest.approx(before["top"], abs=0.99)}
 
 
 def test_a_stored_page_keeps_its_zoom_updates_and_links_home(browser, tmp_path):

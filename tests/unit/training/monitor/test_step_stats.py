@@ -127,6 +127,7 @@ def flowing(flow: tuple[float, float]) -> Tensor:
     return torch.tensor(flow)[None, :, None, None].expand(2, 2, 2, 3).clone()
 
 
+@pytest.mark.filterwarnings("ignore:std")  # These images are smaller than the grid of the data checks.
 def test_errors_lengths_and_losses() -> None:
     truth, last = flowing((3.0, 4.0)), flowing((6.0, 0.0))
     valid = torch.ones(2, 2, 3, dtype=torch.bool)
