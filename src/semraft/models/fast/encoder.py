@@ -32,25 +32,21 @@ def conv_norm_relu(
         return F.relu(y, inplace=is_plain(norm, nn.SyncBatchNorm)) if rectify else y
     if _is_affine(norm):
         return convolve_once(x, *_fold_norm(convolution, norm), convolution.stride[0], rectify)
-    if isinstance(norm, nn.InstanceNorm2d) and is_compiled():
-        y = _compiled_instance_norm(x, convolution, norm.eps)
-        return F.relu(y) if rectify else y
     y = convolve_once(x, convolution.weight, convolution.bias, convolution.stride[0])
     if has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
         return _normalized_by_loops(y, norm, rectify)
+    if isinstance(norm, nn.InstanceNorm2d) and is_compiled():
+        y = _instance_norm_in_layout(y, norm.eps)
     # Group norm with one channel per group equals instance norm, and is faster in channels_last.
-    if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
+    elif y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
         y = F.group_norm(y, y.shape[1], eps=norm.eps)
     else:
         y = norm(y)
     return F.relu(y, inplace=True) if rectify else y
 
 
-def _compiled_instance_norm(x: Tensor, convolution: Convolution, eps: float) -> Tensor:
-    """Apply a convolution and instance norm for the compiler. torch's own norm would leave channels_last."""
-    # The norm removes the bias, whose addition would cost a pass. The optimizer needs its gradient of 0.
-    weight = convolution.weight + 0 * cast(Tensor, convolution.bias)[:, None, None, None]
-    y = convolve_once(x, weight, None, convolution.stride[0])
+def _instance_norm_in_layout(y: Tensor, eps: float) -> Tensor:
+    """Compute instance norm for the compiler. torch's own would copy the tensor out of channels_last."""
     wide = y.to(torch.promote_types(y.dtype, torch.float32))
     variance, mean = torch.var_mean(wide, dim=(2, 3), keepdim=True, correction=0)
     return ((wide - mean) * torch.rsqrt(variance + eps)).to(y.dtype)
