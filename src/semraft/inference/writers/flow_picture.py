@@ -86,7 +86,8 @@ def _look_up_colors(flow: Flow, fastest_px: float) -> list[np.ndarray]:
     # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
     x, y = cv2.split(flow)
     scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(fastest_px))
-    places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
+    with np.errstate(invalid="ignore"):  # An infinite flow has a scale of 0.
+        places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
     # An unknown flow lies outside the wheel, and gets no color.
     return [cv2.remap(plane, *places, cv2.INTER_NEAREST, borderValue=(GRAY,)) for plane in _wheel()[1:]]
 
