@@ -36,10 +36,10 @@ GAP_PX = 21
 """Narrower gaps between contradicted pixels are the blank parts of the same thing."""
 
 
-def doubt_contradicted(scene: Scene, image1: Image, image2: Image, stated: Mask | None = None) -> Scene:
+def lower_confidence(scene: Scene, image1: Image, image2: Image, fixed: Mask | None = None) -> Scene:
     """Set the confidence to 0 where zero flow or DIS matches the images clearly better than the flow does.
 
-    `stated` marks the pixels that the user has declared as fixed, which keep their confidence.
+    `fixed` marks the pixels that the user has declared as fixed, which keep their confidence.
     """
     size = reduced_size(image1.shape, GRID_PIXELS)
     gray1, gray2 = (shrink(to_gray(image), size) for image in (image1, image2))
@@ -56,6 +56,6 @@ def doubt_contradicted(scene: Scene, image1: Image, image2: Image, stated: Mask 
     limit = np.minimum(MAX_RATIO * error, error - MIN_GAIN)
     wins = [(measure_error(rival) < limit) & (length(rival - own) > MIN_DISTANCE_PX) for rival in rivals]
     is_refuted = resize_mask(dilate(close_gaps(np.logical_or(*wins), GAP_PX), 3), scene.moving.shape)
-    if stated is not None:
-        is_refuted = is_refuted & ~resize_mask(stated, is_refuted.shape)
+    if fixed is not None:
+        is_refuted = is_refuted & ~resize_mask(fixed, is_refuted.shape)
     return replace(scene, confidence=scene.confidence * ~is_refuted)

@@ -17,7 +17,7 @@ def measured_travel(step: Step, scene: Scene | None = None) -> Travel:
     """Return the travel of a pair. It is unknown for a cut or a repeated frame.
 
     The distance is left out if the lens and the height make it too uncertain. A stop needs no scale, but
-    the pair's scene must not be in doubt.
+    the status of the pair's scene must be known.
     """
     if step.is_cut or step.is_repeated:
         return Travel()

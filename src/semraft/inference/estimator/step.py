@@ -22,7 +22,7 @@ import numpy as np
 
 from semraft.inference.estimator.camera.agreement import adopt_travel
 from semraft.inference.estimator.carrying.stage import carry_scene, carry_traffic
-from semraft.inference.estimator.confidence import doubt_contradicted
+from semraft.inference.estimator.confidence import lower_confidence
 from semraft.inference.estimator.depth_map import keep_measured_depth
 from semraft.inference.estimator.description import describe_motions
 from semraft.inference.estimator.history import (
@@ -239,7 +239,7 @@ def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimat
         outline_objects(scene.moving, sources.objects, sources.readings)
         scene.moving[sources.fixed] = False
     if views.seen.pair.needs_large_flow:
-        scene = doubt_contradicted(
+        scene = lower_confidence(
             scene, views.working.image1, views.working.image2, views.seen.pinhole.hints.fixed
         )
     backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None

@@ -14,7 +14,7 @@ from semraft.data.frames import Cut
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.heading import find_lane_direction
 from semraft.inference.estimator.camera.measurements import MIN_LANDMARKS
-from semraft.inference.estimator.confidence import doubt_contradicted
+from semraft.inference.estimator.confidence import lower_confidence
 from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
 from semraft.sample.geometry.types import Scene
@@ -131,4 +131,4 @@ def test_only_a_flow_that_stays_in_the_image_can_be_contradicted(shift_px, confi
         inverse_depth=None,
         static_flow=flow,
     )
-    assert (doubt_contradicted(scene, image, image.copy()).confidence[:60, :120] == confidence).all()
+    assert (lower_confidence(scene, image, image.copy()).confidence[:60, :120] == confidence).all()

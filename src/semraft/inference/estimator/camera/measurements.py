@@ -61,10 +61,10 @@ def measure_pair(
     still = moving = 0
     if odometry is None or prior.may_reverse:
         rotation, residuals_px = fit_rotation(pair)
-        still, moving, is_doubtful = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
+        still, moving, is_uncertain = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
         if pair.is_blocked:  # The hidden landmarks are stationary too.
             still, moving = max(still, MIN_LANDMARKS), 0
-        elif is_doubtful and not was_slow:  # Such landmarks can confirm a stop, but prove none.
+        elif is_uncertain and not was_slow:  # Such landmarks can confirm a stop, but prove none.
             still = min(still, MIN_LANDMARKS - 1)
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None

@@ -119,12 +119,12 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
         state = replace(state, mounting=mounting)
     fault = state.mounting.fault
     if state.is_stationary:
-        is_doubtful = measured.contradicts_stop
+        is_uncertain = measured.contradicts_stop
     else:
-        is_doubtful = (
+        is_uncertain = (
             bool(fault) or measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
         )
-    if is_doubtful:
+    if is_uncertain:
         return state, Step(Hints(), travel=Travel(duration_s=state.duration_s), fault=fault)
 
     # The speed gives the road's flow, which shows where the road ends and the hood begins.

@@ -142,5 +142,5 @@ def count_still_landmarks(
     upper, lower = np.sign(votes).reshape(2, -1)
     is_aside = counts & (np.abs(along_x[row, column]) > MIN_ASIDE_FRAC * max(gray.shape))
     aside = np.isin(np.flatnonzero(upper > 0), regions[is_aside & is_still]).sum()
-    is_doubtful = aside < MIN_ASIDE_REGIONS or (lower < 0).sum() > MOVING_RATIO * (lower > 0).sum()
-    return int((upper > 0).sum()), int((upper < 0).sum()), bool(is_doubtful)
+    is_uncertain = aside < MIN_ASIDE_REGIONS or (lower < 0).sum() > MOVING_RATIO * (lower > 0).sum()
+    return int((upper > 0).sum()), int((upper < 0).sum()), bool(is_uncertain)
