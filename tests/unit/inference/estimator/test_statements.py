@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from semraft.inference.estimator.camera.agreement import adopt_travel
-from semraft.inference.estimator.confidence import doubt_contradicted
+from semraft.inference.estimator.confidence import lower_confidence
 from semraft.inference.estimator.tracking.motions import confirm_motions
 from semraft.inference.writers.tables import TABLES
 from tests.unit.inference.jobs.pair_facts import car, facts_of
@@ -20,7 +20,7 @@ def test_a_contradicted_flow_stays_and_loses_its_confidence(rng):
     image2[30:70, 20:60] = image1[30:70, 20:60]
     flow = np.full((96, 160, 2), (0, 5), np.float32)
     ones = np.ones((96, 160), np.float32)
-    scene = doubt_contradicted(
+    scene = lower_confidence(
         replace(facts_of().scene, flow=flow, confidence=ones, moving=ones < 0), image1, image2
     )
     assert (scene.flow == (0, 5)).all()
