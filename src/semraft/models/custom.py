@@ -1,11 +1,9 @@
 """An adapter that lets semraft train and evaluate any flow network."""
 
 import inspect
-import math
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from dataclasses import fields, replace
-from itertools import accumulate
+from dataclasses import replace
 from typing import Any, Literal, NamedTuple, cast
 from weakref import WeakKeyDictionary
 
@@ -21,6 +19,7 @@ from semraft.config.architectures import Architecture
 from semraft.models.backbone import Backbone
 from semraft.models.class_outputs import stored_classes
 from semraft.models.correlation import in_full_precision
+from semraft.models.custom_outputs import remove_padding, to_prediction, wrong_output
 from semraft.models.encoder import STRIDE
 from semraft.models.heads import (
     BACKBONE_DESCRIPTION,
@@ -41,13 +40,11 @@ from semraft.models.named_layers import (
     locate_features,
 )
 from semraft.models.network import FlowNetwork, copy_network, evaluation_mode, reference_tensor
-from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
+from semraft.models.state_dicts import PREFIXES, with_names_of
 from semraft.models.with_heads import NetworkWithHeads
 from semraft.ops.class_lists import COMMON_LIST
-from semraft.ops.mixture import expected_error
-from semraft.ops.user_arrays import resize_flow
 from semraft.sample import ClassList, Prediction, required
-from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
+from semraft.storage.user_code import CodeLocation, PluginRecord, locate, report_errors
 from semraft.system.notices import option
 
 CUSTOM_ARCHITECTURES: dict[str, Callable[[], FlowNetwork]] = {}
@@ -193,6 +190,10 @@ class CustomNetwork(NetworkWithHeads):
     def has_iterations(self) -> bool:
         return self._find_facts().has_iterations
 
+    @property
+    def _origin(self) -> str:
+        return f"{self.location}: network {self.arch!r}"
+
     def _feature_channels(self) -> int:
         return self._read[1].channels if self._read else self._find_facts().feature_channels
 
@@ -283,7 +284,8 @@ class CustomNetwork(NetworkWithHeads):
         if encoder := getattr(self.decoder, "encoder", None):
             features = encoder(padded)
         elif features is None:
-            raise self._wrong_output("no features", "features1 and features2 in every call, for the decoder")
+            expected = "features1 and features2 in every call, for the decoder"
+            raise wrong_output(self._origin, "no features", expected)
         elif features.shape[-2:] != (cells := (padded.shape[-2] // STRIDE, padded.shape[-1] // STRIDE)):
             features = F.interpolate(in_full_precision(features), cells, mode="bilinear", antialias=True)
         return self._decode(in_full_precision(required(features)), padded)[..., :height, :width]
@@ -307,51 +309,8 @@ class CustomNetwork(NetworkWithHeads):
             recorder.add_padding(padding)
         with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
             output = self._call_module(images[0], images[1], num_updates, recorder)
-        prediction = self._to_prediction(output, images[0])
-        return _cropped(prediction, height, width) if is_padded else prediction
-
-    def _to_prediction(self, output: object, image: Float[Tensor, "B 3 H W"]) -> Prediction:
-        """Check the module's output and convert it to a prediction with flows of at least float32."""
-        batch, _, height, width = image.shape
-        flows = output.flows if isinstance(output, Prediction) else output
-        if isinstance(flows, Tensor):
-            flows = list(flows) if flows.ndim == 5 else [flows]
-        expected = (batch, 2, height, width)
-        if not isinstance(flows, list | tuple) or not flows:
-            raise self._wrong_output(_describe(flows), f"a list of flows of shape {expected} or a Prediction")
-        for flow in flows:
-            is_flow = isinstance(flow, Tensor) and flow.is_floating_point() and flow.ndim == 4
-            if not is_flow or flow.shape[:2] != (batch, 2):
-                raise self._wrong_output(_describe(flow), f"float flows of shape (B, 2, H, W) = {expected}")
-        if flows[-1].shape != expected:
-            advice = "order the flows from coarse to fine, and enlarge the last with semraft.resize_flow"
-            raise self._wrong_output(_describe(flows[-1]), f"a last flow of shape {expected}: {advice}")
-        flows = [
-            in_full_precision(flow) if flow.shape == expected else resize_flow(flow, (height, width))
-            for flow in flows
-        ]
-        mixtures = output.mixtures if isinstance(output, Prediction) and self.has_uncertainty else None
-        of_mixture = (batch, 4, height, width)
-        if self.has_uncertainty and [mixture.shape for mixture in mixtures or ()] != [of_mixture] * len(
-            flows
-        ):
-            raise self._wrong_output(
-                "other mixtures", f"a Prediction with one of shape {of_mixture} for each flow"
-            )
-        if not isinstance(output, Prediction):
-            return Prediction(flows=flows)
-        for name, axes in (("occlusion", 3), ("segmentation1", 4), ("segmentation2", 4)):
-            logits = getattr(output, name)
-            if logits is not None and (logits.ndim, *logits.shape[-2:]) != (axes, height, width):
-                shape = "(B, H, W)" if axes == 3 else "(B, classes, H, W)"
-                raise self._wrong_output(
-                    _describe(logits), f"{name} of shape {shape} at the size of the images"
-                )
-        uncertainty = expected_error(in_full_precision(mixtures[-1])) if mixtures else output.uncertainty
-        return replace(output, flows=flows, mixtures=mixtures, uncertainty=uncertainty)
-
-    def _wrong_output(self, actual: str, expected: str) -> PluginError:
-        return PluginError(f"{self.location}: network {self.arch!r} returned {actual}; expected {expected}")
+        prediction = to_prediction(output, images[0], self.has_uncertainty, self._origin)
+        return remove_padding(prediction, height, width) if is_padded else prediction
 
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
         state = unwrap_module(self.module).state_dict(*arguments, **options)
@@ -395,47 +354,6 @@ class CustomNetwork(NetworkWithHeads):
         super()._load_from_state_dict(state_dict, prefix, *arguments, **options)
 
 
-def _cropped(prediction: Prediction, height: int, width: int) -> Prediction:
-    """Remove the padding on the right and below from every output, whatever its resolution."""
-    padded_height, padded_width = prediction.flow.shape[-2:]
-
-    def crop(value: Any) -> Any:
-        if isinstance(value, list):
-            return [crop(item) for item in value]
-        if not isinstance(value, Tensor):
-            return value
-        rows = math.ceil(value.shape[-2] * height / padded_height)
-        columns = math.ceil(value.shape[-1] * width / padded_width)
-        return value[..., :rows, :columns]
-
-    cropped = {field.name: crop(getattr(prediction, field.name)) for field in fields(prediction)}
-    return replace(prediction, **cropped)
-
-
-def with_names_of(module: nn.Module, state_dict: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Find a module's weights in a checkpoint, and give them the module's own names.
-
-    The checkpoint may also belong to the part of a wrapper that holds all of its parameters.
-    """
-    present = module.state_dict()
-    module_names = {plain_name(name): name for name in present}
-    if state_dict.keys() == present.keys():
-        return state_dict
-    tensors = unwrap_state_dict(state_dict, [max(module_names, key=len)] if module_names else [])
-    parameters = [plain_name(name) for name, _ in module.named_parameters()]
-    if parameters and tensors.keys().isdisjoint(parameters):
-        prefixes = accumulate(f"{part}." for part in parameters[0].split(".")[:-1])
-        for prefix in (prefix for prefix in prefixes if all(name.startswith(prefix) for name in parameters)):
-            inner = {name.removeprefix(prefix) for name in module_names if name.startswith(prefix)}
-            anchor = max(inner, key=len)
-            with suppress(ValueError):  # A short name, such as `weight`, may fit several layers.
-                if anchor in (found := unwrap_state_dict(state_dict, [anchor])):
-                    outer = {n: present[own] for n, own in module_names.items() if not n.startswith(prefix)}
-                    tensors = outer | {prefix + name: value for name, value in found.items()}
-                    break
-    return {module_names.get(name, name): value for name, value in tensors.items()}
-
-
 def unwrap_module(module: nn.Module) -> nn.Module:
     """Return the module inside any number of torch's wrappers, such as DataParallel and torch.compile."""
     if isinstance(module, nn.DataParallel | DistributedDataParallel | AveragedModel):
@@ -476,10 +394,3 @@ def _default_updates(module: nn.Module) -> int | None:
     except IndexError, ValueError:  # A scripted module has no signature.
         return None
     return default if isinstance(default, int) else None
-
-
-def _describe(value: object) -> str:
-    if isinstance(value, Tensor):
-        return f"a {str(value.dtype).removeprefix('torch.')} tensor of shape {tuple(value.shape)}"
-    is_empty = isinstance(value, list | tuple) and not value
-    return f"{'an empty' if is_empty else 'a'} {type(value).__name__}"

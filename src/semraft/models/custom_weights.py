@@ -7,11 +7,12 @@ from typing import Any
 from torch import Tensor
 
 from semraft.config.architectures import ARCHITECTURES, PTLFLOW
-from semraft.models.custom import CUSTOM_ARCHITECTURES, with_names_of
+from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import add_extras, extras_of
 from semraft.models.network import FlowNetwork
 from semraft.models.ptlflow_network import PtlflowNetwork, ptlflow_builder
+from semraft.models.state_dicts import with_names_of
 from semraft.runs.find import is_run
 from semraft.storage.identity import accepting_edits
 from semraft.storage.shipped import TORCHVISION, public

@@ -2,9 +2,11 @@
 
 import re
 from collections.abc import Collection, Mapping
+from contextlib import suppress
+from itertools import accumulate
 from typing import Any
 
-from torch import Tensor
+from torch import Tensor, nn
 
 from semraft.system.notices import join_some, warn
 
@@ -41,6 +43,30 @@ def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT
     if others := [name for name in state if not name.startswith(prefix) and isinstance(state[name], Tensor)]:
         warn(f"the network's weights are under {prefix!r}; not loaded: {shorten(others)}")
     return {name.removeprefix(prefix): value for name, value in state.items() if name.startswith(prefix)}
+
+
+def with_names_of(module: nn.Module, state_dict: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Find a module's weights in a checkpoint, and give them the module's own names.
+
+    The checkpoint may also belong to the part of a wrapper that holds all of its parameters.
+    """
+    present = module.state_dict()
+    module_names = {plain_name(name): name for name in present}
+    if state_dict.keys() == present.keys():
+        return state_dict
+    tensors = unwrap_state_dict(state_dict, [max(module_names, key=len)] if module_names else [])
+    parameters = [plain_name(name) for name, _ in module.named_parameters()]
+    if parameters and tensors.keys().isdisjoint(parameters):
+        prefixes = accumulate(f"{part}." for part in parameters[0].split(".")[:-1])
+        for prefix in (prefix for prefix in prefixes if all(name.startswith(prefix) for name in parameters)):
+            inner = {name.removeprefix(prefix) for name in module_names if name.startswith(prefix)}
+            anchor = max(inner, key=len)
+            with suppress(ValueError):  # A short name, such as `weight`, may fit several layers.
+                if anchor in (found := unwrap_state_dict(state_dict, [anchor])):
+                    outer = {n: present[own] for n, own in module_names.items() if not n.startswith(prefix)}
+                    tensors = outer | {prefix + name: value for name, value in found.items()}
+                    break
+    return {module_names.get(name, name): value for name, value in tensors.items()}
 
 
 def _keys_of_network(source: Mapping[Any, Any], anchors: Collection[str]) -> list[Any]:
