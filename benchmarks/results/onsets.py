@@ -28,6 +28,8 @@ RISES = {
     "quadratic to 2 times": lambda progress: progress**2,
 }
 """The relative rise of all errors, by the progress from ONSET to the end."""
+SHARE, SHARE_LOSS = 0.82, 0.12
+"""The share within 1 px at the end of a healthy run, and what a collapse takes from it."""
 VISIBLE_NOISES = 2
 """A rise is visible from the validation at which it exceeds this many standard deviations of the noise."""
 
@@ -50,7 +52,7 @@ class Simulation(NamedTuple):
         outcomes = []
         for _ in range(SEEDS):
             training_px, beyond_pct, error_px, fl_pct = level * np.exp(self.spread * self._draw_noise(rng))
-            training = self._to_rows({"epe": 1.5 * training_px, "1px": 1 - 0.18 * beyond_pct})
+            training = self._to_rows({"epe": 1.5 * training_px, "1px": 1 - (1 - SHARE) * beyond_pct})
             logged = {"kitti": self._to_rows({"epe": 2.15 * error_px, "fl": 7.7 * fl_pct})}
             outcomes.append(find_outcome(collect_evidence({}, logged, training, None)))
         return outcomes
@@ -67,6 +69,17 @@ class Simulation(NamedTuple):
         """Count the studies without a rise in which a run is not sound."""
         judged = (self.judge_study(np.zeros(self.validations), rng) for _ in range(studies))
         return sum(any(outcome.kind != "sound" for outcome in outcomes) for outcomes in judged)
+
+    def count_worse_shares(self, loss: float, runs: int, rng: np.random.Generator) -> int:
+        """Count the runs that are not sound, if only the share within 1 px scatters and falls by `loss`."""
+        fall = loss * ((self.steps - ONSET) / 10_000).clip(0, 1)
+        decay = np.exp(-self.steps / 10_000)
+        count = 0
+        for _ in range(runs):
+            share = (SHARE - 0.1 * decay - fall) * (1 + self.spread * self._draw_noise(rng)[0])
+            training = self._to_rows({"epe": 1.5 * (1 + decay), "1px": share.clip(max=1)})
+            count += find_outcome(collect_evidence({}, {}, training, None)).kind != "sound"
+        return count
 
     def _draw_noise(self, rng: np.random.Generator) -> np.ndarray:
         shape = 4, self.validations
@@ -100,6 +113,15 @@ def main(
         cells = [f"{100 * early / studies:.1f} / {100 * late / studies:.1f}" for early, late in counts]
         alarms_pct = 100 * simulation.count_alarms(studies, np.random.default_rng(seed)) / studies
         print(f"| {spread_pct} % | {' | '.join(cells)} | {alarms_pct:.1f} |", flush=True)
+    print("\nThe percentages of the runs that are not sound, if the share within 1 px itself has the noise:")
+    print("| noise | healthy | collapsed |", "| --- | --- | --- |", sep="\n")
+    for spread_pct in spreads_pct:
+        simulation = Simulation(spread_pct / 100, noise, validations)
+        healthy, collapsed = (
+            simulation.count_worse_shares(loss, studies, np.random.default_rng(seed))
+            for loss in (0, SHARE_LOSS)
+        )
+        print(f"| {spread_pct} % | {100 * healthy / studies:.1f} | {100 * collapsed / studies:.1f} |")
 
 
 if __name__ == "__main__":

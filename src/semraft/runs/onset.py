@@ -16,6 +16,8 @@ MAX_MISFIT = 16
 """A beginning is ruled out if its squared residuals exceed the best fit's by this many noise variances."""
 MIN_NOISE = 0.01
 """The relative noise that is added to the measured one, because a smooth curve also drifts."""
+MIN_CORRELATION = 1 / 3
+"""Consecutive values score similar weights, and a short curve cannot show how much they are correlated."""
 MAX_CANDIDATES = 400
 """The number of beginnings that are tried. In a longer curve, the distant ones are further apart."""
 RAMP_LENGTHS = np.array([1, 2, 4, 8, 16, np.inf])
@@ -65,9 +67,27 @@ def fit_onset(steps: Sequence[int], errors: Sequence[float], clear_rise: float, 
     first = min(latest, begin + np.searchsorted(_lowest_from(excess), clear), end - 1)
     # A rise that speeds up begins before the ramp that fits it best.
     healthy = min(begin, np.searchsorted(lasting_rise, max(clear / 2, noise_limit))) - 1
-    # An isotonic level is about as uncertain as a mean of four values.
-    is_significant = excess.mean() > noise_limit * np.sqrt(1 / len(excess) + 1 / min(begin, 4))
-    return Onset(steps[healthy], steps[first], bool(is_significant))
+    # Raw values stray further from the floor than smoothed ones, so only a higher spike is left out.
+    before = np.where(logs > floor + max(clear, 2 * noise_limit), values, logs)[:begin]
+    return Onset(steps[healthy], steps[first], _exceeds_scatter(before, logs[begin:], noise))
+
+
+def _exceeds_scatter(before: Values, after: Values, noise: float) -> bool:
+    """Return whether the later values of a rise lie above the healthy level by more than chance explains."""
+    from scipy.optimize import isotonic_regression
+
+    # The first values fall fast, and the first ones of a rise are still low.
+    settled, risen = before[len(before) // 3 :], after[len(after) // 2 :]
+    trend = isotonic_regression(settled, increasing=False).x
+    # The residuals also show slow waves, which the differences of neighbors in `noise` miss.
+    residuals = settled - trend
+    freedom = max(len(settled) - len(np.unique(trend)), 1)
+    variance = max(noise**2, residuals @ residuals / freedom)
+    correlation = max(MIN_CORRELATION, residuals[1:] @ residuals[:-1] / (variance * len(settled)))
+    # The trend's end is low by luck, because the onset was chosen where the curve turns upward.
+    rise = np.median(risen) - np.median(trend[len(trend) // 2 :])
+    independent = max(len(risen) * (1 - correlation) / (1 + correlation), 1)
+    return bool(rise > np.sqrt(MAX_MISFIT * variance * (1 / independent + 1 / len(settled))))
 
 
 def _separate_noise(logs: Values) -> tuple[Values, float]:

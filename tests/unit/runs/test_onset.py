@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from benchmarks.results.onsets import RISES, Simulation
+from benchmarks.results.onsets import RISES, SHARE_LOSS, Simulation
 
 from semraft.runs.course import Curve, find_course
 
@@ -44,3 +44,15 @@ def test_at_most_one_in_twenty_studies_is_misdated(name):
 
 def test_healthy_studies_raise_no_alarm():
     assert Simulation(0.04).count_alarms(40, np.random.default_rng(0)) == 0
+
+
+@pytest.mark.parametrize("noise", ["normal", "correlated"])
+def test_a_share_that_scatters_raises_an_alarm_only_if_it_falls(noise):
+    simulation = Simulation(0.03, noise, validations=200)
+    assert simulation.count_worse_shares(0, 40, np.random.default_rng(0)) <= 1
+    assert simulation.count_worse_shares(SHARE_LOSS, 10, np.random.default_rng(0)) == 10
+
+
+def test_a_spike_that_has_passed_does_not_hide_the_fall_of_a_share():
+    errors = [40, 38, 37, 37.5, 36.5, 37, 80, 36, 37, 36.5, 46, 47, 46.5, 47]
+    assert find_course(Curve(range(1, 15), errors, metric="1px")).onset == 11
