@@ -20,7 +20,7 @@ CARRY ?= pretrained-gpu.pt
 # Any Python with a CUDA build of torch and semraft's requirements.
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 
-.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-cluster test-processors test-windows soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-cluster test-processors test-windows soak scorecard benchmark gpu-check docs lint type fmt golden clean
 
 # Install semraft with the development tools.
 setup: $(VENV)/.ready $(VENV)/.compiled
@@ -123,7 +123,11 @@ fmt: setup
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-# Print the tables of benchmarks/timing/README.md. DATA is the folder of real data (benchmarks/README.md).
+# Compare the flow on real frames with the stored scores. DATA is the folder of real data (benchmarks/README.md).
+scorecard: setup
+	$(BIN)/python -m benchmarks.results.scorecard --data "$(DATA)"
+
+# Print the tables of benchmarks/timing/README.md. It needs DATA too.
 benchmark: setup
 	$(BIN)/python -m benchmarks.timing.performance --data "$(DATA)"
 

@@ -43,6 +43,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
+    parser.addoption("--file-times", action="store_true", help="print each file's time after a parallel run")
 
 
 def pytest_configure(config: pytest.Config) -> None:

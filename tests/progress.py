@@ -1,4 +1,4 @@
-"""Report the progress of a parallel test run, and which tests were left out and why."""
+"""Report the progress of a parallel test run, the time of each file, and the tests that were left out."""
 
 import time
 from collections import Counter, defaultdict
@@ -12,6 +12,10 @@ EVERY_PCT = 2
 EVERY_S = 30.0
 
 
+def file_of(report: pytest.TestReport) -> str:
+    return report.nodeid.partition("::")[0].removeprefix("tests/")
+
+
 class Progress:
     """A pytest plugin for the controller process that prints progress lines instead of dots."""
 
@@ -21,6 +25,7 @@ class Progress:
         self.total = self.done = self.told_pct = self.failed = self.deselected = 0
         self.files: dict[str, str] = {}
         """The file of each worker's last test."""
+        self.file_times_s = defaultdict[str, float](float)
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_node_collection_finished(self, ids: list[str]) -> None:
@@ -42,13 +47,14 @@ class Progress:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: Any) -> None:
+        self.file_times_s[file_of(report)] += report.duration
         if report.failed:
             self.failed += 1
             self.write(f"FAILED {report.nodeid}")
         if report.when != "teardown":
             return
         self.done += 1
-        self.files[report.node.gateway.id] = report.nodeid.partition("::")[0].removeprefix("tests/")
+        self.files[report.node.gateway.id] = file_of(report)
         percent, now = 100 * self.done // max(1, self.total), time.monotonic()
         if percent >= self.told_pct + EVERY_PCT or now > self.told + EVERY_S:
             self.told_pct, self.told = percent, now
@@ -60,12 +66,16 @@ class Progress:
             )
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        if self.config.getoption("file_times"):
+            terminalreporter.section(f"time of each file, {sum(self.file_times_s.values()):.0f} s in all")
+            for file, seconds in sorted(self.file_times_s.items(), key=lambda entry: -entry[1]):
+                terminalreporter.line(f"{seconds:7.1f} s  {file}")
         left_out = Counter[str]()
         files = defaultdict[str, set[str]](set)
         for report in terminalreporter.stats.get("skipped", []):
             reason = report.longrepr[2].removeprefix("Skipped: ")
             left_out[reason] += 1
-            files[reason].add(report.nodeid.partition("::")[0].removeprefix("tests/"))
+            files[reason].add(file_of(report))
         if self.deselected:
             left_out["not chosen by -m or -k (CONTRIBUTING.md lists the targets)"] = self.deselected
         if left_out:
