@@ -32,8 +32,9 @@ Direction = Literal["better", "worse", "no different", "trade"]
 Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
 """What an interval covers. See `conclusion.deciding_interval`."""
 
-RunKind = Kind | Literal["unfinished", "missing"]
-"""The outcome of a planned run. A `missing` run has not begun, or its folder is gone."""
+RunKind = Kind | Literal["unfinished", "missing"] | None
+"""The outcome of a planned run. A `missing` run has not begun, or its folder is gone. Other code's runs have
+no outcome."""
 
 
 class Backing(TypedDict, total=False):

@@ -125,6 +125,23 @@ def find_worsened(outcome: RunOutcome) -> list[str]:
     return [name for name, curve in outcome["curves"].items() if curve["worsened"]]
 
 
+def cited_curves(outcomes: Sequence[RunOutcome]) -> list[tuple[str, str]]:
+    """Return the set and the metric of each curve that the answer names as worse or as not finite.
+
+    The set is a validation set, `training pairs` for semraft's fixed pairs, or `train` for the batches of
+    other code. The `worse_scores` of a run have the step of each curve, on that curve's own axis.
+    """
+    scores = (score for outcome in outcomes for score in outcome["worse_scores"])
+    return list(dict.fromkeys((score["curve"], score["metric"]) for score in scores))
+
+
+def name_flaw(outcome: RunOutcome) -> str:
+    """Return the words that mark a run in a table or a legend, or "" if there is nothing to mark."""
+    if outcome["kind"] is None:
+        return "got worse" if outcome["worse_scores"] else ""
+    return "" if outcome["kind"] in ("sound", "recovered") else outcome["kind"]
+
+
 def find_broken_by(outcomes: Sequence[RunOutcome], step: int) -> list[RunOutcome]:
     """Return the runs that had broken by a step."""
     return [outcome for outcome in filter(is_broken, outcomes) if (outcome["first_step"] or 0) <= step]

@@ -41,6 +41,8 @@ type PairTables = tuple[dict[tuple[str, str], dict[str, float]], dict[tuple[str,
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """The metrics that are also pooled by scene condition, such as night, fog or rain."""
+EPOCH_STEPS = 10
+"""An epoch has at least this many steps."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -137,6 +139,10 @@ class Run:
         points = [(step, row[metric]) for step, row in self.logged.get(split, {}).items() if metric in row]
         steps, values = zip(*points, strict=True) if points else ((), ())
         return np.array(steps, dtype=np.float64), np.array(values, dtype=np.float64)
+
+    def has_own_axis(self, split: str) -> bool:
+        """Return whether other code's steps on a split end so early that they may count epochs."""
+        return self.is_foreign and EPOCH_STEPS * max(self.logged.get(split, [math.inf])) < self.last_step
 
     def validation(self, split: str) -> dict[str, Any]:
         """Return the `ids` and the `fingerprint` of the pairs that a split was validated on."""
