@@ -1,5 +1,7 @@
 """The layers of batch norm in a network: which of them are frozen, and their synchronization."""
 
+from collections.abc import Collection
+
 from torch import nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
@@ -16,14 +18,18 @@ def has_statistics(norm: _BatchNorm) -> bool:
     return norm.running_mean is not None and bool(norm.running_mean.any())
 
 
-def norms_of_frozen_parts(model: nn.Module) -> tuple[str, ...]:
-    """Name the layers of batch norm that lie inside a module of which no parameter is trained."""
-    frozen: set[nn.Module] = set()
+def statistics_of_frozen_parts(model: nn.Module, layers: Collection[nn.Module]) -> list[str]:
+    """Name the modules with buffers inside `layers`, or inside a part of which no parameter is trained.
+
+    Like batch norm, other modules may update their buffers in training mode, as spectral norm does. A batch
+    norm whose own scale and shift a plugin has frozen still learns its statistics, as in PyTorch.
+    """
+    frozen = {module for layer in layers for module in layer.modules()}
     for part in model.modules():
         is_trained = [parameter.requires_grad for parameter in part.parameters()]
         if is_trained and not any(is_trained) and not isinstance(part, _BatchNorm):
             frozen.update(part.modules())
-    return tuple(name for name, norm in batch_norms(model).items() if norm in frozen)
+    return [name for name, module in model.named_modules() if name and module in frozen and module._buffers]
 
 
 def has_frozen_weights(model: nn.Module, name: str) -> bool:

@@ -31,6 +31,7 @@ from semraft.models.heads import (
     store_text,
 )
 from semraft.models.inputs import check_call, check_range, size_multiple_of
+from semraft.models.memory import FrozenRunningStats
 from semraft.models.named_layers import (
     MAX_CALLS,
     LayerFeatures,
@@ -252,7 +253,8 @@ class CustomNetwork(NetworkWithHeads):
             prediction.features2 = recorder.read(name, features.second)
         elif image2 is not image1:
             swapped = Recorder(layers, image1)
-            self._run_module(image2, image1, 1, swapped)
+            with FrozenRunningStats(self.module):
+                self._run_module(image2, image1, 1, swapped)
             prediction.features2 = swapped.read(name, features.first)
         return prediction
 

@@ -48,6 +48,8 @@ from semraft.sample import Prediction, required
 from semraft.storage.user_code import locate, report_errors
 from semraft.system.notices import option
 
+ENCODERS = {"features": "feature_encoder", "context": "context_encoder"}
+"""The layers that have a short name in `model.freeze`."""
 SMALL_BATCH_PX = 40_000
 """Up to this many pixels in a batch, Python's overhead is about half of the encoder's time."""
 MASK_STRIDE = 4
@@ -384,7 +386,7 @@ class IterativeNetwork(NetworkWithHeads):
 
         `requires_grad_(True)`, followed by `train()`, unfreezes both.
         """
-        name = "feature_encoder" if encoder == "features" else "context_encoder"
+        name = ENCODERS[encoder]
         if not isinstance(part := getattr(self, name, None), nn.Module):
             raise ValueError(
                 f"{option('model.freeze', encoder)} needs the module `{name}`, which network "

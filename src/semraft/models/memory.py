@@ -7,7 +7,6 @@ from typing import Any, Literal
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
-from torch.nn.modules.batchnorm import _BatchNorm
 from torch.utils.checkpoint import checkpoint
 
 from semraft.config import Recompute
@@ -101,6 +100,14 @@ def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any]
     )
 
 
+def _has_statistics(module: nn.Module) -> bool:
+    """Return whether a module stores values that it may update in a pass, as batch and spectral norm do."""
+    return any(
+        value is not None and value.is_floating_point() and name not in module._non_persistent_buffers_set
+        for name, value in module._buffers.items()
+    )
+
+
 class FrozenRunningStats:
     """A context in which batch norm updates copies of its running statistics instead of the originals.
 
@@ -110,7 +117,7 @@ class FrozenRunningStats:
     """
 
     def __init__(self, model: nn.Module) -> None:
-        self.norms = [module for module in model.modules() if isinstance(module, _BatchNorm)]
+        self.norms = [module for module in model.modules() if _has_statistics(module)]
         self.kept: list[tuple[nn.Module, str, Tensor]] = []
 
     def __enter__(self) -> None:

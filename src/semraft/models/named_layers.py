@@ -1,6 +1,5 @@
 """The layers of any module by their names in `named_modules`, and the feature maps that they compute."""
 
-import difflib
 import math
 import threading
 from collections.abc import Collection, Iterator, Mapping
@@ -144,14 +143,3 @@ def list_layers(module: nn.Module) -> dict[str, nn.Module]:
 def keep_outermost(names: Collection[str]) -> list[str]:
     """Leave out the layers that lie inside another one."""
     return [name for name in names if not name.startswith(tuple(f"{outer}." for outer in names))]
-
-
-def freeze_layer(module: nn.Module, name: str) -> None:
-    """Freeze the weights of a layer, or raise a ValueError that lists the layers."""
-    layers = list_layers(module)
-    if name not in layers:
-        choices = dict.fromkeys([*difflib.get_close_matches(name, layers), *keep_outermost(layers)])
-        raise ValueError(
-            f"the network has no layer {name!r} to freeze: choose from flow, {', '.join(choices)}"
-        )
-    layers[name].requires_grad_(False)

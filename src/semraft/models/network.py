@@ -12,7 +12,7 @@ from torch import Tensor, nn
 
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
-from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
+from semraft.models.batch_norm import batch_norms, has_frozen_weights, statistics_of_frozen_parts
 from semraft.models.fast.attach import attach_fast_paths
 from semraft.ops.kernels.plain_layers import has_hooks
 from semraft.sample import ClassList, Prediction
@@ -163,7 +163,7 @@ class FlowNetwork(nn.Module):
         return "none"
 
     def train_heads(self, fields: Collection[str]) -> None:
-        """Enable gradients only for the heads that fill one of these fields of a prediction."""
+        """Freeze the heads that fill none of these fields of a prediction."""
 
     def optional_parameters(self) -> list[nn.Parameter]:
         """Return the trainable parameters that may receive no gradient in a step."""
@@ -177,20 +177,22 @@ class FlowNetwork(nn.Module):
         self.batch_norm_is_frozen = True
         return self.train(self.training)
 
-    def _keep_frozen_statistics(self) -> None:
-        """Keep the batch norm of the parts without gradients in evaluation mode until they are unfrozen."""
-        self._frozen_norms = norms_of_frozen_parts(self)
-        for name in self._frozen_norms:
-            self.get_submodule(name).eval()
+    def _keep_frozen_statistics(self, layers: Collection[nn.Module] = ()) -> None:
+        """Keep the statistics of these layers and of all parts without gradients, until they are unfrozen."""
+        found = statistics_of_frozen_parts(self, layers)
+        self._frozen_norms = tuple(dict.fromkeys([*self._frozen_norms, *found]))
+        for name in found:
+            self.get_submodule(name).training = False
 
     def train(self, mode: bool = True) -> "FlowNetwork":
         super().train(mode)
-        if self.batch_norm_is_frozen or self._frozen_norms:
-            for name, norm in batch_norms(self).items():
-                if self.batch_norm_is_frozen or (
-                    name in self._frozen_norms and has_frozen_weights(self, name)
-                ):
-                    norm.eval()
+        if self.batch_norm_is_frozen:
+            for norm in batch_norms(self).values():
+                norm.eval()
+        if self._frozen_norms:
+            for name, layer in self.named_modules():
+                if name in self._frozen_norms and has_frozen_weights(self, name):
+                    layer.training = False
         return self
 
 

@@ -4,7 +4,7 @@ Loading is strict. A semraft checkpoint is a dict with the keys `semraft` (the f
 `model` (the state dict), and the entries that training adds.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,8 +18,9 @@ from semraft.config import DECODERS, Head, ModelConfig, Precision
 from semraft.config.architectures import ARCHITECTURES, PTLFLOW, FlowLoss
 from semraft.config.run import PLUGIN_WEIGHTS
 from semraft.models.backbone import Backbone, load_backbone
-from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
+from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
 from semraft.models.custom_weights import build_custom, is_custom, load_custom
+from semraft.models.freezing import freeze_parts
 from semraft.models.heads import given_by
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import (
@@ -30,7 +31,6 @@ from semraft.models.layouts import (
     require_finite,
     restore_counters,
 )
-from semraft.models.named_layers import freeze_layer
 from semraft.models.network import FlowNetwork
 from semraft.models.ptlflow_network import PtlflowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
@@ -48,8 +48,6 @@ from semraft.storage.user_code import PluginError, PluginRecord
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 from semraft.system.notices import option
 
-ENCODERS = {"features": "feature_encoder", "context": "context_encoder"}
-"""The short names of the layers of an `IterativeNetwork` in `model.freeze`."""
 CHECKPOINT_VERSION = FORMAT_VERSIONS["checkpoint"]
 """The format version of a checkpoint. It is stored under the key `semraft`, which identifies the file."""
 
@@ -92,8 +90,11 @@ def resolve_arch(config: ModelConfig) -> ModelConfig:
     return replace(config, arch=model.arch)
 
 
-def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
+def build_model(config: ModelConfig, seed: int, taught: Collection[str] | None = None) -> FlowNetwork:
     """Build the network that a run starts from, with the given weights or random ones determined by `seed`.
+
+    Args:
+        taught: The fields of a prediction whose heads get a gradient from a loss. Default: all.
 
     Raises:
         ValueError: The weights have another architecture, do not match it exactly, or have a head or
@@ -127,7 +128,6 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
     # Heads are made last, so that one seed gives networks with and without heads the same other weights.
     model.untrained_heads += tuple(head for head in config.heads if head not in model.heads)
     layer = "" if set(DECODERS).isdisjoint(config.heads) else config.decoder_layer
-    frozen = [name for name in config.freeze if name != "flow"]
     if isinstance(model, IterativeNetwork):
         if layer:
             raise ValueError(
@@ -136,8 +136,6 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
             )
         model.add_heads(config.heads, seed, _new_backbone(model, config)).condition_on(config.conditioning)
         model.correlation, model.recompute = config.correlation, config.recompute
-        for name in frozen:
-            freeze_layer(model, ENCODERS.get(name, name))
     elif isinstance(model, CustomNetwork):
         if config.conditioning != "none":
             raise ValueError(
@@ -146,13 +144,9 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
         if layer:
             model.read_layer(layer)
         model.add_heads(config.heads, seed, _new_backbone(model, config))
-        for name in frozen:
-            freeze_layer(unwrap_module(model.module), name)
         if isinstance(model, PtlflowNetwork):  # A run's checkpoints store no other setting.
             model.apply_settings({"extra_params": model.module.extra_params})
-    if config.has_frozen_flow:
-        model.requires_grad_(False).train_heads(given_by(config.heads))
-    model._keep_frozen_statistics()  # A plugin may have frozen a part too.
+    freeze_parts(model, config, taught)
     return model.freeze_batch_norm() if settle_batch_norm(config).batch_norm == "freeze" else model
 
 

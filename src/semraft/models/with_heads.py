@@ -81,16 +81,17 @@ class NetworkWithHeads(FlowNetwork):
         return self
 
     def train_heads(self, fields: Collection[str]) -> None:
-        """Enable gradients only for the heads that fill one of these fields of a prediction.
+        """Freeze the heads that fill none of these fields of a prediction.
 
         In distributed training, the processes would otherwise wait for the gradients of a head without a
         loss.
         """
         for head in self.heads:
-            part = self.get_submodule(_attribute_of(head))
-            part.requires_grad_(not given_by([head]).isdisjoint(fields))
-            if isinstance(part, UNetDecoder) and part.backbone is not None:
-                part.backbone.requires_grad_(False)
+            if given_by([head]).isdisjoint(fields):
+                self._head_module(head).requires_grad_(False)
+
+    def _head_module(self, head: Head) -> nn.Module:
+        return self.get_submodule(_attribute_of(head))
 
     @property
     def class_list(self) -> ClassList:

@@ -10,8 +10,10 @@ from semraft.data.derived_occlusion import with_derived_occlusion
 from semraft.data.subsets import labeled_only, without_stills
 from semraft.losses.terms import TERMS
 from semraft.models.decoder import UNetDecoder
+from semraft.models.freezing import is_frozen
 from semraft.models.heads import given_by
 from semraft.models.network import FlowNetwork
+from semraft.models.with_heads import NetworkWithHeads
 from semraft.sample import DamagedFile, FlowBatch, FlowDataset, spread
 from semraft.system.notices import option
 
@@ -32,6 +34,20 @@ def supervised_heads(config: RunConfig, weights: Mapping[str, float] | None = No
         if weight != 0 and TERMS[chosen.name].is_supervision:
             fields.update(TERMS[chosen.name].taught_heads(chosen))
     return {head for head in config.model.heads if given_by([head]) & fields}
+
+
+def taught_fields(config: RunConfig) -> set[str]:
+    """Return the fields of a prediction whose heads get a gradient from a loss term."""
+    return {field for chosen in config.loss.terms for field in TERMS[chosen.name].taught_heads(chosen)}
+
+
+def learning_heads(
+    config: RunConfig, model: FlowNetwork, weights: Mapping[str, float] | None = None
+) -> set[Head]:
+    """Return those of the `supervised_heads` that are not frozen."""
+    if not isinstance(model, NetworkWithHeads):
+        return set()
+    return {head for head in supervised_heads(config, weights) if not is_frozen(model._head_module(head))}
 
 
 def needs_flow(config: RunConfig) -> bool:
@@ -96,15 +112,21 @@ def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> N
 
 def head_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
     """Warn of each new head that the run leaves untrained, or that the temporal loss may collapse."""
-    supervised = supervised_heads(config)
+    supervised, learning = supervised_heads(config), learning_heads(config, model)
     warnings = [
         f"the head {head} keeps its random weights, because no loss term supervises it: add "
         f"{'occlusion' if 'occlusion' in given_by([head]) else 'segmentation'}:1 to {option('loss.terms')}"
         for head in model.untrained_heads
         if head not in supervised
     ]
+    warnings += [
+        f"the head {head} keeps its random weights, because it is frozen: pass a run that has trained it as "
+        f"{option('model.weights')}"
+        for head in model.untrained_heads
+        if head in supervised - learning
+    ]
     ramps = [chosen.ramp for chosen in config.loss.terms if TERMS[chosen.name].is_temporal]
-    is_new = "segmentation" in supervised.intersection(model.untrained_heads)
+    is_new = "segmentation" in learning.intersection(model.untrained_heads)
     if is_new and any(ramp < MIN_TEMPORAL_RAMP for ramp in ramps):
         warnings.append(
             "the decoder is new, so the temporal loss may suppress its rare classes: train it without that "
@@ -119,7 +141,7 @@ def record_frame_height(
     datasets: Sequence[FlowDataset],
 ) -> None:
     """Store the height of the training frames in a decoder, because it expects objects at that scale."""
-    if "segmentation" not in supervised_heads(config):
+    if "segmentation" not in learning_heads(config, models[0]):
         return
     heights = []
     for dataset in datasets:

@@ -42,8 +42,9 @@ from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
 from semraft.system.files import link_file
 from semraft.training.adamw import EagerAdamW
+from semraft.training.head_training import taught_fields
 from semraft.training.optim import make_optimizer
-from semraft.training.records.optimizer_groups import regroup_as_saved
+from semraft.training.records.optimizer_groups import drop_frozen_heads, regroup_as_saved
 
 
 class TrainingCheckpoint(Checkpoint, total=False):
@@ -200,7 +201,7 @@ class TrainingState:
         """Restore a run's last checkpoint."""
         saved, path = load_last_checkpoint(run), run / CHECKPOINTS / "last.pt"
         try:
-            self._restore(saved)
+            self._restore(saved, run)
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
             reason = next(iter(str(error).splitlines()), type(error).__name__)
             raise DamagedFile(path, f"does not match {run / directory.CONFIG}: {reason}") from error
@@ -231,7 +232,7 @@ class TrainingState:
         for group in self.optimizer.param_groups:
             group["params"].sort(key=lambda weight: places.get(weight, 0))
 
-    def _restore(self, saved: TrainingCheckpoint) -> None:
+    def _restore(self, saved: TrainingCheckpoint, run: Path) -> None:
         if self.average is not None:
             self.average.load_state_dict(saved["model"])
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
@@ -242,7 +243,7 @@ class TrainingState:
         regroup_as_saved(self.optimizer, self.model, saved["optimizer"])
         self._order_heads(saved["model"])
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
-        self.optimizer.load_state_dict(saved["optimizer"])
+        self.optimizer.load_state_dict(drop_frozen_heads(self.optimizer, self.model, saved["optimizer"], run))
         for group in self.optimizer.param_groups:  # torch does not check the moments.
             names = ("exp_avg",) if group.get("muon") else ("exp_avg", "exp_avg_sq")
             moments = self.optimizer.state
@@ -277,12 +278,9 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
     Raises:
         ValueError: The initial weights do not match the configuration.
     """
-    model = build_model(config.model, config.seed).to(device)
+    model = build_model(config.model, config.seed, taught_fields(config)).to(device)
     if config.loss.flow != "auto" and not config.model.has_frozen_flow:
         model.use_flow_loss(config.loss.flow)
-    model.train_heads(
-        {head for chosen in config.loss.terms for head in TERMS[chosen.name].taught_heads(chosen)}
-    )
     average = copy_network(model).requires_grad_(False) if config.optim.ema else None
     model._is_observed = True
     term_weights = TermWeights.initial(config.loss, device)

@@ -27,7 +27,7 @@ from semraft.sample import FlowBatch, Prediction, View, join_predictions
 from semraft.training.adamw import with_strides_of
 from semraft.training.auxiliary_passes import add_passes, draw_step_view
 from semraft.training.fast_step import FastStep
-from semraft.training.head_training import needs_flow, needs_frame2, supervised_heads
+from semraft.training.head_training import learning_heads, needs_flow, needs_frame2
 from semraft.training.micro_batches import (
     LossFunction,
     add_losses,
@@ -103,7 +103,7 @@ def training_step(
     state.step = step
     set_rate(state.optimizer, config.optim.rate_at(step - 1))  # A checkpoint stores the rate as a number.
     if untrained := state.model.untrained_heads:
-        trained = supervised_heads(config, weights)
+        trained = learning_heads(config, state.model, weights)
         state.model.untrained_heads = tuple(head for head in untrained if head not in trained)
     return StepResult(step=step, measured=measured, gradients=gradients, **outputs._asdict())
 

@@ -7,7 +7,7 @@ from torch.nn import functional as F
 
 import semraft
 from semraft.cli.main import run
-from semraft.config import ModelConfig, changed, with_terms
+from semraft.config import changed, with_terms
 from semraft.config.recipes import RECIPES
 from semraft.models.custom import CustomNetwork
 from semraft.models.named_layers import Recorder
@@ -85,16 +85,6 @@ def test_the_padding_of_the_images_is_removed_from_the_features():
 def test_an_unsuitable_name_gets_the_suitable_ones(name):
     with pytest.raises(ValueError, match=r"one of encoder \(1/8\), or"):
         CustomNetwork(Matcher()).read_layer(name)
-
-
-@pytest.mark.usefixtures("with_matcher")
-@pytest.mark.parametrize(("arch", "name"), [("matcher", "encoder"), ("tiny", "update_block")])
-def test_a_named_layer_is_frozen_with_its_statistics(arch, name):
-    model = build_model(ModelConfig(arch=arch, freeze=(name,)), 0).train()
-    assert all(weight.requires_grad != (f"{name}." in key) for key, weight in model.named_parameters())
-    assert not any(layer.training for layer in model.modules() if isinstance(layer, nn.BatchNorm2d))
-    with pytest.raises(ValueError, match=name):
-        build_model(ModelConfig(arch=arch, freeze=("other",)), 0)
 
 
 @pytest.mark.usefixtures("with_matcher")

@@ -10,7 +10,7 @@ import torch
 import semraft
 from semraft.cli import main
 from semraft.cli.options import run_config
-from semraft.config import ModelConfig, changed, load_config
+from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
 from semraft.models.weights import build_model
@@ -158,15 +158,6 @@ def test_a_frozen_encoder_keeps_its_statistics_while_the_rest_learns_its_own(arc
         train("run", {"arch": arch, "freeze": freeze}, steps=2, max_minutes=0)
     semraft.train("run", resume=True)
     assert changed_statistics("run", arch) == {"update_block"}
-
-
-@pytest.mark.parametrize("encoder", ["features", "context"])
-def test_sea_raft_trains_only_the_statistics_of_its_other_encoder(encoder):
-    with torch.device("meta"):
-        model = build_model(ModelConfig(arch="sea-raft-s", freeze=(encoder,), batch_norm="train"), 0).train()
-    norms = {name: part for name, part in model.named_modules() if isinstance(part, torch.nn.BatchNorm2d)}
-    trained = {name.split(".")[0] for name, norm in norms.items() if norm.training}
-    assert trained == {"context_encoder" if encoder == "features" else "feature_encoder"}
 
 
 @pytest.mark.parametrize(

@@ -265,20 +265,14 @@ def test_frozen_encoders_have_no_backward_pass_and_change_no_other_gradient(froz
             torch.testing.assert_close(parameter.grad, free[name].grad)
 
 
-def test_a_frozen_context_keeps_its_batch_norm_statistics() -> None:
-    config = changed(BASE, model={"arch": "large", "freeze": ("context",)})
-    assert not any(
-        module.training
-        for module in initial_state(config, torch.device("cpu")).model.train().modules()
-        if isinstance(module, torch.nn.BatchNorm2d)
-    )
+def test_a_frozen_flow_cannot_train_its_batch_norm() -> None:
     with pytest.raises(ValueError, match="batch_norm"):
-        changed(config, model={"batch_norm": "train", "freeze": ("flow",)})
+        changed(BASE, model={"batch_norm": "train", "freeze": ("flow",)})
 
 
 @pytest.mark.extended
 def test_the_monitor_finds_no_fault_in_frozen_encoders(tmp_path: Path) -> None:
-    model = {"freeze": ("features", "context"), "heads": ("decoder",)}
+    model = {"freeze": ("feature_encoder", "context"), "heads": ("decoder",)}
     config = changed(with_terms(CONFIG, "matching:0.5", "segmentation:0.5"), model=model, health_every=1)
     start = initial_state(config, torch.device("cpu")).model.state_dict()
     with pytest.warns(semraft.SemraftWarning, match="'matching' has no effect"):

@@ -13,6 +13,7 @@ from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_p
 from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
+from semraft.models.freezing import is_frozen
 from semraft.ops.class_lists import (
     COMMON_LIST,
     background_of,
@@ -56,7 +57,16 @@ def settle_classes(
             return _keep_sides(config, datasets, reports and not resume)
         return datasets
     classes = _choose_classes(config, datasets, before)
-    if resume:
+    assert isinstance(state.model.decoder, Decoder)
+    is_new = not resume and not set(DECODERS).isdisjoint(state.model.untrained_heads)
+    if not is_new and any(map(is_frozen, state.model.decoder.output_layers())):
+        if classes != before and config.data.classes != "auto" and not resume:
+            raise ValueError(
+                f"{option('data.classes', config.data.classes)} would change the outputs of the frozen "
+                f"decoder: omit it, or remove the decoder from {option('model.freeze')}"
+            )
+        classes = before
+    elif resume:
         classes = before if COMMON_LIST in (before, classes) else join_lists([before, classes])
     require_kept_classes(config, classes)
     for model in (state.model, state.scored):

@@ -1,13 +1,12 @@
 """The check that the loss of a decoder can change the flow."""
 
-import torch
-
 from semraft.config import DECODERS, RunConfig
 from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
-from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.freezing import trace_gradients
+from semraft.models.network import FlowNetwork
 from semraft.system.notices import option
 from semraft.training.head_training import supervised_heads
 
@@ -34,12 +33,8 @@ def describe_separate_decoder(config: RunConfig, model: FlowNetwork) -> str:
 
 def _shares_weights(config: RunConfig, model: FlowNetwork) -> bool:
     """Return whether a trained parameter lies in the graphs of both the flow and the classes."""
-    noise = torch.rand(2, 1, 3, *config.data.crop, generator=torch.Generator().manual_seed(0))
-    images = 255 * noise.to(reference_tensor(model))
-    labels = torch.zeros_like(images[0, :, 0], dtype=torch.int64)
     trained = [parameter for parameter in model.parameters() if parameter.requires_grad]
-    with evaluation_mode(model), torch.random.fork_rng(devices=[]):
-        prediction = model(*images, 1, labels1=labels, labels2=labels)
+    prediction = trace_gradients(model, config.data.crop)
     gradients = (
         gradients_of(output.sum(), trained) for output in (prediction.flow, prediction.segmentation1)
     )

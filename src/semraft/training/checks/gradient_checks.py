@@ -13,6 +13,7 @@ from semraft.losses.matching import MATCHING
 from semraft.losses.objective import Objective
 from semraft.losses.shares import FLOW, gradients_of, never_acting, require_shared_parameters
 from semraft.losses.terms import TERMS
+from semraft.models.freezing import has_frozen_features
 from semraft.sample import FlowBatch
 from semraft.system.notices import option, warn
 from semraft.training.micro_batches import explain_out_of_memory, split_batch
@@ -56,7 +57,7 @@ def find_terms_without_gradient(state: TrainingState, losses: Objective, config:
         if not (chosen.weight or chosen.share) or not values.any():  # A batch may lack the term's pixels.
             continue
         is_inseparable = values.requires_grad and not state.can_separate_terms
-        is_frozen = "features" in config.model.freeze and TERMS[chosen.name] is MATCHING
+        is_frozen = TERMS[chosen.name] is MATCHING and has_frozen_features(state.model, config.data.crop)
         if is_inseparable or is_frozen:  # These have their own warnings.
             continue
         # The loss scale keeps a small gradient from vanishing in float16.

@@ -6,6 +6,7 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import TERMS
 from semraft.models.batch_norm import batch_norms, has_statistics
+from semraft.models.freezing import has_frozen_features
 from semraft.models.heads import given_by
 from semraft.models.network import FlowNetwork
 from semraft.models.plugin_facts import inspect_network
@@ -20,7 +21,7 @@ def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validatio
         start = _overlap_warnings(config.model.weights, validation)
     else:
         start = _random_start_warnings(model)
-    idle = [*_idle_term_warnings(config), *_idle_rate_warnings(config)]
+    idle = [*_idle_term_warnings(config, model), *_idle_rate_warnings(config)]
     separate = filter(None, [describe_separate_decoder(config, model)])
     return [*start, *_frozen_weights_warnings(config, model), *idle, *separate]
 
@@ -89,7 +90,7 @@ def _idle_rate_warnings(config: RunConfig) -> list[str]:
     ]
 
 
-def _idle_term_warnings(config: RunConfig) -> list[str]:
+def _idle_term_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
     """Warn of terms that could only train frozen weights."""
     if config.model.has_frozen_flow:
         return [
@@ -101,5 +102,5 @@ def _idle_term_warnings(config: RunConfig) -> list[str]:
         f"loss term {chosen.name!r} has no effect, because the features are frozen: to save its time, "
         f"set {option('loss.terms')} without it"
         for chosen in config.loss.terms
-        if "features" in config.model.freeze and TERMS[chosen.name].acts_on == "features"
+        if TERMS[chosen.name].acts_on == "features" and has_frozen_features(model, config.data.crop)
     ]

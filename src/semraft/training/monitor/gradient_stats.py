@@ -14,7 +14,9 @@ from torch import Tensor, nn
 from semraft.config import RunConfig
 from semraft.losses.shares import FLOW, Gradients
 from semraft.losses.terms import TERMS
+from semraft.models.freezing import has_frozen_features
 from semraft.models.heads import is_of_head
+from semraft.models.network import FlowNetwork
 from semraft.runtime import widen
 
 STEPS_PER_TERM = 60
@@ -55,11 +57,10 @@ def separates_terms(config: RunConfig, step: int) -> bool:
     return step % (config.health_every or steps_per_term * max(1, len(config.loss.terms))) == 0
 
 
-def terms_of_frozen_features(config: RunConfig) -> set[str]:
+def terms_of_frozen_features(config: RunConfig, model: FlowNetwork) -> set[str]:
     """Return the terms that reach the shared parameters only through the features, if those are frozen."""
-    if "features" not in config.model.freeze:
-        return set()
-    return {chosen.name for chosen in config.loss.terms if TERMS[chosen.name].trains_only_features(chosen)}
+    names = {chosen.name for chosen in config.loss.terms if TERMS[chosen.name].trains_only_features(chosen)}
+    return names if names and has_frozen_features(model, config.data.crop) else set()
 
 
 @torch.no_grad()

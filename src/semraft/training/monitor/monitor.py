@@ -1,6 +1,7 @@
 """The training monitor, which records step statistics and checks the run's health while it trains."""
 
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 
 import torch
@@ -53,6 +54,10 @@ class Monitor:
         self._reader: RecordReader | None = None
         self._reported: set[tuple[str, str]] = set()
         self._before: dict[str, torch.Tensor] = {}
+
+    @cached_property
+    def _terms_of_frozen_features(self) -> set[str]:
+        return gradient_stats.terms_of_frozen_features(self.config, self.state.model)
 
     def prepare(self, step: int) -> None:
         """Copy the weights before a step that records the size of its update."""
@@ -115,7 +120,7 @@ class Monitor:
                 for chosen in config.loss.terms
             }
             numbers |= gradient_stats.gradient_statistics(result.gradients, kept_frac, names)
-            for name in gradient_stats.terms_of_frozen_features(config):
+            for name in self._terms_of_frozen_features:
                 numbers.pop(f"gradient_norm_{name}", None)  # It is 0 by design, which is not a dead term.
         numbers |= gradient_stats.update_sizes(self._before, state.model)
         values = {name: float(number.float()) for name, number in numbers.items() if not number.isnan()}
