@@ -73,6 +73,15 @@ def test_a_refused_request_leaves_the_disk_unchanged(call, expected):
     assert call.send() == expected
 
 
+@holds_for(call for call in LINES if call.entry.files or call.entry.folder)
+def test_no_output_has_the_suffix_of_another_format(call, home):
+    home.restore()
+    before = snapshot()
+    for name in filter(None, [*call.entry.files, call.entry.folder]):
+        assert call.send({name: Path("out.xlsx")}).code == 2, name
+    assert snapshot() == before
+
+
 def inputs_of(entry):
     values = (item for value in entry.request.values() for item in as_tuple(value))
     return [value for value in values if isinstance(value, Path) and value.exists()]

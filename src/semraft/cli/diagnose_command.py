@@ -15,6 +15,7 @@ from semraft.storage.identity import Identity, identify_inputs
 from semraft.storage.output_file import OutputFile
 from semraft.storage.output_places import require_writable_folder
 from semraft.storage.paths import expand_home
+from semraft.storage.suffixes import PAGES, require_format
 from semraft.system.notices import warn
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ def diagnose(
     if not paths:
         raise ValueError("pass the folder of a run, or one or more checkpoints")
     if out is not None:
+        require_format(out, {"a page": PAGES}, ". `semraft report` writes tables and figures")
         OutputFile(out, "report", overwrite).check()
     targets = find_targets(paths)
     only = Path(expand_home(paths[0])) if len(paths) == 1 else None

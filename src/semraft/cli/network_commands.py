@@ -141,6 +141,8 @@ def evaluate(
         print(table)
     files.write(evaluations, compared.to_json() if compared else None)
     write_paper_file(files, evaluations, compared)
+    for line in files.list_written():
+        print(line, file=sys.stderr if STANDARD_OUTPUT in (json, per_sample) else sys.stdout)
 
 
 def weights(json: Json = False) -> None:

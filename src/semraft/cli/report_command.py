@@ -22,6 +22,7 @@ def report(
     step: int | None = None,
     overwrite: Overwrite = False,
     names: Names = "",
+    details: bool = False,
 ) -> None:
     """Compare runs and write a self-contained HTML report, tables of their scores, or a figure.
 
@@ -36,6 +37,7 @@ def report(
             Default: epe.
         step: Compare the validations at this step instead of the last ones. A run that failed later is still
             marked. A step that was chosen after looking at the curves is not a fair test.
+        details: Print the setup, all scores and the statistics instead of the short summary.
     """
     from semraft.results.report.report import write_report
     from semraft.runs.code import find_outdated
@@ -49,7 +51,7 @@ def report(
     edits = {f"the study's {name}:": "edited" for run in runs for name in chain(*find_outdated(run).values())}
     read = [part for run in runs for part in find_own_runs(run) or find_curve_files(run)]
     with open_output(file, "report", runs, overwrite, options=options, code=edits, contents=read).writing():
-        print(write_report(list(runs), file, without_pictures, metric or None, step, names=names))
+        print(write_report(list(runs), file, without_pictures, metric or None, step, details, names=names))
     if len(runs) == 1 and (runs[0] / STUDY).is_file() and not is_same_path(file, runs[0] / "report.html"):
         refresh_page(runs[0], without_pictures)
     print(f"report: {file.resolve()}")

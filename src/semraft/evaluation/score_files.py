@@ -10,11 +10,11 @@ from typing import Any
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.per_sample import format_per_sample
 from semraft.evaluation.score_identity import Scored
-from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotlib
-from semraft.results.report.text_forms import TABLE_FORMATS
+from semraft.results.report.paper_figure import require_matplotlib
 from semraft.storage.atomic import is_device, write_text
 from semraft.storage.output_file import Kind, OutputFile
 from semraft.storage.paths import STANDARD_OUTPUT
+from semraft.storage.suffixes import FIGURES, TABLES, refuse_other_format, require_format
 from semraft.system.notices import option
 
 
@@ -37,7 +37,7 @@ class ScoreFiles:
     @property
     def has_figure(self) -> bool:
         """Whether `out` is a figure."""
-        return Path(self.out).suffix.lower() in FIGURE_FORMATS
+        return Path(self.out).suffix.lower() in FIGURES
 
     @property
     def exist(self) -> bool:
@@ -46,11 +46,10 @@ class ScoreFiles:
 
     def require_writable(self, inputs: Collection[object]) -> None:
         """Raise a ValueError if a file cannot be written, or would replace an input or the other file."""
-        if self.out and Path(self.out).suffix.lower() not in (*TABLE_FORMATS, *FIGURE_FORMATS):
-            raise ValueError(
-                f"{option('out', self.out)}: use {', '.join(TABLE_FORMATS)} for tables, or "
-                f"{', '.join(FIGURE_FORMATS)} for a figure"
-            )
+        if self.out:
+            require_format(Path(self.out), {"tables": TABLES, "a figure": FIGURES})
+        refuse_other_format(Path(self.json), (".json",), "json")
+        refuse_other_format(Path(self.per_sample), (".csv",), "per_sample")
         require_matplotlib(Path(self.out))
         paths = {name: Path(text) for name in ("json", "per_sample", "out") if (text := getattr(self, name))}
         for (name, path), (other, other_path) in combinations(paths.items(), 2):
@@ -71,6 +70,13 @@ class ScoreFiles:
         if self.per_sample:
             line_end = "\n" if self.per_sample == STANDARD_OUTPUT else "\r\n"
             self._write("per_sample", format_per_sample(evaluations, line_end))
+
+    def list_written(self) -> list[str]:
+        """Return a line that names each file."""
+        names = {"scores": self.json, "pairs": self.per_sample}
+        names["figure" if self.has_figure else "tables"] = self.out
+        files = {what: name for what, name in names.items() if name not in ("", STANDARD_OUTPUT)}
+        return [f"{what}: {name}" for what, name in files.items() if not is_device(Path(name))]
 
     def output_file(self, name: str) -> OutputFile:
         """Return the output of one of the three options."""

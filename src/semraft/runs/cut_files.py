@@ -4,13 +4,23 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs import directory
+from semraft.runs.checkpoints import kept_checkpoints
+from semraft.runs.directory import CONFIG, ENVIRONMENT, PAIRS
 from semraft.runs.find import find_runs
+from semraft.runs.pair_scores import scored_steps, scores_file
 from semraft.runs.study_layout import INITIAL, INPUTS, JOBS, RUNS, STUDY
 from semraft.storage.checksums import is_cut_off, is_whole
+from semraft.storage.records import DamagedFile
 from semraft.system.notices import join_some
 
 MAX_NAMED = 10
+LOGS = (directory.METRICS, directory.FIXED_PAIRS, directory.PULSE, directory.HEALTH)
+"""The files from which the outcome of a run follows."""
+RECORDS = (
+    *(CONFIG, ENVIRONMENT, *LOGS, directory.PER_SAMPLE, directory.SKIPPED, directory.VERDICT),
+    *(directory.TIMES, directory.ROLLBACKS, directory.WEIGHTS),
+)
 
 
 def is_readable(run: Path) -> bool:
@@ -26,12 +36,25 @@ def find_cut_files(folder: Path) -> list[str]:
         runs += find_runs(folder)
     study = folder.parent if folder.name == RUNS else folder
     files = [study / STUDY, study / INPUTS, *study.glob(f"{JOBS}/*.json")]
-    files += [file for run in runs for file in run.rglob("[!.]*")]
+    files += [file for run in runs for file in _list_own_files(run)]
     cut = []
     for file in files:
         with suppress(OSError):  # A training run may remove a file at any time.
             cut += [file.relative_to(study.parent).as_posix()] if is_cut_off(file) else []
     return sorted(cut)
+
+
+def require_readable(run: Path) -> None:
+    """Raise a DamagedFile if a run has lost a part of its settings."""
+    for file in (run / CONFIG, run / ENVIRONMENT):
+        if file.is_file() and is_cut_off(file):
+            raise DamagedFile(file, "is cut off, so the run cannot be read. Copy it again")
+
+
+def _list_own_files(run: Path) -> list[Path]:
+    """Return the files that semraft may have written into a run. Any other file belongs to the user."""
+    scores = [scores_file(run, step) for step in scored_steps(run)]
+    return [*(run / name for name in RECORDS), *run.glob(f"{PAIRS}/*/*.npz"), *scores, *kept_checkpoints(run)]
 
 
 def describe_cut_files(names: Sequence[str]) -> str:

@@ -10,18 +10,14 @@ from semraft.storage.atomic import follow_link, is_device, trial_folder
 from semraft.storage.checksums import content_checksum, is_text
 from semraft.storage.identity import Identity, identify_inputs, state_request
 from semraft.storage.output_folder import AN_INPUT, OutputFolder, read_stamp
-from semraft.storage.output_places import (
-    FILE_SUFFIXES,
-    require_output_folder,
-    require_writable_folder,
-    suggest_writable,
-)
+from semraft.storage.output_places import require_output_folder, require_writable_folder, suggest_writable
 from semraft.storage.output_record import describe_file
 from semraft.storage.output_tree import setting_aside
 from semraft.storage.own_code import Edits
 from semraft.storage.paths import PathName, absolute_path, is_same_path
 from semraft.storage.protected import describe_protected
 from semraft.storage.shipped import hugging_face
+from semraft.storage.suffixes import FILE_SUFFIXES
 from semraft.system.files import as_only_writer
 from semraft.system.notices import switch, warn
 

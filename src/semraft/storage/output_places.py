@@ -7,18 +7,11 @@ from tempfile import TemporaryFile
 
 from semraft.storage.output_folder import EARLIER, RECORD
 from semraft.storage.output_tree import OutputExists
+from semraft.storage.suffixes import FILE_SUFFIXES
 from semraft.system.notices import option, switch
 
 LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""
-FILE_SUFFIXES = (
-    *(".mp4", ".avi", ".webm", ".mov", ".mkv", ".gif", ".png", ".jpg", ".jpeg"),
-    *(".flo", ".pfm", ".npy", ".npz", ".csv", ".html", ".pt", ".pth"),
-)
-"""A name with one of these endings means a file, so no output folder gets it.
-
-JSON and YAML are not listed, because a script may name its folders after such inputs.
-"""
 
 
 def require_unused(paths: Iterable[Path]) -> None:

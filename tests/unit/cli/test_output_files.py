@@ -130,14 +130,20 @@ def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["pairs.csv", "config.json", "summary.json", "yard/scores.txt"])
-@pytest.mark.parametrize("option", ["--json", "--per-sample"])
-def test_earlier_scores_are_replaced_whatever_their_name(option, name, tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("option", "name"),
+    [
+        ("--per-sample", "pairs.csv"),
+        *(("--json", name) for name in ("config.json", "summary.json", "yard/scores.txt")),
+    ],
+)
+def test_earlier_scores_are_replaced_whatever_their_name(option, name, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     write_inputs()
     for methods, code in ((["zero"], 0), (["zero", "constant"], 0), (["constant"], 2)):
         assert run(["evaluate", *methods, "--dataset", "files", "--root", "yard", option, name]) == code
     assert "constant" in Path(name).read_text("utf-8")
+    assert capsys.readouterr().out.endswith(f": {name}\n")
 
 
 @pytest.mark.skipif(not Path("/dev/fd").exists(), reason="needs Linux's /dev/fd")
@@ -164,7 +170,7 @@ def test_a_stream_that_is_redirected_to_a_file_is_written_in_place(tmp_path):
 def test_no_command_replaces_a_file_of_the_user(command, content, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     name = {"predict": "a.avi", "calibrate": "a.yaml", "submit": "a.zip", "export": "a.pt2"}.get(
-        command[0], "a.out"
+        command[0], "a"
     )
     Path(name).write_bytes(content)
     assert run([name if word == "OUT" else word for word in command]) == 2

@@ -23,6 +23,7 @@ from semraft.models.network import FlowNetwork, copy_network
 from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
 from semraft.storage.atomic import trial_path, write_bytes
+from semraft.storage.suffixes import refuse_other_format
 from semraft.system.extras import install_command
 from semraft.system.notices import inform, option
 
@@ -82,6 +83,8 @@ def choose_format(out: Path, requested: ExportFormat | None) -> ExportFormat:
         )
     if not (chosen := implied or requested):
         raise ValueError(f"{out} names no format: end it in .onnx or .pt2, or pass {option('format')}")
+    if not implied:  # torch.export writes one of PyTorch's archives.
+        refuse_other_format(out, (".onnx",) if chosen == "onnx" else (".pt2", ".pt", ".pth", ".zip"))
     return chosen
 
 

@@ -18,11 +18,13 @@ from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.upsampling_checks import upsampling_notes
 from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
-from semraft.runs.directory import HEALTH, PULSE, VERDICT
+from semraft.runs.cut_files import LOGS, describe_cut_files, find_cut_files, require_readable
+from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
 from semraft.runs.evidence import DIVERGENCE, find_halt
 from semraft.runs.outcome import explain
 from semraft.runs.schema import VerdictFile
 from semraft.storage.atomic import json_ready
+from semraft.storage.checksums import is_whole
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 
@@ -40,12 +42,15 @@ class Diagnosis:
     other: Record | None
     notes: tuple[str, ...]
     """Remarks that qualify the verdict, such as rollbacks, overlapping datasets and missing files."""
+    cut_logs: tuple[str, ...]
+    """The names of the run's logs that are cut off, so that the verdict covers only their beginning."""
 
     @property
     def outcome(self) -> str:
         """The kind of the outcome. A run that has not failed so far is `unfinished` until it ends."""
         kind = self.verdict.outcome.kind
-        return "unfinished" if kind == "sound" and not self.record.is_finished else kind
+        has_end = self.record.is_finished and METRICS not in self.cut_logs
+        return "unfinished" if kind == "sound" and not has_end else kind
 
     @property
     def cause(self) -> dict[str, str] | None:
@@ -118,17 +123,22 @@ def experiments_command(run: Path) -> str:
 
 def diagnose(run: Path, against: Path | None = None, step: int | None = None) -> Diagnosis:
     """Diagnose a run from its files, optionally `against` a sound run, or as it was after a `step`."""
+    runs = [run, *([against] if against else [])]
+    for each in runs:
+        require_readable(each)
     record = read_record(run)
     halt = None
     if step is not None:
         record = until_step(record, step)
-    elif (run / VERDICT).is_file():  # Only this file records that the training was stopped.
+    elif is_whole(run / VERDICT):  # Only this file records that the training was stopped.
         halt = find_halt(read_json(run / VERDICT, VerdictFile), {})
     other = read_record(against) if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None
     verdict = judge(record, halt=halt)
     stretch = find_stretch(run, record, verdict) if step is None else None
     rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
+    cut_files = [file for each in runs for file in find_cut_files(each)]
+    cut_logs = tuple(log for log in LOGS if f"{run.resolve().name}/{log}" in cut_files)
     return Diagnosis(
         run=run,
         record=record,
@@ -137,24 +147,26 @@ def diagnose(run: Path, against: Path | None = None, step: int | None = None) ->
         against=compared,
         other=other,
         notes=(
+            *([describe_cut_files(cut_files)] if cut_files else []),
             *rollbacks,
             *describe_untested_terms(record.config.loss.terms, record.last_step),
             *validation_notes(run),
-            *_describe_limits(record),
+            *_describe_limits(record, cut_logs),
             *upsampling_notes(record),
         ),
+        cut_logs=cut_logs,
     )
 
 
-def _describe_limits(record: Record) -> Iterator[str]:
+def _describe_limits(record: Record, cut_logs: tuple[str, ...]) -> Iterator[str]:
     """Yield what the run's records cannot show."""
-    if not len(record.pulse.steps):
+    if not len(record.pulse.steps) and PULSE not in cut_logs:
         yield f"no {PULSE}: the batches, the learning rate and the optimizer cannot be checked"
     if record.config.model.has_frozen_flow:
         yield "the flow is frozen, so only the heads, the data and the optimizer are checked"
-    elif not len(record.health.steps):
+    elif not len(record.health.steps) and HEALTH not in cut_logs:
         yield f"no {HEALTH}: the gradients of the loss terms and the size of the updates cannot be checked"
     if record.lacks_ground_truth and not record.config.model.has_frozen_flow:
         yield "the training batches have no ground-truth flow, so only loss terms can train the network"
-    if not record.validation:
+    if not record.validation and METRICS not in cut_logs:
         yield "the run has not been validated"

@@ -40,12 +40,14 @@ def describe_sample(comparison: Comparison) -> str:
 
 
 def describe_evidence(numbers: Summary) -> dict[str, str]:
-    """Return the deciding change with its interval, seeds and scenes, by the answer's sentence on it."""
+    """Return the changes that each sentence of the answer cites, with their intervals, seeds and scenes."""
     before = numbers["before_break"]
     evidence = {}
     for entry in (*table_rows(numbers), *(before["results"] if before else ())):
-        change = f"{capitalize(metric_label(entry['metric']))}: {describe_change(entry['changes'][0])}"
-        evidence[entry["text"]] = f"{change}, over {describe_sample(entry)}."
+        decided = {*entry["better_in"], *entry["worse_in"]}
+        cited = [change for change in entry["changes"] if change["metric"] in decided] or entry["changes"][:1]
+        text = "; ".join(f"{metric_label(change['metric'])}: {describe_change(change)}" for change in cited)
+        evidence[entry["text"]] = f"{capitalize(text)}, over {describe_sample(entry)}."
     return evidence
 
 

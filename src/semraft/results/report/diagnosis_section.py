@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 
 from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
+from semraft.results.analysis.conclusion import list_words
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import Diagnosis
@@ -29,7 +30,7 @@ from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.pages.charts import Chart, Curve, Mark
 from semraft.storage.pages.page import write_html
-from semraft.storage.pages.places import hide_places
+from semraft.storage.pages.places import hide_in_command
 from semraft.system.quoting import shell_command
 
 TEMPLATE = Path(__file__).with_name("diagnosis.html.jinja")
@@ -111,10 +112,10 @@ def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
     for name, diagnosis in zip(names, diagnoses, strict=True):
         remark = f", cause: {cause['name']}" if (cause := diagnosis.cause) else ""
         lines.append(f"  {name:{width}}  {state_of(diagnosis)}{remark}")
-    sound = sum(diagnosis.outcome in ("sound", "recovered") for diagnosis in diagnoses)
+    sound = sum(each.outcome in ("sound", "recovered") and not each.cut_logs for each in diagnoses)
     count = f"{sound} of {len(diagnoses)} runs are sound"
     title = f"{folder}: {count}" if folder else count
-    faulty = [diagnosis.run for diagnosis in diagnoses if _has_fault(diagnosis)]
+    faulty = [diagnosis.run for diagnosis in diagnoses if _has_fault(diagnosis) or diagnosis.cut_logs]
     details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in faulty[:1]]
     return "\n".join([title, *lines, *details])
 
@@ -127,7 +128,9 @@ def state_of(diagnosis: Diagnosis) -> str:
     """Describe the outcome and the progress of a run in one line."""
     record, verdict = diagnosis.record, diagnosis.verdict
     state = diagnosis.outcome
-    if state == "recovered":
+    if diagnosis.cut_logs and record.is_finished and not _has_fault(diagnosis):
+        state = f"no failure in what is left of {list_words(diagnosis.cut_logs)}"
+    elif state == "recovered":
         state += f" from a rise at step {verdict.outcome.first_step}"
     elif verdict.outcome.kind != "sound":
         state += f" since step {verdict.outcome.first_step}"
@@ -180,13 +183,14 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
     """Write the diagnosis as an HTML page."""
     names = _names(diagnosis)
     experiments = diagnosis.experiments if diagnosis.experiments and diagnosis.experiments.results else None
+    is_sound = diagnosis.outcome == "sound" and not diagnosis.cut_logs
     values = {
         "title": f"diagnosis of {names[0]}",
         "state": state_of(diagnosis),
         "reasons": list_reasons(diagnosis.verdict.outcome),
-        "tone": "ill" if _has_fault(diagnosis) else "better" if diagnosis.outcome == "sound" else "",
+        "tone": "ill" if _has_fault(diagnosis) else "better" if is_sound else "",
         "diagnosis": diagnosis,
-        "command": hide_places(diagnosis.command),
+        "command": hide_in_command(diagnosis.command),
         "names": names,
         "findings": _findings(diagnosis),
         "checks": _checks(diagnosis),

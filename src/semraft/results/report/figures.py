@@ -168,7 +168,8 @@ def make_chart(
 def _average_windows(curves: Sequence[Curve], stretch: int) -> list[Curve]:
     """Average each curve over windows of `stretch` steps, which all curves of a variant share.
 
-    A variant's mean and band are computed from its averaged seeds, so that they describe what is drawn.
+    A mean stands at the end of its window, so that no later value moves a rise to an earlier step. A
+    variant's mean and band are computed from its averaged seeds, so that they describe what is drawn.
     """
     averaged: list[Curve] = []
     for curve in curves:
@@ -178,9 +179,9 @@ def _average_windows(curves: Sequence[Curve], stretch: int) -> list[Curve]:
             continue
         steps = np.unique(np.concatenate([other.x for other in curves if other.color == curve.color]))
         windows = np.searchsorted(steps, curve.x) // stretch
-        centers = _group_means(steps, np.arange(steps.size) // stretch)
+        ends = steps[np.minimum(stretch * np.unique(windows) + stretch, steps.size) - 1]
         y, *interval = (_group_means(values, windows) for values in (curve.y, *curve.interval))
-        averaged.append(curve._replace(x=centers[np.unique(windows)], y=y, interval=tuple(interval)))
+        averaged.append(curve._replace(x=ends, y=y, interval=tuple(interval)))
     return averaged
 
 

@@ -1,7 +1,7 @@
 """Show the outcome of each run in the report's table of health and in its curves."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
@@ -13,9 +13,11 @@ from semraft.results.analysis.run_outcomes import is_pending
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.diagnose import experiments_command
 from semraft.results.report.figures import INITIAL_COLOR, Plotted
+from semraft.runs.cut_files import MAX_NAMED
 from semraft.storage.pages.charts import Mark
 from semraft.storage.pages.page import DIAGNOSIS
-from semraft.storage.pages.places import hide_places
+from semraft.storage.pages.places import hide_in_command
+from semraft.system.notices import join_some
 
 STYLES = {"sound": "well", "recovered": "well", "unfinished": "", "missing": ""}
 """The CSS class of each outcome that is not `ill`."""
@@ -27,6 +29,7 @@ class HealthRow(NamedTuple):
 
     run: Run | None
     outcome: RunOutcome
+    cut_files: Sequence[str] = ()
 
     @property
     def progress(self) -> str:
@@ -49,7 +52,9 @@ class HealthRow(NamedTuple):
         """The sentences that explain the outcome."""
         texts = [f"{capitalize(reason)}."] if (reason := self.outcome["reason"]) else []
         texts += describe_worse_scores([self.outcome], {})
-        if is_pending(self.outcome):
+        if self.cut_files:
+            texts.append(f"Cut off: {join_some(self.cut_files, MAX_NAMED)}.")
+        elif is_pending(self.outcome):
             texts.append("It is unfinished, and has not failed." if self.run else "It has no records.")
         return [*texts, *self.outcome["findings"]]
 
@@ -57,7 +62,7 @@ class HealthRow(NamedTuple):
     def command(self) -> str:
         """The command for the run's remaining experiments, or "" if there are none."""
         return (
-            hide_places(experiments_command(self.run.path))
+            hide_in_command(experiments_command(self.run.path))
             if self.run and self.outcome["awaits_experiments"]
             else ""
         )
@@ -73,7 +78,14 @@ class HealthRow(NamedTuple):
 def health_rows(groups: Plotted, numbers: Summary) -> list[HealthRow]:
     """Return a row for each planned run."""
     rows = [HealthRow(*plotted) for group in groups.values() for plotted in group]
-    return rows + [HealthRow(None, entry) for entry in numbers["run_outcomes"] if entry["kind"] == "missing"]
+    rows += [HealthRow(None, entry) for entry in numbers["run_outcomes"] if entry["kind"] == "missing"]
+    return [row._replace(cut_files=_select_files(row, numbers.get("cut_files", ()))) for row in rows]
+
+
+def _select_files(row: HealthRow, files: Sequence[str]) -> list[str]:
+    """Return the files that lie in a row's run, by their paths from there."""
+    folder = f"/{row.run.path.resolve().name if row.run else row.outcome['run']}/"
+    return list(filter(None, (f"/{file}".partition(folder)[2] for file in files)))
 
 
 def outcome_marks(groups: Plotted, numbers: Summary) -> Iterator[Mark]:

@@ -18,7 +18,6 @@ from semraft.results.analysis.conclusion import (
     OUTCOMES,
     format_change,
     format_interval,
-    list_words,
     with_unit,
 )
 from semraft.results.analysis.initial import NAME
@@ -51,26 +50,25 @@ from semraft.results.report.pair_pictures import (
     error_colors,
     pair_pictures,
 )
-from semraft.results.report.paper_figure import FIGURE_FORMATS, require_matplotlib, write_figure
+from semraft.results.report.paper_figure import require_matplotlib, write_figure
 from semraft.results.report.score_grids import curve_grid
 from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
-from semraft.results.report.text_forms import TABLE_FORMATS, format_tables, full_text, short_summary
+from semraft.results.report.text_forms import describe_runs, format_tables, full_text, short_summary
 from semraft.results.report.text_layout import mark_commands, unbroken
 from semraft.runs.course import PERCENTAGES
+from semraft.runs.cut_files import describe_cut_files
 from semraft.runs.directory import scalar_name
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
 from semraft.storage.checksums import is_whole
 from semraft.storage.pages.charts import Chart, Curve, Mark
 from semraft.storage.pages.page import write_html
-from semraft.storage.pages.places import hide_places
+from semraft.storage.pages.places import hide_in_command, hide_places
+from semraft.storage.suffixes import FIGURES, PAGES, TABLES, require_format
 from semraft.system.notices import option, warn
 
 TEMPLATE = Path(__file__).with_name("report.html.jinja")
-PAGE_SUFFIXES = (".html", ".htm", "")
-"""The suffixes that promise no other format than a page. A device, such as /dev/null, has none."""
-
 
 MAX_COLUMNS = 5
 """A table with one column per variant is split after this many variants, so that it fits on the page."""
@@ -121,39 +119,40 @@ def write_report(
     if not paths:
         raise ValueError("a report needs at least one run directory")
     suffix = out.suffix.lower()
-    if suffix not in (*PAGE_SUFFIXES, *TABLE_FORMATS, *FIGURE_FORMATS):
-        of_tables, of_figures = (list_words([*formats], "or") for formats in (TABLE_FORMATS, FIGURE_FORMATS))
-        raise ValueError(
-            f"{option('out', out)}: a report ends in .html for the page, in {of_tables} for tables, or in "
-            f"{of_figures} for a figure"
-        )
+    require_format(out, {"a page": PAGES, "tables": TABLES, "a figure": FIGURES})
     require_matplotlib(out)
-    if len(paths) == 1 and is_whole(paths[0] / STUDY):
+    is_study = len(paths) == 1 and is_whole(paths[0] / STUDY)
+    if is_study:
         if metric:
             raise ValueError(
                 f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
                 f"by another metric, pass the folder {paths[0] / RUNS}"
             )
         selection = select_runs(paths[0], step)
-        runs, numbers = summarize_selection(paths[0], selection, suffix in PAGE_SUFFIXES and step is None)
+        runs, numbers = summarize_selection(paths[0], selection, suffix in PAGES and step is None)
     else:
         selection = select_folders(paths, step, metric, pattern=names)
         runs, numbers = selection.runs, summarize_folders(paths, selection)
     scored, unfinished = selection.scored, selection.unfinished
     shown = _without_pictures([*runs, *scored], without_pictures)
     out.parent.mkdir(parents=True, exist_ok=True)
-    if suffix not in PAGE_SUFFIXES and numbers.get("outdated"):
+    if suffix not in PAGES and numbers.get("outdated"):
         raise ValueError(f"{out} would show old scores: {numbers['outdated']}")
-    if suffix in TABLE_FORMATS:
+    if suffix in TABLES:
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
         write_text(out, format_tables(numbers, tables(numbers), out))
-    elif suffix in FIGURE_FORMATS:
+    elif suffix in FIGURES:
         write_figure(plot_runs([*runs, *unfinished], numbers), tables(numbers), scored, numbers["step"], out)
     else:
         command = read_inputs(paths[0]).get("command", "") if "missing" in numbers else ""
         write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, command)
-    return full_text(numbers) if details else short_summary(numbers)
+    if details:
+        return full_text(numbers)
+    if is_study or suffix in FIGURES:
+        return short_summary(numbers)
+    # Other code's curves get no verdict, so their values are the result.
+    return f"{short_summary(numbers)}\n{describe_runs(numbers, with_curves=runs[0].is_foreign)}"
 
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
@@ -191,6 +190,10 @@ def write_page(
     marks = list(outcome_marks(plotted, numbers))
     split_titles = {split: split for run in runs for split in run.pair_files}
     split_titles |= {split: split for split in numbers["splits"]} | numbers.get("split_titles", {})
+    cut_notice = describe_cut_files(numbers.get("cut_files", ()))
+    first_caveats = [
+        caveat for caveat in numbers["warnings"] if caveat["level"] == "stop" or caveat["text"] == cut_notice
+    ]
     values: dict[str, Any] = {
         "title": runs[0].name if len(health) == 1 else ", ".join(groups),
         "setting": lambda value: hide_places(short_setting(value)),
@@ -220,7 +223,8 @@ def write_page(
         "numbers": numbers,
         "tables": score_tables,
         "split_titles": split_titles,
-        "caveats": numbers["warnings"],
+        "first_caveats": first_caveats,
+        "caveats": [caveat for caveat in numbers["warnings"] if caveat not in first_caveats],
         "training": list(_training_charts(plotted, marks)),
         "validation": [
             (table.title, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
@@ -231,7 +235,7 @@ def write_page(
         "histories": list(step_histories(numbers, marks)),
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
-        "command": hide_places(command),
+        "command": command if served_from else hide_in_command(command),
         "health": health,
         "curves": curve_grid(numbers),
         "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],

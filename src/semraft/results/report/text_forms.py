@@ -27,8 +27,6 @@ from semraft.results.report.tables import Table, describe_heads, tables
 from semraft.results.report.text_layout import WIDTH, wrap, wrap_each
 from semraft.storage.pages.places import hide_places
 
-TABLE_FORMATS = (".csv", ".md", ".tex")
-
 
 def short_summary(numbers: Summary) -> str:
     """Return the text that fits on one screen: the question, the answer, the changes and any warning."""
@@ -40,6 +38,13 @@ def short_summary(numbers: Summary) -> str:
         lines.append("\n" + wrap(" ".join(_explain_changes(numbers, shown, with_intervals))))
     lines += [wrap(text, "! ") for text in warning_texts(numbers)]
     return "\n".join(filter(None, lines))
+
+
+def describe_runs(numbers: Summary, with_curves: bool) -> str:
+    """Return what the short summary needs for runs outside a study: their setup, and their curves' values."""
+    curves = curve_grid(numbers)
+    setup = wrap(numbers["setup"], "Setup:    ")
+    return f"{setup}\n\n{format_grids([curves])}" if with_curves and curves.rows else setup
 
 
 def _open_with_answer(numbers: Summary) -> list[str]:

@@ -25,6 +25,7 @@ from semraft.results.report.report import write_report
 from semraft.results.report.shown_files import ARRAYS, MEDIA_TYPES, Content, draw_file, find_content
 from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
+from semraft.runs.foreign.curves import find_curve_files
 from semraft.runs.study_layout import RUNS, STUDY
 from semraft.storage.checksums import is_cut_off
 from semraft.storage.output_folder import RECORD
@@ -183,7 +184,7 @@ class Pages:
                 return self._report()
             return self._main(address, number)
         except (ValueError, OSError) as error:
-            return render_message(self.folder.name, str(error))
+            return render_message(self.folder.name, str(error).replace(f"{self.folder}{os.sep}", ""))
 
     def _main(self, address: str, number: int) -> str:
         times = {path: time_ns for path, (time_ns, _) in self.written_for.items()}
@@ -239,8 +240,9 @@ def _read_back(write: Callable[[Path], object]) -> str:
 
 
 def _has_runs(folder: Path) -> bool:
+    """Return whether a folder has runs of semraft, or the curves of other code."""
     try:
         find_runs(folder)
     except ValueError:
-        return False
+        return bool(find_curve_files(folder))
     return True

@@ -1,11 +1,12 @@
 // Draws the charts with uPlot, and adds tooltips, zoom by dragging, highlighting of one variant, and smoothing.
 
 const HEIGHT = 190;
-const SMOOTH_OVER = 0.08; // Half the width of the moving average, as a fraction of a curve's points.
+const SMOOTH_OVER = 0.04; // The width of the moving average, as a fraction of the longest curve's points.
+const MIN_WINDOW = 3;
 const MIN_DRAG_PX = 8;
 const FADED = 0.08;
 const DASHES = [[], [6, 4], [2, 4]]; // There are seven colors, so further variants are dashed and then dotted.
-const WHOLE_STEPS = [1, 2, 5].flatMap((factor) => [...Array(9).keys()].map((n) => factor * 10 ** n)).sort((a, b) => a - b);
+const WHOLE_STEPS = [...Array(9).keys()].flatMap((n) => [1, 2, 2.5, 5].map((factor) => factor * 10 ** n)).filter(Number.isInteger);
 const CLOCK_STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, ...[1, 2, 5, 10, 15, 30, 60, 120, 360, 720, 1440].map((n) => 60 * n)];
 let smoothed = false;
 let highlighted = null;
@@ -19,19 +20,18 @@ const css = (name) => getComputedStyle(document.documentElement).getPropertyValu
 
 const sum = (values) => values.reduce((total, value) => total + value, 0);
 
-// A short curve keeps its ends, and averages each other point with its two neighbors.
-function movingMean(values) {
+// A point is averaged only with earlier ones, because a later value would move a rise to an earlier step.
+function movingMean(values, count) {
   return values.map((value, i) => {
     if (value === null) return null;
-    const half = Math.floor(values.length * SMOOTH_OVER) || Math.min(1, i, values.length - 1 - i);
-    const near = values.slice(Math.max(0, i - half), i + half + 1).filter((other) => other !== null);
+    const near = values.slice(Math.max(0, i + 1 - count), i + 1).filter((other) => other !== null);
     return sum(near) / near.length;
   });
 }
 
 // A variant's mean and band are computed from its smoothed seeds, so that they describe what is drawn.
-function smoothLines(lines) {
-  const smooth = lines.map((line) => (line.interval ? line : { ...line, y: movingMean(line.y) }));
+function smoothLines(lines, count) {
+  const smooth = lines.map((line) => (line.interval ? line : { ...line, y: movingMean(line.y, count) }));
   return smooth.map((line) => {
     const seeds = smooth.filter((seed) => seed.kind === "seed" && seed.color === line.color);
     if (!line.interval || !seeds.length) return line;
@@ -95,6 +95,7 @@ class Chart {
     Object.assign(this, JSON.parse(figure.dataset.chart)); // axis, logarithmic, lines, marks, shaded
     this.isTimed = this.axis === "time";
     this.canSmooth = this.axis === "step" && this.lines.some((line) => line.x.length > 2 && !line.interval);
+    this.smoothedPoints = Math.max(MIN_WINDOW, Math.round(SMOOTH_OVER * Math.max(...this.lines.map((line) => line.x.length))));
     this.series = [{}];
     this.bands = [];
     for (const line of this.lines) this.addLine(line);
@@ -152,7 +153,7 @@ class Chart {
     const axis = { stroke: () => css("--soft"), font: "11px system-ui, sans-serif", ticks: { show: false } };
     const grid = { stroke: () => css("--line"), width: 1 };
     const labels = (plot, ticks) => ticks.map(shortNumber);
-    const timed = this.isTimed && { incrs: CLOCK_STEPS, values: (plot, ticks) => ticks.map(clock) };
+    const timed = this.isTimed && { space: 60, incrs: CLOCK_STEPS, values: (plot, ticks) => ticks.map(clock) };
     const logarithmic = this.logarithmic && {
       splits: (plot, index, low, high) => logTicks(low, high),
       filter: (plot, ticks) => ticks,
@@ -166,7 +167,7 @@ class Chart {
       bands: this.bands,
       scales: { x: { time: false }, y: { distr: this.logarithmic ? 3 : 1, range: (plot, low, high) => this.withMargin(low, high) } },
       axes: [
-        { ...axis, size: 24, gap: 4, space: 60, grid: { show: false }, incrs: WHOLE_STEPS, values: labels, ...timed },
+        { ...axis, size: 24, gap: 4, space: 44, grid: { show: false }, incrs: WHOLE_STEPS, values: labels, ...timed },
         { ...axis, size: 46, gap: 6, space: 28, grid, values: labels, ...logarithmic },
       ],
       cursor: { y: false, points: { show: false }, drag: { x: true, y: false, dist: MIN_DRAG_PX } },
@@ -220,7 +221,7 @@ class Chart {
     if (this.tip.hidden) return;
     const step = plot.data[0][index];
     const x = plot.valToPos(step, "x");
-    const heading = this.isTimed ? clock(step) : `${this.axis} ${step}${this.drawn === this.lines ? "" : ", smoothed"}`;
+    const heading = this.isTimed ? clock(step) : `${this.axis} ${step}${this.drawn === this.lines ? "" : `, smoothed over the last ${this.smoothedPoints} points`}`;
     const marks = this.marks.filter((mark) => Math.abs(plot.valToPos(mark.step, "x") - x) < 5);
     const texts = [heading, ...marks.map((mark) => mark.label)].map((textContent) => make("div", { textContent }));
     const lines = this.drawn.filter((line) => line.x.includes(step));
@@ -251,7 +252,7 @@ class Chart {
 
   smooth() {
     const zoom = this.zoom();
-    this.drawn = smoothed && this.canSmooth ? smoothLines(this.lines) : this.lines;
+    this.drawn = smoothed && this.canSmooth ? smoothLines(this.lines, this.smoothedPoints) : this.lines;
     this.plot.setData(columnsOf(this.drawn), true);
     if (zoom) this.plot.setScale("x", zoom);
   }

@@ -1,12 +1,15 @@
 """Remove absolute paths from what users share, because such a path often holds the user's name."""
 
+import os
 import re
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 _WORD = r'[^\s/\\"`,;=]+'
+_START = r"""(?<![^\s"'`=(,\[])"""
 _FOLDERS = re.compile(
-    rf"""(?<![^\s"'`=(,\[])(?:[A-Za-z]:)?[/\\]{{1,2}}((?:{_WORD}(?: (?!-){_WORD}){{0,3}}[/\\])*)(?={_WORD})"""
+    rf"""{_START}(?:[A-Za-z]:)?[/\\]{{1,2}}((?:{_WORD}(?: (?!-){_WORD}){{0,3}}[/\\])*)(?={_WORD})"""
 )
 """Matches an absolute path of any system up to its last name. The name of a folder may have spaces."""
 
@@ -23,6 +26,16 @@ def hide_places(value: Any) -> Any:
     if isinstance(value, list):
         return list(map(hide_places, value))
     return _FOLDERS.sub(".../", value) if isinstance(value, str) else value
+
+
+def hide_in_command(command: str) -> str:
+    """Shorten the paths of a command. Those in the working folder or the home folder can still be pasted."""
+    here, home = Path.cwd(), Path(os.path.expanduser("~"))
+    # A path that starts above the home folder would hold the user's name.
+    starts = {home: "~/"} if here in home.parents else {here: "", home: "~/"}
+    for folder, start in starts.items():
+        command = re.sub(rf"{_START}{re.escape(f'{folder}{os.sep}')}", start, command)
+    return str(hide_places(command))
 
 
 def shorten_names(names: Iterable[str]) -> dict[str, str]:

@@ -16,7 +16,6 @@ from semraft.results.diagnosis.rollback import plan
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.report.diagnosis_section import charts
 from semraft.storage.atomic import append_line
-from semraft.storage.records import DamagedFile
 from semraft.system import IS_WINDOWS
 from tests.patience import PATIENCE_S
 from tests.unit.results.analysis.page import UPLOT, Page
@@ -122,8 +121,7 @@ def test_a_stopped_run_stays_stopped(run: Path) -> None:
     (run / "verdict.json").write_text('{"state": "stopped"}')
     assert diagnose(run).verdict.state == "stopped"
     (run / "verdict.json").write_text("[torn")
-    with pytest.raises(DamagedFile, match=r"verdict\.json: .* JSON"):
-        diagnose(run)
+    assert "verdict.json is cut off" in diagnose(run).notes[0]
 
 
 def test_a_folder_that_is_no_run_is_one_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

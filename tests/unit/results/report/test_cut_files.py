@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 
 import pytest
@@ -11,6 +12,7 @@ from semraft.results.report.viewer import Pages
 from semraft.runs.study_layout import parse_run_name, run_name
 from tests.unit.results.analysis.fake_runs import make_study
 from tests.unit.results.analysis.page import Page
+from tests.unit.results.diagnosis.made_runs import write_run
 
 pytestmark = pytest.mark.extended
 
@@ -40,10 +42,25 @@ def test_the_viewer_and_the_report_name_the_file_and_show_the_other_runs(whole, 
     os.truncate(study / name, (study / name).stat().st_size // 2 - 3)
     page = Page(Pages(study / inside).current()).text
     text = " ".join(write_report([study / inside], tmp_path / "table.md").split())
+    assert f"{name} is cut off" in page.partition("Summary")[0]  # The notice stands beside the answer.
     for shown in (page, text):
         assert f"{name} is cut off" in shown
         assert "v1-seed0" in shown
         assert "study is unfinished" not in shown
+
+
+@pytest.mark.parametrize("name", ["config.json", "verdict.json", "metrics.jsonl", "fixed_pairs.jsonl"])
+def test_a_runs_page_names_its_cut_file_and_no_file_of_the_user(tmp_path, name):
+    lines = [{"step": step, "split": "kitti", "epe": 1.0} for step in (0, 120)]
+    run = write_run(tmp_path / "run", pulses=[{"step": 120}], metrics=lines, fixed=lines)
+    (run / "verdict.json").write_text('{"state": "healthy", "causes": []}', "utf-8")
+    (run / "notes.txt").write_text("It was restarted after the power cut.\nFine.", "utf-8")
+    (run / "mine.json").write_text("{", "utf-8")
+    os.truncate(run / name, (run / name).stat().st_size - 5)
+    page = Page(Pages(tmp_path).current("/run/diagnosis.html")).text
+    assert re.search(rf"run.{name}:? is cut off", page)
+    assert not any(word in page for word in ("notes.txt", "mine.json", str(tmp_path)))
+    assert ("sound (step 120" in page) == (name == "verdict.json")
 
 
 def test_a_variant_may_have_a_title_that_is_no_file_name(whole, tmp_path):

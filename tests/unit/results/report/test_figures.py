@@ -91,7 +91,7 @@ def test_a_long_curve_is_drawn_as_means_that_keep_its_mean() -> None:
     assert chart is not None
     assert chart.stretch == 5
     (line,) = lines(chart)
-    assert len(line["x"]) == MAX_POINTS
+    assert line["x"] == curve(values).x[4::5].tolist()  # A mean has no value of a later step.
     np.testing.assert_allclose(line["y"], np.reshape(values, (-1, 5)).mean(axis=1), rtol=1e-4)
 
 

@@ -75,6 +75,8 @@ def test_smoothed_means_and_bands_are_those_of_the_smoothed_seeds(browser, repor
         for chart, before in zip(charts, raw, strict=True):
             rows = read_tip(chart, 2)
             assert rows["v1 seed 0"] != before["v1 seed 0"]
+            lines = chart.evaluate("({chart}) => [chart.lines[0].y, chart.drawn[0].y]")
+            assert lines[1][:2] == pytest.approx([lines[0][0], statistics.mean(lines[0][:2])])
             seeds = [rows[f"v1 seed {seed}"][0] for seed in range(4)]
             mean, *ends = rows["v1 mean of 4"]
             assert mean == pytest.approx(statistics.mean(seeds), abs=2e-3)
