@@ -13,7 +13,6 @@ from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.options import Json, apply_options, print_table
-from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
 from semraft.runs.study_layout import START, STUDY
@@ -21,8 +20,8 @@ from semraft.storage.output_tree import replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.folder import started_variants, with_started_seeds
-from semraft.studies.study import Study, load_study, override
-from semraft.studies.variant_settings import configure_study
+from semraft.studies.study import Study, load_study
+from semraft.studies.variant_settings import configure_study, skip_loss_warmup
 from semraft.system.notices import inform, warn
 from semraft.system.quoting import shell_command, split_command
 
@@ -54,10 +53,13 @@ class RunOptions:
     extend: Annotated[int | None, tyro.conf.arg(metavar="STEPS")] = None
     """Train all runs this many steps beyond the plan, in a new learning-rate cycle. Repeating the same number
     adds no further steps."""
+    stop_after: Annotated[int | None, tyro.conf.arg(metavar="STEP")] = None
+    """Pause every run after the validation of this step, and compare the runs there. The command without this
+    option trains the remaining steps."""
     details: bool = False
     """Print the setup, all scores and the statistics of each comparison instead of the short summary."""
     skip_loss_warmup: bool = False
-    """Set `measure-after` and `ramp` of every loss term to 0, so that the terms act in a short trial."""
+    """Let every loss term act from the first step, for a short trial. A `share` is measured beforehand."""
     retrain: FlagCreatePairsOff[bool] = False
     """Train the variants again whose code you have edited. Their old runs move to the subfolder `earlier`."""
     overwrite: FlagCreatePairsOff[bool] = False
@@ -94,7 +96,7 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
     with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
         study = configure_study(definition, folder, with_options, only, options.study in STUDIES)
         if options.skip_loss_warmup:
-            study = override(study, without_loss_warmup)
+            study = skip_loss_warmup(study, folder)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
     study = with_started_seeds(study, folder, options.seeds)
@@ -119,6 +121,7 @@ def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) 
         ray=options.ray,
         launcher=launcher,
         extend=options.extend,
+        stop_after=options.stop_after,
         details=options.details,
         overwrite=options.overwrite,
         retrain=options.retrain,

@@ -17,6 +17,7 @@ from semraft.cli.spellings import separate_values
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, list_resumable_options
+from semraft.config.run_span import require_stop_step
 from semraft.plugins.initial_weights import with_recipe_weights
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
@@ -115,9 +116,8 @@ def train(arguments: Sequence[str]) -> None:
 
             require_parts(config, recorded_plugins(earlier))
     stop_after = None if last_step is None else int(last_step)
-    if stop_after and stop_after % config.validate_every and not config.optim.ends_cycle(stop_after):
-        expected = f"a step at which the run validates, such as {config.validate_every}"
-        raise ValueError(f"--stop-after is {stop_after}: expected {expected}")
+    if stop_after:
+        require_stop_step(config, stop_after)
     if "--print-config" in arguments:
         print(to_json(config), end="")
         return
@@ -137,16 +137,13 @@ def train(arguments: Sequence[str]) -> None:
     max_minutes = math.inf if minutes is None else minutes
     with fast_imports():
         from semraft.training import loop
-    if validate_only:
-        loop.train(config, run, validate_only=True)
-        return
     if config.altered:
         from semraft.training.faults import altered_training
 
-        altered_training.train(config, run, resume, max_minutes, stop_after)
+        altered_training.train(config, run, resume, max_minutes, stop_after, validate_only=validate_only)
     else:
-        loop.train(config, run, resume, max_minutes, stop_after)
-    if is_main:
+        loop.train(config, run, resume, max_minutes, stop_after, validate_only=validate_only)
+    if is_main and not validate_only:
         from semraft.training.progress.score_lines import summary_lines
 
         print(*summary_lines(run), f"run: {run}", sep="\n")

@@ -26,6 +26,7 @@ USUAL = {
     "optimization": (
         *("optim.steps", "optim.batch", "optim.micro-batch", "optim.learning-rate", "optim.weight-decay"),
         *("optim.clip-norm", "optim.ema", "optim.head-lr", "num-updates", "validation-updates"),
+        "start-step",
     ),
     "losses": (*("loss.terms", "loss.flow", "loss.gamma"),),
     "network": (

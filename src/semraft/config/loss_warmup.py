@@ -8,13 +8,17 @@ from semraft.config.term import TermConfig
 
 MEASURED_STEPS = 8
 """The number of batches over which a gradient-norm ratio (`share`) and the initial flow loss are measured."""
+BEFORE_FIRST_STEP = -1
+"""The value of `measure_after` with which a term never waits for its weight."""
 MIN_RAMP_FRAC = 0.1
 """A term that ends below this fraction of its weight has hardly been tested."""
 
 
 def idle_steps(term: TermConfig) -> int:
     """Return the number of steps in which a term has no weight, because its `share` is not yet measured."""
-    return 0 if term.share is None else term.measure_after + MEASURED_STEPS
+    if term.share is None or term.measure_after == BEFORE_FIRST_STEP:
+        return 0
+    return term.measure_after + MEASURED_STEPS
 
 
 def ramp_frac(term: TermConfig, step: int) -> float:
@@ -50,7 +54,10 @@ def describe_untested_terms(terms: Iterable[TermConfig], steps: int) -> list[str
     return lines
 
 
-def without_loss_warmup(config: RunConfig) -> RunConfig:
-    """Return a configuration whose terms get their full weight as early as possible."""
-    terms = tuple(replace(term, measure_after=0, ramp=0) for term in config.loss.terms)
+def without_loss_warmup(config: RunConfig, measure_after: int = BEFORE_FIRST_STEP) -> RunConfig:
+    """Return a configuration whose terms act from the first step, without a ramp."""
+    terms = tuple(
+        replace(term, measure_after=0 if term.share is None else measure_after, ramp=0)
+        for term in config.loss.terms
+    )
     return changed(config, loss={"terms": terms})

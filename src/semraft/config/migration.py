@@ -31,7 +31,7 @@ OWN_OPTIONS: dict[str, str | int | float] = {
     "prior": 0.05,
 }
 """The term-specific options that earlier versions stored as fields of every term, with their defaults."""
-ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False, "compile": "never"}
+ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False, "compile": "never", "start_step": 0}
 """Fields that earlier versions did not write, with the values that describe their runs."""
 ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
     "data": {

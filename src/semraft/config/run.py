@@ -337,12 +337,16 @@ class RunConfig(_WithOrigin):
     compile: Literal["never", "auto", "always"] = "never"
     """Whether to compile the training step, and on a GPU to replay it as a CUDA graph. `auto` does so on a
     GPU if enough steps remain to repay the compilation."""
+    start_step: int = 0
+    """Enter the schedule after this step, which the initial weights have reached in another run. The learning
+    rate, the batches, the terms' schedules and the validations continue from there. The optimizer's moments
+    are estimated before the first update."""
 
     def __post_init__(self) -> None:
         store_plain_values(self)
         every = ("log_every", "validate_every", "checkpoint_every")
         require_range(self, "", 1, math.inf, "num_updates", "validation_updates", *every)
-        require_range(self, "", 0, math.inf, "health_every", "saved_pairs")
+        require_range(self, "", 0, math.inf, "health_every", "saved_pairs", "start_step")
         adds_atomically = self.model.correlation == "on-demand" and self.device != "cpu"
         expected = f"all-pairs or auto with {option('deterministic')}, except with {option('device', 'cpu')}"
         require(not (self.deterministic and adds_atomically), "model.correlation", "on-demand", expected)

@@ -42,7 +42,8 @@ class TermConfig:
     parameters they share. The matching weight is measured over the first batches, then fixed, printed and
     recorded in weights.jsonl."""
     measure_after: int = 0
-    """The step after which the weight for `share` is measured. Until then the weight is 0."""
+    """The step after which the weight for `share` is measured. Until then the weight is 0. With -1, it is
+    measured in extra passes before the first step."""
     measure_again: int = 0
     """A later step after which the weight is measured again. 0 disables this."""
     ramp: int = 0
@@ -78,7 +79,8 @@ class TermConfig:
             is_unset = self.share is None or getattr(self, name) == default
             require(is_unset, f"{option} {name}", getattr(self, name), "the default if share is set")
         require(math.isfinite(self.weight), f"{option} weight", self.weight, "a number")
-        require_range(self, f"{option} ", 0, math.inf, "measure_after", "measure_again", "ramp")
+        require_range(self, f"{option} ", 0, math.inf, "measure_again", "ramp")
+        require_range(self, f"{option} ", -1, math.inf, "measure_after")
         if self.labels == "none":
             expected = "labels, because the term does nothing without them: its control is a run without it"
             require(self.name not in ONLY_LABEL_TERMS, f"{option} labels", self.labels, expected)

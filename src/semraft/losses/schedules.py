@@ -9,7 +9,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig, TermConfig
-from semraft.config.loss_warmup import MEASURED_STEPS, ramp_frac
+from semraft.config.loss_warmup import BEFORE_FIRST_STEP, MEASURED_STEPS, ramp_frac
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
 
@@ -173,5 +173,5 @@ def changing_weights(config: LossConfig, weights: Mapping[str, float]) -> dict[s
 def is_measured(chosen: TermConfig, step: int) -> bool:
     """Return whether the gradient-norm ratio of a term is measured in this step."""
     again = chosen.measure_again or chosen.measure_after
-    starts = (chosen.measure_after, again)
+    starts = {chosen.measure_after, again} - {BEFORE_FIRST_STEP}
     return chosen.share is not None and any(start < step <= start + MEASURED_STEPS for start in starts)

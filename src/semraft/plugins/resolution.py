@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from semraft.config import ModelConfig, RunConfig, changed
+from semraft.config.run_span import require_start_step
 from semraft.plugins.initial_weights import is_random_start, with_recipe_weights
 from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
@@ -55,6 +56,7 @@ def resolve_config(
         config = replace(config, model=resolve_arch(config.model))
     if is_stored:
         config = reset_batch_norm(base, config, stated_fields)
+    require_start_step(config)
     return fit_to_network(base, config, stated_fields, begun)
 
 

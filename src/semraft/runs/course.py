@@ -34,6 +34,8 @@ class Curve(NamedTuple):
     zero_flow: float = math.nan
     """The error of zero flow on these pairs. It is NaN if it is unknown, or if nothing moves."""
     metric: str = EPE
+    initial_step: int = 0
+    """The step of the run's initial weights, whether or not they were scored."""
 
     @property
     def min_rise(self) -> float:
@@ -114,10 +116,10 @@ def find_course(
     curve: Curve, is_trial: bool = False, is_young: bool = False, settled_step: float = 0
 ) -> Course:
     """Judge a curve. The other arguments are the fields of `Evidence` that excuse a rise."""
-    steps, errors, zero_flow, metric = curve
+    steps, errors, zero_flow, metric, initial_step = curve
     best = min(errors)
     best_step = max(step for step, error in zip(steps, errors, strict=True) if error == best)
-    is_lost = steps[-1] > 0 and is_at_zero_flow(errors[-1], zero_flow)
+    is_lost = steps[-1] > initial_step and is_at_zero_flow(errors[-1], zero_flow)
     course = Course(
         start=errors[0],
         start_step=steps[0],
@@ -129,7 +131,7 @@ def find_course(
         metric=metric,
     )
     if best == math.inf or (is_trial and errors[-1] == math.inf):
-        healthy_step = best_step if best < math.inf else 0
+        healthy_step = best_step if best < math.inf else initial_step
         return course._replace(rise=Rise(Onset(healthy_step, _find_step_above(curve, math.inf))))
     if is_trial or len(errors) < 2:
         return course
@@ -194,7 +196,7 @@ def _find_step_above(curve: Curve, limit: float) -> int:
     """Return the first step after the start from which the errors have stayed at or above a limit."""
     first_step = curve.steps[-1]
     for step, error in zip(reversed(curve.steps), reversed(curve.errors), strict=True):
-        if error < limit or step == 0:
+        if error < limit or step == curve.initial_step:
             break
         first_step = step
     return first_step
@@ -223,7 +225,7 @@ def _may_pass(curve: Curve) -> bool:
     errors = curve.errors
     last = errors[-1]
     if len(errors) == 2:
-        return curve.steps[0] == 0 and last <= curve.raise_error(errors[0], LARGE_RISE)
+        return curve.steps[0] == curve.initial_step and last <= curve.raise_error(errors[0], LARGE_RISE)
     if errors[-3] > errors[-2] > last and errors[-3] > (1 + CLEAR_RISE) * last:
         return True
     peak = max(errors[1 : len(errors) // 2], default=last)

@@ -73,11 +73,12 @@ def collect_evidence(
     """Return the evidence, given a run's configuration with dotted keys."""
     if "flow" in config.get("model.freeze", ()):
         return Evidence(halt=halt)
+    start = config.get("start_step", 0)
     scored = {split: rows for split, rows in logged.items() if split != "train"}
-    curves = {split: of_split for split, rows in scored.items() if (of_split := _list_curves(rows))}
+    curves = {split: of_split for split, rows in scored.items() if (of_split := _list_curves(rows, start))}
     held_out = {split: curves[split] for split in curves if not split.endswith(TRAIN_SUFFIX)}
-    of_training = _list_curves(_on_same_pairs(fixed_pairs))
-    validated = [step for main, *_ in curves.values() for step in main.steps if step]
+    of_training = _list_curves(_on_same_pairs(fixed_pairs), start)
+    validated = [step for main, *_ in curves.values() for step in main.steps if step > start]
     # A run that began with an earlier release lacks the scores of its first validations.
     if not of_training or of_training[0].steps[0] > min(validated, default=math.inf):
         of_training = next((curves[split] for split in curves if split not in held_out), [])
@@ -95,7 +96,7 @@ def collect_evidence(
         validations={split: main for split, (main, *_) in held_out.items()},
         percentages={name: each[1:] for name, each in {TRAINING: of_training, **held_out}.items()},
         halt=halt,
-        is_trial=last_step < (TUNING_TRIAL_STEPS if is_tuned else TRIAL_STEPS),
+        is_trial=last_step - start < (TUNING_TRIAL_STEPS if is_tuned else TRIAL_STEPS),
         is_young=not (is_tuned or is_old_enough),
         must_beat_zero_flow=is_old_enough and moves,
         settled_step=_find_settled_step(last_step, cycle_ends, warm_up_frac),
@@ -132,10 +133,10 @@ def _on_same_pairs(rows: Rows) -> Rows:
     }
 
 
-def _list_curves(rows: Rows) -> list[Curve]:
+def _list_curves(rows: Rows, initial_step: int) -> list[Curve]:
     """Return the curves of the logged scores, with the main error first."""
     curves = [_read_main_error(rows), *(_read_percentage(rows, metric) for metric in PERCENTAGES)]
-    return [curve for curve in curves if curve.steps]
+    return [curve._replace(initial_step=initial_step) for curve in curves if curve.steps]
 
 
 def _read_percentage(rows: Rows, metric: str) -> Curve:

@@ -217,6 +217,14 @@ class StepPlan(TypedDict, total=False):
     kernels: str
 
 
+class Entry(TypedDict):
+    """How a run has entered its schedule with weights that had no optimizer state."""
+
+    after_step: Count
+    moment_batches: Count
+    """The number of batches from which the moments were estimated."""
+
+
 class Environment(TypedDict, total=False):
     """The parts of environment.json that semraft reads back."""
 
@@ -224,6 +232,7 @@ class Environment(TypedDict, total=False):
     fingerprints: dict[str, str]
     classes: list[ClassEntry]
     warnings: list[str]
+    entry: Entry
     extensions: list[ExtensionEntry]
     plugins: list[PluginRecord]
     label_terms: list[str]

@@ -105,8 +105,9 @@ class FailedRun:
         count = len(changes)
         steps = sum(max(0, end - max(start, last_step(self._job_of(change)))) for change in changes)
         text = f"{self.run}: repeating steps {start + 1} to {end} in {count} runs takes {steps} steps"
-        if (times := read_times(self.run)) and self.record.last_step:
-            minutes = sum(times["seconds"].values()) * steps / self.record.last_step / 60
+        trained_steps = self.record.last_step - self.config.start_step
+        if (times := read_times(self.run)) and trained_steps > 0:
+            minutes = sum(times["seconds"].values()) * steps / trained_steps / 60
             duration = f"{minutes:.1f} min" if minutes < 120 else f"{minutes / 60:.1f} h"
             text += f", or about {duration} of one device"
         return f"{text}. If no change cures the run, a few more runs follow. The same command resumes."

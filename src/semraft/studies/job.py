@@ -72,6 +72,8 @@ class Job:
     """Whether the job imports nothing from the working directory, because the study's process does not."""
     is_partial: bool = False
     """Whether the job ends after `steps`, although its configuration plans more."""
+    start_step: int = 0
+    """The step after which the run enters its schedule."""
 
     @property
     def name(self) -> str:

@@ -12,6 +12,7 @@ from semraft.config import LossConfig, RunConfig, changed, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, protocol_changes, settings_of
 from semraft.plugins.records import require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.results.analysis.initial import initial_alterations
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.study_file import start_of
 from semraft.results.analysis.study_runs import shared_extensions
@@ -41,6 +42,7 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
             variant=variant,
             seed=seed,
             steps=config.optim.steps,
+            start_step=config.start_step,
             start=starts[seed] if variant in study.continuing else None,
             plugins=tuple(map(str, study.plugins)),
             micro_batch=config.optim.micro_batch,
@@ -113,7 +115,8 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
         config = study.variants[job.variant]
         data = config.data
         trained = data.validate_on_train and (data.train, data.train_pairs)
-        return job.start, start_of(settings_of(config)), tuple(data.validation), trained
+        settings = settings_of(config)
+        return job.start, start_of(settings), initial_alterations(settings), tuple(data.validation), trained
 
     tuned = [name for name, c in study.variants.items() if c.model.weights and not c.model.has_frozen_flow]
     needed = {key(job) for job in jobs if job.variant in tuned}
@@ -141,7 +144,8 @@ def _initial_config(config: RunConfig) -> RunConfig:
     """Remove the settings that only training uses."""
     if config.data.classes == "native":  # It needs a loss term that trains the decoder.
         config = changed(config, data={"classes": "auto"})
-    return replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
+    config = replace(config, altered=initial_alterations(settings_of(config)), start_step=0)
+    return replace(config, loss=LossConfig(), tracker="tensorboard", when_worse="go-on")
 
 
 def _initial_job(job: Job) -> Job:

@@ -82,6 +82,11 @@ class _StartWarnings:
             self._read_sizes[job] = size
 
 
+def _count_steps(jobs: Sequence[Job]) -> int:
+    """Return how many of their steps the jobs have trained."""
+    return sum(max(0, min(last_step(job), job.steps) - job.start_step) for job in jobs)
+
+
 def _watch(
     jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: str, announced: Sequence[str]
 ) -> dict[Job, str]:
@@ -94,10 +99,10 @@ def _watch(
     failed: dict[Job, str] = {}
     jobs = [job for job in jobs if job.steps]
     done = sum(map(is_done, jobs))
-    steps = sum(job.steps for job in jobs)
+    steps = sum(job.steps - job.start_step for job in jobs)
     state = f"{done} of {len(jobs)} runs done"
     with ProgressBar(
-        total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study", postfix=state
+        total=steps, initial=_count_steps(jobs), unit="step", desc="study", postfix=state
     ) as bar:
         while queue.has_jobs():
             ended = queue.advance(WATCH_S)
@@ -123,6 +128,6 @@ def _watch(
                 print_result(f"{_finished_line(job, error)} ({text})")
             failures = sum(job in failed for job in jobs)
             bar.set_postfix_str(f"{text}, {failures} failed" if failures else text, refresh=False)
-            bar.update(sum(map(last_step, jobs)) - bar.n)
+            bar.update(_count_steps(jobs) - bar.n)
             bar.refresh()
     return failed

@@ -31,6 +31,7 @@ from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
 from semraft.studies.outdated import holding, set_aside
 from semraft.studies.own_page import refresh_page
+from semraft.studies.pause import check_pause, paused_jobs, record_pause
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import Study, select_variants
@@ -49,6 +50,7 @@ class Execution:
     ray: str = ""
     launcher: Sequence[str] = ()
     extend: int | None = None
+    stop_after: int | None = None
     details: bool = False
     overwrite: bool = False
     retrain: bool = False
@@ -63,6 +65,7 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     copies = copied_weights(requested_study, study)
     variants = select_variants(study, execution.only)
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
+    stop_after = check_pause(study, folder, variants, execution.stop_after, execution.extend)
     # The choice reads the data and may be announced, so it waits until a job needs it.
     choose_engine: Callable[[], Engine] = cache(
         partial(
@@ -77,9 +80,10 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
+        record_pause(folder, stop_after)
         record_inputs(folder, inputs)
         if requested_study.start and not variants.isdisjoint(study.continuing):
-            start_execution = replace(execution, only=["*"], extend=None)
+            start_execution = replace(execution, only=["*"], extend=None, stop_after=None)
             if failed := run_study(requested_study.start, folder / START, start_execution, True):
                 return failed
         else:
@@ -95,7 +99,11 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
 
         refresh_page(folder)  # The process may be killed before it writes the next page.
         try:
-            failed = _run_with_extensions(jobs, extensions, run)
+            failed = (
+                run(paused_jobs(jobs, stop_after))
+                if stop_after
+                else _run_with_extensions(jobs, extensions, run)
+            )
         except KeyboardInterrupt:
             refresh_page(folder)
             raise

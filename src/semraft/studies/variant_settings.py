@@ -7,6 +7,7 @@ from contextlib import contextmanager, redirect_stderr, suppress
 from pathlib import Path
 
 from semraft.config import RunConfig, changed, load_config
+from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.run import origin_of
 from semraft.plugins.other_networks import ITERATIONS, find_own_settings
 from semraft.plugins.resolution import resolve_config
@@ -43,6 +44,20 @@ def configure_study(
         return with_variants(study, variants, start, ignored=variants.keys() - used)
 
     return configure(study, folder, select_variants(study, only) | started_variants(folder))
+
+
+def skip_loss_warmup(study: Study, folder: Path) -> Study:
+    """Let the terms of every variant act from the first step."""
+    variants = {}
+    for name, config in study.variants.items():
+        # Up to release 0.23.0, the option measured a share in the first steps. Such a variant stays as it is.
+        earlier = without_loss_warmup(config, measure_after=0)
+        begun = _begun_config(folder, name) if name in started_variants(folder) else None
+        variants[name] = (
+            earlier if begun and begun.loss.terms == earlier.loss.terms else without_loss_warmup(config)
+        )
+    start = study.start and skip_loss_warmup(study.start, folder / START)
+    return with_variants(study, variants, start, study._ignored)
 
 
 def _split_variant(

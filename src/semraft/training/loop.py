@@ -20,6 +20,7 @@ from semraft.training.device import training_device
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.records.refused_files import record_refused_file
+from semraft.training.rehearsal import rehearse
 from semraft.training.session import OpenBatches
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult, training_step
@@ -104,6 +105,7 @@ def train(
                 if validate_only:
                     session.validate(keep_pairs=True)
                     return run
+                rehearse(session, step)
                 state = session.state
                 steps_left = None if stop_after is None else max(0, stop_after - state.step)
                 for batch in islice(session.batches(), steps_left):

@@ -1,8 +1,7 @@
 """Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
-import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from importlib.util import find_spec
@@ -12,8 +11,9 @@ from typing import Any, cast
 import torch
 
 from semraft import distributed, runtime
-from semraft.config import RunConfig, load_config, to_json
+from semraft.config import OptimConfig, RunConfig, load_config, to_json
 from semraft.config.loss_warmup import describe_idle_terms
+from semraft.config.run_span import require_start_step
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.export.private_names import portable_history
@@ -72,6 +72,7 @@ from semraft.training.records.release import describe_other_release, release_of_
 from semraft.training.records.resuming import restore_last_checkpoint
 from semraft.training.records.video_encoders import record_video_encoder
 from semraft.training.recovery import keep_start
+from semraft.training.rehearsal import with_rehearsed_batches
 from semraft.training.required_roles import roles_of_run
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
@@ -124,8 +125,9 @@ def open_session(
                 _write_records(session, asked, device, record, changes, without_gradient)
             _open_outputs(session, device, held)
         share_batch_norm(session.state, session.config, device, processes.is_main)
-        last_step = min(stop_after or math.inf, session.config.optim.steps)
-        session.plan = plan_steps(session.state, session.config, device, int(last_step) - session.state.step)
+        session.last_step = min(stop_after or asked.optim.steps, asked.optim.steps)
+        steps_left = session.last_step - session.state.step
+        session.plan = plan_steps(session.state, session.config, device, steps_left)
         session.fast_step = FastStep(form=session.plan["form"], loss=session.config.loss)
         starting.close()
         with by_all(processes):
@@ -198,6 +200,7 @@ def _prepare(
     # A resumed run's optimizer has the parameters of all terms, including terms that a rollback has dropped.
     state = initial_state(replace(config, model=model, loss=asked.loss), device)
     if not resume:
+        state.step = config.start_step
         record_frame_height([state.model, state.scored], config, training)
     record = None
     if resume:
@@ -224,9 +227,13 @@ def _prepare(
     validation = for_validation(validation, config)
     # From here on a signal must stop the session cleanly, because loader workers must be shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
-    source = open_batches(
-        training, weights, data, seed, config.optim, state.step, processes.rank, processes.count, device
-    )
+
+    def batches_after(optim: OptimConfig, step: int) -> Generator[TrainingBatch]:
+        return open_batches(
+            training, weights, data, seed, optim, step, processes.rank, processes.count, device
+        )
+
+    source = with_rehearsed_batches(batches_after, config, state.step)
     held.enter_context(closing(source))
     first = next_batch(source)
     if isinstance(first, Exception):
@@ -316,6 +323,7 @@ def _checked_config(
     asked: RunConfig, run: Path, resume: bool, device: torch.device, is_main: bool
 ) -> RunConfig:
     """Resolve a configuration, and check its plugins, its folder and its tracker."""
+    require_start_step(asked)
     require_parts(asked, recorded_plugins(run) if resume else ())
     if resume:
         require_same_code(run, asked)

@@ -62,7 +62,8 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     if cause.name == COLLAPSE:  # A lower rate does not remove the rounding.
         monitor.judge(stopped=True)
         return f"stopped at step {step} because of {option('when_worse', config.when_worse)}: {diagnosis}"
-    checkpoints, earlier_rollbacks = sound_checkpoints(run), read_rollbacks(run)
+    checkpoints = sound_checkpoints(run, config.start_step)
+    earlier_rollbacks = read_rollbacks(run)
     rollback = plan(config, cause, step, checkpoints) if config.when_worse in GOES_BACK else None
     if rollback is None or len(earlier_rollbacks) == MAX_ROLLBACKS:
         monitor.judge(stopped=True)

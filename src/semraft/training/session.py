@@ -83,13 +83,15 @@ class Session:
     """The metric files. None in all processes except the main one."""
     monitor: Monitor = field(init=False)
     progress: Any = field(init=False)
+    last_step: int = field(init=False)
+    """The step after which the session ends, which may precede the end of the schedule."""
     plan: StepPlan = field(init=False)
     fast_step: FastStep = field(init=False)
     unread: deque[UnreadStep] = field(default_factory=deque)
     is_late: Callable[[], bool]
     is_asked: Callable[[], bool]
     saved_step: int
-    """The step of checkpoints/last.pt, or 0 if there is no checkpoint."""
+    """The step of checkpoints/last.pt, or the start step if there is no checkpoint."""
     idle_steps: int = 0
     """Number of consecutive steps with a zero gradient, up to the last logged step."""
     skipped: tuple[Any, ...] = ()
@@ -108,13 +110,13 @@ class Session:
             self.timer.check_if_settled()
             yield batch
 
-    def agree_on_stop_reason(self) -> StopReason:
+    def agree_on_stop_reason(self, may_be_late: bool = True) -> StopReason:
         """Return the most severe reason of all processes to stop after the latest step."""
         if isinstance(self.upcoming, Exception):
             reason = StopReason.UNREADABLE
         elif self.upcoming is None:  # This is the last step anyway.
             reason = StopReason.NONE
-        elif self.is_late():
+        elif may_be_late and self.is_late():
             reason = StopReason.LATE
         else:
             reason = StopReason.ASKED if self.is_asked() else StopReason.NONE
@@ -130,10 +132,10 @@ class Session:
         """
         config, step = self.config, self.state.step
         is_due = self._is_validated(step)
-        if step == 0:
+        if step == config.start_step:
             is_due = bool(config.model.weights and config.validate_start and self.validation)
         with by_all(self.processes):  # All processes read the records before the main one changes them.
-            if step == 0 and config.model.weights and not is_due:
+            if step == config.start_step and config.model.weights and not is_due:
                 self._score_fixed_pairs()
             is_due = is_due and not has_finished(self.run, step)
         if not is_due:
@@ -216,7 +218,7 @@ class Session:
         self.idle_steps += int(self.state.window["steps"])
         if float(self.state.window["gradient_norm"]) != 0:
             self.idle_steps = 0
-        if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps):
+        if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps - self.config.start_step):
             cause = (
                 "No pixel has ground-truth flow shorter than "
                 f"{option('loss.max_flow_px')} {self.config.loss.max_flow_px:g} (`semraft data check` counts "
@@ -255,7 +257,7 @@ class Session:
 
     def _validate(self, keep_pairs: bool) -> None:
         state, config = self.state, self.config
-        keep_pairs |= state.step == config.optim.steps or config.tracker == "clearml"
+        keep_pairs |= state.step == self.last_step or config.tracker == "clearml"
         device = str(reference_tensor(state.model).device)
         remedy = _validation_remedy(config)
         with naming_memory_remedies(device, "a validation", remedy), configured_lookup(state.model, config):
@@ -307,7 +309,7 @@ class Session:
     def _skips(self, name: str) -> bool:
         """Return whether to train on without replacing a file, because a viewer on Windows has it open."""
         step = self.state.step
-        if step in (0, self.config.optim.steps) or not stays_open(self.run / name):
+        if step in (self.config.start_step, self.config.optim.steps) or not stays_open(self.run / name):
             return False
         warn(f"{self.run / name} is open in another program, so it is not updated at step {step}")
         return True

@@ -28,7 +28,7 @@ def find_idle_terms(pairs: Sequence[tuple[Run, Run]], split: str) -> list[str]:
 def _idle_in(run: Run, split: str) -> set[str]:
     """Return the terms that have had no weight or no gradient up to a run's result."""
     idle = {term.name for term in warmups_of(run) if is_idle(term, run.final(split)[0])}
-    first_measurement = run.config.get("health_every") or 1
+    first_measurement = run.start_step + (run.config.get("health_every") or 1)
     for symptom in run.verdict.get("symptoms") or ():
         if symptom["name"] == "dead-term" and symptom.get("first_step", 1) <= first_measurement:
             idle.add(symptom.get("term", ""))

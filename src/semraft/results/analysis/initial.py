@@ -18,6 +18,7 @@ from semraft.results.analysis.records import Direction, InitialScores, JointComp
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_file import start_of
 from semraft.results.analysis.variants import Counted, lower_is_better
+from semraft.results.diagnosis.upsampling_checks import UNSCALED_MASK
 from semraft.runs.cut_files import is_readable
 from semraft.runs.directory import METRICS
 from semraft.runs.study_layout import INITIAL, RUNS
@@ -41,30 +42,47 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
         same_data = split in other.splits and not validation_difference([run, other], split)
         if same_data and _has_same_start(run, other):
             return other
-    if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
-        logged = {split: {0: run.logged[split][0]}}
+    if run.start_step in run.logged.get(split, {}) and _is_trained(run, split):
+        logged = {split: {0: run.logged[split][run.start_step]}}
         return replace(run, logged=logged, per_sample={}, pair_files={}, _variant_outcomes=None, _whole=None)
     return None
+
+
+def initial_alterations(config: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the alterations without which a run's initial weights would be another network.
+
+    A run that enters its schedule without the factor 0.25 continues weights that were trained without it.
+    """
+    continues_unscaled = config.get("start_step") and UNSCALED_MASK in config.get("altered", ())
+    return (UNSCALED_MASK,) if continues_unscaled else ()
+
+
+def _is_trained(run: Run, split: str) -> bool:
+    return run.final(split)[0] > run.start_step
 
 
 def from_start(run: Run, split: str, scored: Sequence[Run]) -> Run:
     """Return a run whose curves on a validation set begin with the scores of its initial weights."""
     start = initial_of(run, split, scored) if split in run.splits else None
-    return (
-        replace(run, logged=run.logged | {split: start.logged[split] | run.logged[split]}) if start else run
-    )
+    if not start:
+        return run
+    curves = {run.start_step: start.final(split)[1]} | run.logged[split]
+    return replace(run, logged=run.logged | {split: curves})
 
 
 def _has_same_start(run: Run, scored: Run) -> bool:
     """Compare the initial weights. Only within one study, which may have moved, is a path's end enough."""
     is_of_study = scored.path.parent.resolve() == (run.path / "../.." / INITIAL / RUNS).resolve()
     has_same_path = run.config.get("model.weights") == scored.config.get("model.weights")
-    return (is_of_study or has_same_path) and start_of(run.config) == start_of(scored.config)
+    is_same_file = (is_of_study or has_same_path) and start_of(run.config) == start_of(scored.config)
+    return is_same_file and initial_alterations(run.config) == tuple(scored.config.get("altered", ()))
 
 
 def _identify(start: Run) -> tuple[object, ...]:
     """Return a key for a result of `initial_of`. Two studies can have starts with the same names."""
-    return *start_of(start.config), start.config.get("model.weights") if start.per_sample else None
+    if not start.per_sample:
+        return *start_of(start.config), None, *initial_alterations(start.config)
+    return *start_of(start.config), start.config.get("model.weights"), *start.config.get("altered", ())
 
 
 def compare_with_initial(
@@ -80,7 +98,7 @@ def compare_with_initial(
         paired: dict[str, list[tuple[Run, Run]]] = {}
         starts: dict[frozenset[Any], list[str]] = {}
         for name, group in groups.items():
-            runs = [run for run in group.values() if split in run.splits and run.final(split)[0] > 0]
+            runs = [run for run in group.values() if split in run.splits and _is_trained(run, split)]
             if pairs := [(run, start) for run in runs if (start := initial_of(run, split, scored))]:
                 paired[name] = pairs
                 starts.setdefault(frozenset(_identify(start) for _, start in pairs), []).append(name)

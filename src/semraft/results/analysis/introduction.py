@@ -58,12 +58,15 @@ def describe_setup(
             f"{quoted(name)}: {', '.join(run.name for run in group)}" for name, group in groups.items()
         )
         return f"The names of the files give the variants and their runs ({'; '.join(members)})."
-    datasets = _DATASETS | {split.removesuffix("-val"): title for split, title in titles.items()}
+    # The training frames come from the dataset of a validation set, but not from that set.
+    datasets = _DATASETS | {
+        (name := split.removesuffix("-val")): title.replace(split, name) for split, title in titles.items()
+    }
     varying = differences(runs)
     shared = {field: value for field, value in runs[0].config.items() if field not in varying}
     words = ["Each run" if len(runs) > 1 else "The run", _describe_start(runs, shared)]
     if steps := shared.get("optim.steps"):
-        words.append(f"for {counted(steps, 'step')}")
+        words.append(_describe_steps(steps, shared.get("start_step", 0)))
     if mixture := shared.get("data.train"):
         words.append(f"on {list_words([datasets.get(name, name) for name, _ in parse_mixture(mixture)])}")
     text = " ".join(words)
@@ -82,6 +85,12 @@ def describe_setup(
     differ = f"differ in {list_words(settings)}" if settings else "have the same settings"
     decides = f", and {_describe_deciding(metric, outcomes)}" if outcomes else ""
     return f"{text}; the {len(groups)} variants {differ}{decides}.{scores}"
+
+
+def _describe_steps(steps: int, start_step: int) -> str:
+    if not start_step:
+        return f"for {counted(steps, 'step')}"
+    return f"after step {start_step} of a schedule of {steps} steps, with estimated optimizer moments,"
 
 
 def _describe_deciding(metric: str, outcomes: Sequence[JointComparison]) -> str:

@@ -111,6 +111,11 @@ class Run:
         return tuple(split for split in self.logged if split != "train")
 
     @property
+    def start_step(self) -> int:
+        """The step of the initial weights, after which the run has entered its schedule."""
+        return int(self.config.get("start_step", 0))
+
+    @property
     def last_step(self) -> int:
         """The last logged step, or 0 if nothing has been logged."""
         return max((step for rows in self.logged.values() for step in rows), default=0)

@@ -20,7 +20,7 @@ def validated_steps(run: Run) -> set[int]:
     steps = [set(run.logged[split]) for split in run.splits]
     if run.is_foreign:  # Other code may score a test set only once.
         steps = [logged for logged in steps if len(logged) > 1] or steps
-    return set.intersection(*steps) - {0} if steps else set()
+    return set.intersection(*steps) - {run.start_step} if steps else set()
 
 
 def require_step(runs: Sequence[Run], step: int) -> None:

@@ -48,6 +48,8 @@ class StudyFile(TypedDict):
     """The release that began the study, whose rules all its runs follow."""
     extensions: NotRequired[list[Count]]
     """The number of steps that each extension has added to all runs."""
+    stop_after: NotRequired[Count]
+    """The step after which the latest command has paused the runs. They are compared there."""
 
 
 def read_study(folder: Path) -> dict[str, Any]:

@@ -50,13 +50,14 @@ class Selection:
 
 
 def select_runs(study: Path, step: int | None = None) -> Selection:
-    """Select a study's finished runs, or all that were validated at `step`.
+    """Select a study's finished runs, or all that were validated at `step` or where the study is paused.
 
     If runs broke and no reference has finished, the last validation before they broke is selected.
     """
     described = read_study(study)
     against = references_of(described)
-    begun, runs = _select_step(begun_runs(study), step)
+    begun = begun_runs(study)
+    begun, runs = _select_step(begun, step := step or _find_paused_step(begun, [described]))
     metric = default_metric(runs or begun) if described["metric"] == DEFAULT_METRIC else described["metric"]
     scored = scored_starts(study)
     plan = Plan(described["base"], _planned_runs(study), described["differences"])
@@ -132,6 +133,7 @@ def select_folders(
         [*by_place.values(), *(run for each in parents for run in scored_starts(each))]
     )
     loose = {run.path for run in loaded if not (only_finished or run.path in planned)}
+    step = step or _find_paused_step(loaded, list(studies.values()))
     begun, runs = _select_step(with_study_names(named[: len(by_place)]), step, loose)
     groups = variants(begun)
     names = {run.path: name for name, group in groups.items() for run in group}
@@ -192,6 +194,12 @@ def select_foreign(runs: Sequence[Run], step: int | None = None, metric: str | N
         missing=[run.name for run in left_out],
         unfinished=left_out,
     )
+
+
+def _find_paused_step(runs: Sequence[Run], studies: Sequence[Mapping[str, Any]]) -> int | None:
+    """Return the earliest step after which one of the studies is paused, once a run has reached it."""
+    steps = {study["stop_after"] for study in studies if "stop_after" in study}
+    return min((step for run in runs for step in steps & validated_steps(run)), default=None)
 
 
 def _select_step(

@@ -83,9 +83,9 @@ def read_experiments(run: Path, record: Record, stretch: Stretch) -> Experiments
     changes = (*single, *joint, *LOWER_RATES[1:])
     results = [result for change in changes if (result := _read_repetition(stretch, change, config))]
     experiments = judge_repetitions(stretch, single, joint, results)
-    if not (experiments.may_be_damaged and stretch.start):
+    if not (experiments.may_be_damaged and stretch.start > config.start_step):
         return experiments
-    earlier = read_experiments(run, record, begin_earlier(run, stretch))
+    earlier = read_experiments(run, record, begin_earlier(run, record, stretch))
     reason = f"No change cures the run after step {stretch.start}, where it may already be damaged."
     return earlier._replace(conclusion=f"{reason} {earlier.conclusion}".strip())
 
@@ -100,10 +100,10 @@ def _read_repetition(stretch: Stretch, change: Change, config: RunConfig) -> Rep
         return None
     evidence = read_evidence(folder)
     name = stretch.split or next(iter(evidence.validations or evidence.curves), "")
-    steps, errors, zero_flow, metric = evidence.select(name, stretch.curve.metric)
-    count = sum(step <= stretch.end for step in steps)  # The user may have trained it further.
-    curve = Curve(steps[:count], errors[:count], zero_flow, metric)
-    if stretch.end in steps:
+    whole = evidence.select(name, stretch.curve.metric)
+    count = sum(step <= stretch.end for step in whole.steps)  # The user may have trained it further.
+    curve = whole._replace(steps=whole.steps[:count], errors=whole.errors[:count])
+    if stretch.end in curve.steps:
         return Repetition(change, curve, curve.errors[-1])
     return Repetition(change, curve, math.inf) if evidence.halt else None
 

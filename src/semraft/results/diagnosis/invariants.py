@@ -163,7 +163,7 @@ def flow_truth(record: Record) -> Check | None:
     min_gaps = np.full(len(gaps), EMPTY_LINES)
     min_gaps[0] = EMPTY_AT_FIRST
     if truth_frac < 1 and len(steps):  # Pairs without ground truth can be consecutive by chance.
-        samples = optim.batch * max(1, int(steps[0]))
+        samples = optim.batch * max(1, int(steps[0]) - record.config.start_step)
         min_gaps = np.maximum(min_gaps, math.log(FALSE_ALARM) / math.log1p(-truth_frac) / samples)
     if data.no_truth_in:  # Here the fraction of such pairs must be estimated from the run itself.
         min_gaps[0] = max(min_gaps[0], EMPTY_LINES)

@@ -74,7 +74,7 @@ class Record:
     validation: Mapping[str, Series] = field(default_factory=dict)
     """The metrics of each validation set."""
     begin: int = 0
-    """The step after which the record begins. It is above 0 for a later cycle of an extended run."""
+    """The step after which the record of one cycle begins."""
     without_gradient: tuple[str, ...] = ()
     """The terms that had a value, but no gradient, in the trial before the first step."""
     has_own_network: bool = False
@@ -87,6 +87,16 @@ class Record:
         """The last step for which statistics or scores were recorded."""
         parts = (self.pulse, self.health, *self.validation.values())
         return max((int(part.steps[-1]) for part in parts if len(part.steps)), default=0)
+
+    @property
+    def first_step(self) -> int:
+        """The first step that the run has trained."""
+        return self.config.start_step + 1
+
+    @property
+    def is_later_cycle(self) -> bool:
+        """Whether the record begins after an earlier cycle of the same run."""
+        return self.begin > self.config.start_step
 
     @property
     def is_finished(self) -> bool:
@@ -111,6 +121,7 @@ def evidence_of(record: Record, halt: Halt | None = None) -> Evidence:
     model, optim = record.config.model, record.config.optim
     config = {f"model.{name}": getattr(model, name) for name in ("freeze", "weights")}
     config |= {f"optim.{name}": getattr(optim, name) for name in ("steps", "restarts", "warm_up_frac")}
+    config["start_step"] = record.config.start_step
     logged = {split: _rows_of(scores) for split, scores in record.validation.items()}
     return collect_evidence(config, logged, _rows_of(record.fixed_pairs), halt)
 
@@ -134,6 +145,9 @@ def by_cycle(record: Record) -> Iterator[Record]:
     """
     optim = record.config.optim
     for number, (begin, end, _) in enumerate(optim.cycles):
+        if end < record.first_step:
+            continue
+        begin = max(begin, record.config.start_step)
         plan = replace(optim, steps=end, restarts=optim.restarts[:number])
         yield replace(
             record,

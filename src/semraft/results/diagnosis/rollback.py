@@ -68,7 +68,8 @@ class Rollback:
 
 def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) -> Finding | None:
     """Return the first finding that `when_worse` acts on, or else a lasting rise of the error."""
-    names = {*OF_ANY_LENGTH, *(IN_SHORT_RUNS if config.optim.steps <= VALIDATED_STEPS else ())}
+    is_short = config.optim.steps - config.start_step <= VALIDATED_STEPS
+    names = {*OF_ANY_LENGTH, *(IN_SHORT_RUNS if is_short else ())}
     if not verdict.symptoms_named(SATURATED):
         names.discard(COLLAPSE)
     if is_last_step:  # A dead term has done no harm, and no step is left to save.
@@ -133,6 +134,7 @@ def read_rollbacks(run: Path) -> list[Rollback]:
     return read_whole_lines(run / ROLLBACKS, Rollback)
 
 
-def sound_checkpoints(run: Path) -> dict[int, Path]:
-    """Return the checkpoints that have a step number in their file name, by step."""
-    return numbered_checkpoints(run, "step") | numbered_checkpoints(run, "sound")
+def sound_checkpoints(run: Path, start_step: int = 0) -> dict[int, Path]:
+    """Return the checkpoints that have a number in their file name, by step. 0 stands for `start_step`."""
+    numbered = numbered_checkpoints(run, "step") | numbered_checkpoints(run, "sound")
+    return {number or start_step: path for number, path in numbered.items()}

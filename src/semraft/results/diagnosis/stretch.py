@@ -64,8 +64,8 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     if best >= curve.zero_flow and (has_only_lost or not record.config.model.weights):
         best = math.inf
         sound_step = 0
-    checkpoints = _find_checkpoints(run, sound_step)
-    start = max(checkpoints, default=0)
+    checkpoints = _find_checkpoints(run, record, sound_step)
+    start = max(checkpoints, default=record.config.start_step)
 
     # The stretch ends at the second validation that shows the failure clearly.
     clear = min((1 + LARGE_RISE) * best, curve.errors[-1]) if best < math.inf else 0
@@ -77,10 +77,10 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     return Stretch(_folder_of(run, start), start, end, checkpoints.get(start), split, best, failed, curve)
 
 
-def begin_earlier(run: Path, stretch: Stretch) -> Stretch:
+def begin_earlier(run: Path, record: Record, stretch: Stretch) -> Stretch:
     """Return a stretch with the same end that is at least twice as long, or begins with the run."""
-    checkpoints = _find_checkpoints(run, max(2 * stretch.start - stretch.end, 0))
-    start = max(checkpoints, default=0)
+    checkpoints = _find_checkpoints(run, record, 2 * stretch.start - stretch.end)
+    start = max(checkpoints, default=record.config.start_step)
     return stretch._replace(folder=_folder_of(run, start), start=start, checkpoint=checkpoints.get(start))
 
 
@@ -145,13 +145,14 @@ def _folder_of(run: Path, start: int) -> Path:
     return run / EXPERIMENTS / (f"from-step-{start}" + (f"-rollback-{rollbacks}" if rollbacks else ""))
 
 
-def _find_checkpoints(run: Path, last_step: int) -> dict[int, Path]:
-    """Return the checkpoints up to a step. The copy that earlier experiments have made counts too."""
+def _find_checkpoints(run: Path, record: Record, last_step: int) -> dict[int, Path]:
+    """Return the checkpoints up to a step, or of the start. A copy of earlier experiments counts too."""
+    last_step = max(last_step, record.config.start_step)
     scores = read_scores(run)
     best = best_score(scores.values())
     candidates = [
         *([(best.step, run / BEST)] if best else []),
-        *sound_checkpoints(run).items(),
+        *sound_checkpoints(run, record.config.start_step).items(),
         *((step, _folder_of(run, step) / START) for step in scores),
     ]
     return {step: path for step, path in candidates if step <= last_step and path.is_file()}

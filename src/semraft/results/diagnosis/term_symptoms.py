@@ -72,10 +72,11 @@ def pulling_term(record: Record) -> Iterator[Finding]:
     for term in (chosen.name for chosen in record.config.loss.terms):
         names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
         steps, share, floor, value = lines_with_floor(record.health, record.pulse, term).finite(*names)
-        pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
+        is_trained = steps > record.first_step
+        pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & is_trained
         # A term that has flattened the flow between two measurements has no gradient left to measure.
         loss_pct = losses_pct.get(term, 0.0)
-        ruled = (value < RULED * floor) & (pulls | ((steps > 1) & (loss_pct > HEAVY_SHARE_PCT)))
+        ruled = (value < RULED * floor) & (pulls | (is_trained & (loss_pct > HEAVY_SHARE_PCT)))
         starts = [at for at in (first(ruled), _lasting_pull(record, steps, pulls)) if at is not None]
         if not starts:
             continue
@@ -95,7 +96,8 @@ def _lasting_pull(
     for at in np.flatnonzero(pulls):
         # Use the end of the cycle, not of the run, so that an extension cannot change an earlier verdict.
         _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
-        count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MAX_PULLS)
+        start = record.config.start_step
+        count = np.clip((end - start) * (at + 1) // (steps[at] - start) // LINES_PER_PULL, 1, MAX_PULLS)
         if pulls[at : at + 2 * count].sum() >= count:
             return int(at)
     return None
@@ -163,7 +165,7 @@ def _find_absent_gradient(record: Record, term: str) -> Finding | None:
     is_finished = steps - record.last_step <= steps // 1000  # A line of pulse.jsonl covers that many steps.
     _, norm = record.health.known(f"gradient_norm_{term}")
     _, values, weights = record.pulse.known(f"value_{term}", f"weight_{term}")
-    if record.begin or not is_finished or not weights.any() or (norm >= ZERO_NORM).any():
+    if record.is_later_cycle or not is_finished or not weights.any() or (norm >= ZERO_NORM).any():
         return None
     if term in record.without_gradient:
         evidence = f"{term} had no gradient on the first batch, and none was measured later"
@@ -171,4 +173,4 @@ def _find_absent_gradient(record: Record, term: str) -> Finding | None:
         evidence = f"{term} was 0 in every step, so it had no gradient: check its class ids and its mask"
     else:
         return None
-    return Finding(DEAD, 1, evidence, term)
+    return Finding(DEAD, record.first_step, evidence, term)

@@ -17,15 +17,16 @@ def largest_update(record: Record) -> float | None:
     """Estimate the largest weight update so far, relative to the norm of a module's initial weights.
 
     AdamW's first step moves every weight by the learning rate, so its measured size can be scaled to the
-    highest learning rate that the run has reached. Returns None if the first step was not recorded.
+    highest learning rate that the run has reached. With estimated moments, the first step has the usual size.
+    Returns None if the first step was not recorded.
     """
-    first = record.health.between(1, 1)
+    first = record.health.between(record.first_step, record.first_step)
     sizes = [values[0] for name, values in first.values.items() if name.startswith("moved_") and len(values)]
     if not sizes or not np.isfinite(sizes).all():
         return None
     optim = record.config.optim
-    highest_rate = max(optim.rate_at(step - 1) for step in [1, *record.pulse.steps.tolist()])
-    return float(max(sizes) * highest_rate / optim.rate_at(0))
+    rates = [optim.rate_at(step - 1) for step in [record.first_step, *record.pulse.steps.tolist()]]
+    return float(max(sizes) * max(rates) / rates[0])
 
 
 def oversized_updates(record: Record) -> Iterator[Finding]:
@@ -39,9 +40,9 @@ def oversized_updates(record: Record) -> Iterator[Finding]:
     ratios = [
         curve.errors[-1] / curve.zero_flow
         for curve in (evidence.validations or evidence.curves).values()
-        if curve.steps[-1] > 0 and curve.zero_flow > 0
+        if curve.steps[-1] > curve.initial_step and curve.zero_flow > 0
     ]
     if max(ratios, default=1) >= LEARNED_FRAC:
         change = f"{size:.0f} times" if size >= 2 else f"{size:.1%} of"
         text = f"at the highest learning rate, one step can change the weights by {change} their norm"
-        yield Finding("oversized-updates", 1, text)
+        yield Finding("oversized-updates", record.first_step, text)

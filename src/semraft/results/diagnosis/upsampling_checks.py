@@ -90,14 +90,14 @@ def initial_weights(record: Record) -> Check | None:
         return Check(f"the upsampling has not been saturated throughout: {start}")
     config = record.config
     # The first line of a long run covers many steps, in which large updates may have saturated the weights.
-    if curve.steps[0] > 1 and (not config.model.weights or any(oversized_updates(record))):
+    if curve.steps[0] > record.first_step and (not config.model.weights or any(oversized_updates(record))):
         return None
     weights = f"the initial weights {config.model.weights}".strip()
-    if UNSCALED_MASK in config.altered:
+    if UNSCALED_MASK in config.altered and not config.start_step:
         why = f"--altered {UNSCALED_MASK} makes their logits four times as large"
-        return Check(f"the upsampling of {weights} is saturated ({start}); {why}", 1)
+        return Check(f"the upsampling of {weights} is saturated ({start}); {why}", record.first_step)
     advice = "start from an earlier checkpoint, or from other weights"
-    return Check(f"the upsampling of {weights} had already collapsed ({start}); {advice}", 1)
+    return Check(f"the upsampling of {weights} had already collapsed ({start}); {advice}", record.first_step)
 
 
 def upsampling_notes(record: Record) -> Iterator[str]:

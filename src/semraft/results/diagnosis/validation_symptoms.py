@@ -18,9 +18,11 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
 
     An extension of a run is checked only at its end, because its learning rate has to decay first.
     """
-    if record.begin and not record.is_finished:
+    if record.is_later_cycle and not record.is_finished:
         return
-    before = f"at step {record.begin}, before the extension" if record.begin else "before the first step"
+    before = "before the first step"
+    if record.is_later_cycle:
+        before = f"at step {record.begin}, before the extension"
     for split, validations in record.validation.items():
         metric = main_metric(validations)
         steps, errors = validations.known(metric)
@@ -39,7 +41,8 @@ def validation_symptoms(evidence: Evidence, outcome: Outcome) -> Iterator[Findin
     for split in outcome.risen_splits:
         course = outcome.courses[split]
         rise = course.rise
-        if rise and course.is_grave and course.best_step and (rise.is_lasting or not evidence.settled_step):
+        has_gained = course.best_step > evidence.curves[split].initial_step
+        if rise and course.is_grave and has_gained and (rise.is_lasting or not evidence.settled_step):
             first_step = rise.onset.first_step
             yield Finding(
                 "validation-worsening", first_step, f"{split}: {course}", healthy_step=course.best_step

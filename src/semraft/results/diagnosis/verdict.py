@@ -133,7 +133,8 @@ def _find_violations(record: Record, symptoms: Sequence[Finding]) -> tuple[list[
 
 def _find_lasting_rise(record: Record) -> Finding | None:
     """Judge only the present cycle, because a rollback must not undo the result of an earlier one."""
-    cycle = [cycle for cycle in by_cycle(record) if cycle.begin < max(record.last_step, 1)][-1]
+    step = max(record.last_step, record.first_step)
+    cycle = [cycle for cycle in by_cycle(record) if cycle.begin < step][-1]
     outcome = find_outcome(evidence_of(cycle))
     course = outcome.first_rise
     if not (course and course.rise and course.rise.is_lasting):

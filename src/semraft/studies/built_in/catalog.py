@@ -6,7 +6,7 @@ from typing import Any
 from semraft.config import RunConfig, changed
 from semraft.config.recipes import RECIPES
 from semraft.studies.built_in.answer import ANSWER, REAL
-from semraft.studies.built_in.divergence import DIVERGENCE
+from semraft.studies.built_in.divergence import DIVERGENCE, VIPER_SOFTMAX
 from semraft.studies.built_in.objects import OBJECTS, objects_and_control
 from semraft.studies.built_in.original import ORIGINAL_STUDIES
 from semraft.studies.built_in.real_drives import REAL_DRIVES
@@ -48,6 +48,7 @@ STUDIES = {
     study.name: study
     for study in (
         *ORIGINAL_STUDIES,
+        VIPER_SOFTMAX,
         OBJECTS,
         STREETS,
         _study(

@@ -1,7 +1,7 @@
-"""The study `divergence`, which tests what makes RAFT's upsampling collapse (docs/findings.md)."""
+"""The studies that test what makes RAFT's upsampling collapse (docs/findings.md)."""
 
 from semraft.config import changed, with_terms
-from semraft.config.recipes import STUDY
+from semraft.config.recipes import RECIPES, STUDY, with_original_bugs
 from semraft.studies.study import Study
 from semraft.training.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
 
@@ -51,4 +51,22 @@ DIVERGENCE = Study(
     base="base",
     seeds=(0, 1, 2),
     may_differ=("loss", "altered"),
+)
+
+_, _AS_IT_WAS = with_original_bugs(RECIPES["viper-baseline"].config)
+_CONTINUED = changed(
+    _AS_IT_WAS, altered=(*_AS_IT_WAS.altered, UNSCALED_MASK), precision="float16", validate_every=1000
+)
+
+VIPER_SOFTMAX = Study(
+    name="viper-softmax",
+    about="the original code with V1, and its softmax in float32 or float16; continues an old checkpoint",
+    question="Does the original code with V1 diverge only if its softmax is computed in float16?",
+    variants={
+        "softmax-float32": _CONTINUED,
+        "softmax-float16": changed(_CONTINUED, altered=(*_CONTINUED.altered, HALF_SOFTMAX)),
+    },
+    base="softmax-float32",
+    seeds=(0, 1, 2),
+    may_differ=("altered",),
 )

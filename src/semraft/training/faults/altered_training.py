@@ -44,7 +44,9 @@ OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
 """The alterations whose losses cannot be computed from micro-batches."""
 
 
-def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -> Path:
+def train(
+    config: RunConfig, run: Path, resume: bool = False, *arguments: Any, validate_only: bool = False
+) -> Path:
     """Run `training.loop.train` with the alterations in `config.altered`.
 
     Raises:
@@ -87,6 +89,7 @@ def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -
         draw_seed=draw_seed(config),
         open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
         step=partial(altered_step, altered, fault),
+        validate_only=validate_only,
         alter_start=partial(remove_factor, config.model.weights) if UNSCALED_MASK in altered else None,
     )
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from itertools import compress
 
 from semraft.config import RunConfig
+from semraft.config.run_span import count_moment_batches
 from semraft.training.row import OF_GROUND_TRUTH, Row, Statistics
 
 LINES = 1000
@@ -30,7 +31,8 @@ def pulse_of(row: Row, step: int, config: RunConfig) -> Statistics:
         del pulse["gradient_norm"]
         return pulse
     pulse["rate_ratio"] = (rate / config.optim.rate_at(step - 1)).float()
-    pulse["optimizer_steps_missing"] = step - optimizer_steps.float()
+    expected_steps = step - config.start_step + count_moment_batches(config)
+    pulse["optimizer_steps_missing"] = expected_steps - optimizer_steps.float()
     if config.optim.clip_norm:
         pulse["clipped_ratio_max"] = clipped_norm / config.optim.clip_norm
     return pulse

@@ -84,7 +84,7 @@ def _profile(config: RunConfig) -> list[str]:
     # A term with a share has no weight in these first steps, so its backward pass would not be measured.
     terms = tuple(replace(term, share=None, measure_after=0, measure_again=0) for term in config.loss.terms)
     config = replace(config, loss=replace(config.loss, terms=terms))
-    config = replace(resolve_config(config, device), optim=optim)
+    config = replace(resolve_config(config, device), optim=optim, start_step=0)
     training, weights = run_data.checked_training_data(config)
     state = initial_state(config, device)
     training = settle_classes(state, config, training, resume=False, reports=False)

@@ -4,9 +4,10 @@ import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from semraft.config.json_files import read_settings
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.checkpoints import CHECKPOINTS
-from semraft.runs.directory import VERDICT
+from semraft.runs.directory import CONFIG, VERDICT
 from semraft.runs.schema import VerdictFile
 from semraft.runs.scores import (
     EPE,
@@ -37,7 +38,7 @@ def summary_lines(run: Path) -> list[str]:
     lines = [f"last: {validation_line(scores, max(scores)) if scores else 'not validated'}"]
     if best is not None:
         lines.append(f"best: {validation_line(scores, best.step)}")
-        if best.step == 0:
+        if best.step == read_settings(run / CONFIG)["start_step"]:
             checkpoint += " (best.pt holds the initial weights: no validation was better)"
         elif best.step != max(scores):
             checkpoint += f" (best.pt holds step {best.step})"
