@@ -8,11 +8,11 @@ from unittest.mock import patch
 
 import cv2
 import numpy as np
-from torch.optim.optimizer import register_optimizer_step_post_hook
 
 from semraft.cli import main
 from semraft.config import changed
 from semraft.config.recipes import RECIPES, Recipe
+from semraft.training.adamw import AdamW
 
 TINY = (
     "--data.crop 64 64 --data.validation-pairs 2 --data.workers 0 --optim.batch 1 --num-updates 1 "
@@ -47,7 +47,12 @@ def run(command, exit_code=0):
 
 def run_and_stop(command):
     """Run a training command and send it SIGTERM during its first step."""
-    with register_optimizer_step_post_hook(lambda *_: signal.raise_signal(signal.SIGTERM)):
+
+    def step_and_stop(*arguments, step=AdamW.step):
+        step(*arguments)
+        signal.raise_signal(signal.SIGTERM)
+
+    with patch.object(AdamW, "step", step_and_stop):
         run(command, exit_code=1)
 
 

@@ -10,8 +10,7 @@ from torch import nn
 
 from semraft import runtime
 from semraft.cli import main
-from semraft.training.adamw import EagerAdamW
-from semraft.training.muon import AdamWWithMuon
+from semraft.training.adamw import AdamW
 from tests.accelerators import hiding_accelerators
 from tests.unit.data.frames.clips import frame, write_clip
 
@@ -56,11 +55,11 @@ def busy_gpu(monkeypatch):
     return initialize
 
 
-@pytest.mark.parametrize("kind", [EagerAdamW, AdamWWithMuon])
-def test_no_optimizer_asks_the_gpu_about_weights_on_the_cpu(kind, busy_gpu):
+@pytest.mark.parametrize("muon", [False, True])
+def test_no_optimizer_asks_the_gpu_about_weights_on_the_cpu(muon, busy_gpu):
     weight = nn.Parameter(torch.ones(2, 3))
     weight.grad = torch.ones(2, 3)
-    kind([weight]).step()
+    AdamW([{"params": [weight], "lr": 0.1, "eps": 1e-8, "weight_decay": 0.0, "muon": muon}]).step()
     assert not busy_gpu.called
     assert (weight < 1).all()
 

@@ -37,15 +37,16 @@ TRAIN = (
 )
 KILLED_AFTER_A_CHECKPOINT = """
 import os, sys
-from torch.optim.optimizer import register_optimizer_step_post_hook
 from semraft.cli.main import run
+from semraft.training.adamw import AdamW
 from tests.systems import kill_this_process
 
-def kill_if_saved(*_):
+def kill_if_saved(*arguments, step=AdamW.step):
+    step(*arguments)
     if os.path.exists("killed/checkpoints/last.pt"):
         kill_this_process()
 
-register_optimizer_step_post_hook(kill_if_saved)
+AdamW.step = kill_if_saved
 run(sys.argv[1:])
 """
 

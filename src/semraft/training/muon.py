@@ -5,12 +5,14 @@ gives all directions the same step, so rare classes are learned early. `torch.op
 of convolutions.
 """
 
+from collections.abc import Mapping
+from typing import Any
+
 import torch
-from jaxtyping import Float
+from jaxtyping import Bool, Float
 from torch import Tensor
 
 from semraft.models.heads import OUTPUT_LAYERS
-from semraft.training.adamw import EagerAdamW
 
 MOMENTUM = 0.9
 ITERATIONS = 5
@@ -35,30 +37,21 @@ def orthogonalize(matrix: Float[Tensor, "M N"]) -> Float[Tensor, "M N"]:
     return x
 
 
-class AdamWWithMuon(EagerAdamW):
-    """AdamW, except that Muon updates the parameter groups with the entry `muon`."""
-
-    @torch.no_grad()
-    def step(self, closure: None = None) -> None:  # type: ignore[override]
-        groups = self.param_groups
-        self.param_groups = [group for group in groups if not group.get("muon")]
-        try:
-            super().step()
-        finally:
-            self.param_groups = groups
-        for group in groups:
-            for weight in group["params"] if group.get("muon") else ():
-                if weight.grad is not None:
-                    self._update(weight, weight.grad, group["lr"], group["weight_decay"])
-
-    def _update(self, weight: Tensor, gradient: Tensor, rate: float | Tensor, decay: float) -> None:
-        state = self.state[weight]
-        if not state:  # AdamW expects a step counter in each state that it loads.
-            state.update(step=weight.new_zeros(()), exp_avg=torch.zeros_like(weight))
-        momentum = state["exp_avg"].lerp(gradient, 1 - MOMENTUM)
-        direction = orthogonalize(gradient.lerp(momentum, MOMENTUM).flatten(1))
-        size = torch.as_tensor(-rate * UPDATE_RMS * max(direction.shape) ** 0.5).to(weight.dtype)
-        moved = torch.addcmul(weight * (1 - rate * decay), direction.view_as(weight), size)
-        updated = state["step"] + 1, momentum, moved
-        for old, new in zip((state["step"], state["exp_avg"], weight), updated, strict=True):
-            old.copy_(new if self.found_inf is None else torch.where(self.found_inf != 0, old, new))
+def update_with_muon(
+    weight: Tensor,
+    gradient: Tensor,
+    state: dict[str, Tensor],
+    group: Mapping[str, Any],
+    is_skipped: Bool[Tensor, ""] | None,
+) -> None:
+    """Update a weight and its `state` in place, with the rate and the weight decay of its group."""
+    rate, decay = group["lr"], group["weight_decay"]
+    if not state:
+        state.update(step=weight.new_zeros(()), exp_avg=torch.zeros_like(weight))
+    momentum = state["exp_avg"].lerp(gradient, 1 - MOMENTUM)
+    direction = orthogonalize(gradient.lerp(momentum, MOMENTUM).flatten(1))
+    size = torch.as_tensor(-rate * UPDATE_RMS * max(direction.shape) ** 0.5).to(weight.dtype)
+    moved = torch.addcmul(weight * (1 - rate * decay), direction.view_as(weight), size)
+    updated = state["step"] + 1, momentum, moved
+    for old, new in zip((state["step"], state["exp_avg"], weight), updated, strict=True):
+        old.copy_(new if is_skipped is None else torch.where(is_skipped, old, new))

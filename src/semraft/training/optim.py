@@ -9,38 +9,17 @@ from torch import Tensor, nn
 
 from semraft.config import OptimConfig
 from semraft.models.heads import HEAD_PREFIXES
-from semraft.training.adamw import EagerAdamW, can_fuse
-from semraft.training.muon import AdamWWithMuon, is_hidden_matrix
+from semraft.training.adamw import AdamW
+from semraft.training.muon import is_hidden_matrix
 
 
-def make_optimizer(model: nn.Module, config: OptimConfig, extra: Collection[nn.Parameter] = ()) -> EagerAdamW:
-    """Create AdamW for the trainable parameters of a model, and for `extra` ones without weight decay.
-
-    The optimizer is fused if `can_fuse` allows it. Its step counters are then on the device.
-    """
+def make_optimizer(model: nn.Module, config: OptimConfig, extra: Collection[nn.Parameter] = ()) -> AdamW:
+    """Create AdamW for the trainable parameters of a model, and for `extra` ones without weight decay."""
     groups = _parameter_groups(model, config)
-    fused = can_fuse([parameter for group in groups for parameter in group["params"]])
-    optimizer = (AdamWWithMuon if groups[-1].get("muon") else EagerAdamW)(
-        groups[:1],
-        lr=config.rate_at(0),
-        weight_decay=config.weight_decay,
-        eps=config.epsilon,
-        fused=fused or None,
-    )
-    for group in groups[1:]:
-        optimizer.add_param_group(group)
     if extra:
-        optimizer.add_param_group({"params": list(extra), "weight_decay": 0.0})
-
-    def as_made(loading: torch.optim.Optimizer, saved: dict[str, Any]) -> dict[str, Any]:
-        """Replace a checkpoint's `fused` with the device's, and its weight decay with the configured one."""
-        groups = [group | {"fused": fused or None} for group in saved["param_groups"]]
-        for group, made in zip(groups, loading.param_groups, strict=False):
-            group["weight_decay"] = made["weight_decay"]
-        return saved | {"param_groups": groups}
-
-    optimizer.register_load_state_dict_pre_hook(as_made)
-    return optimizer
+        groups.append({"params": list(extra), "weight_decay": 0.0})
+    defaults = {"lr": config.rate_at(0), "eps": config.epsilon, "weight_decay": config.weight_decay}
+    return AdamW([defaults | group for group in groups])
 
 
 def _parameter_groups(model: nn.Module, config: OptimConfig) -> list[dict[str, Any]]:
@@ -62,7 +41,7 @@ def _parameter_groups(model: nn.Module, config: OptimConfig) -> list[dict[str, A
     return [shared, *(group for group in (heads, matrices) if group["params"])]
 
 
-def set_rate(optimizer: torch.optim.Optimizer, rate: float | Tensor) -> None:
+def set_rate(optimizer: AdamW, rate: float | Tensor) -> None:
     """Set the learning rate of each parameter group."""
     for group in optimizer.param_groups:
         group["lr"] = rate * group.get("rate_factor", 1)

@@ -41,7 +41,7 @@ from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
 from semraft.system.files import link_file
-from semraft.training.adamw import EagerAdamW
+from semraft.training.adamw import AdamW
 from semraft.training.head_training import taught_fields
 from semraft.training.optim import make_optimizer
 from semraft.training.records.optimizer_groups import drop_frozen_heads, regroup_as_saved
@@ -84,7 +84,7 @@ class TrainingState:
     """The module that a step calls: the model, or its DistributedDataParallel wrapper."""
     average: FlowNetwork | None
     """The moving average of the model's weights, if the configuration enables it."""
-    optimizer: EagerAdamW
+    optimizer: AdamW
     scaler: torch.amp.GradScaler
     term_weights: TermWeights
     has_failed: Tensor
@@ -242,9 +242,8 @@ class TrainingState:
         self.model.has_stale_mixtures = self.scored.has_stale_mixtures = saved.get("flow_loss") == "l1"
         regroup_as_saved(self.optimizer, self.model, saved["optimizer"])
         self._order_heads(saved["model"])
-        # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
         self.optimizer.load_state_dict(drop_frozen_heads(self.optimizer, self.model, saved["optimizer"], run))
-        for group in self.optimizer.param_groups:  # torch does not check the moments.
+        for group in self.optimizer.param_groups:
             names = ("exp_avg",) if group.get("muon") else ("exp_avg", "exp_avg_sq")
             moments = self.optimizer.state
             stepped = [weight for weight in group["params"] if weight in moments]

@@ -117,7 +117,7 @@ def run_step(
 ) -> StepOutputs:
     """Update the weights with one batch, unless its loss or gradient, or an earlier one, is not finite."""
     # 1. Run the forward pass, compute the losses and run the backward pass.
-    state.optimizer.zero_grad(set_to_none=True)
+    state.optimizer.zero_grad()
     weights = state.term_weights.with_learned(scalars.weights)
     factors: Mapping[str, float | Tensor] = {FLOW: 1.0, **weights} if config.loss.has_surgery else {}
     prediction, losses, gradients = run_passes(state, batch, scalars, config, compute_losses, factors)
@@ -234,7 +234,7 @@ def apply_surgery(
 def clip_gradients(state: TrainingState, clip_norm: float) -> Float[Tensor, ""]:
     """Remove the loss scale, and clip the gradient unless `clip_norm` is 0. Return its norm before that."""
     with record_function("optimiser"):
-        state.scaler.unscale_(state.optimizer)
+        state.scaler.unscale_(state.optimizer)  # type: ignore[arg-type]  # It reads only the groups.
         return torch.nn.utils.clip_grad_norm_(state.trained, clip_norm or float("inf"))
 
 
@@ -243,7 +243,7 @@ def update_weights(state: TrainingState, scalars: StepScalars, is_skipped: Bool[
     state.whole = None  # From here on, `go_back` cannot restore the previous step.
     with record_function("optimiser"):
         set_rate(state.optimizer, scalars.rate)
-        state.optimizer.step_unless(is_skipped)
+        state.optimizer.step(is_skipped)
         state.scaler.update()
         if state.average is not None:
             move_average(state.average, state.model, torch.where(state.has_failed, 1, scalars.decay))

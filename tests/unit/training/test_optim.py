@@ -78,13 +78,20 @@ def test_the_average_of_a_few_steps_is_of_these_steps() -> None:
     assert all(parameter.grad_fn is None for parameter in average.parameters())
 
 
-def test_an_unfused_checkpoint_resumes_with_the_fused_kernel() -> None:
-    model = nn.Linear(2, 3)
-    optimizer = make_optimizer(model, OptimConfig())
-    saved = optimizer.state_dict()
-    saved["param_groups"][0]["fused"] = None
-    optimizer.load_state_dict(saved)
-    assert optimizer.param_groups[0]["fused"]
+def test_a_run_continues_from_the_state_of_torchs_optimizer() -> None:
+    models = [nn.Linear(2, 3) for _ in range(2)]
+    config = OptimConfig(learning_rate=0.1)
+    plain = torch.optim.AdamW(models[0].parameters(), 0.01, eps=1e-3, weight_decay=config.weight_decay)
+    models[0](torch.ones(2)).square().sum().backward()
+    plain.step()
+    models[1].load_state_dict(models[0].state_dict())
+    optimizer = make_optimizer(models[1], config)
+    optimizer.load_state_dict(plain.state_dict())
+    for model, of_model in zip(models, (plain, optimizer), strict=True):
+        of_model.zero_grad()
+        model(torch.arange(2.0)).square().sum().backward()
+        of_model.step()
+    torch.testing.assert_close(models[1].state_dict(), models[0].state_dict())
 
 
 @pytest.mark.parametrize("dtype", [torch.float64, torch.complex128])
@@ -116,7 +123,7 @@ def test_a_skipped_step_changes_no_weight_and_no_moment(kind):
     for gradient in (1.0, torch.nan, 1.0):
         for parameter in model.parameters():
             parameter.grad = torch.full_like(parameter, gradient)
-        optimizer.step_unless(torch.tensor(gradient).isnan())
+        optimizer.step(torch.tensor(gradient).isnan())
         moments = [value for state in optimizer.state.values() for value in state.values()]
         states.append(torch.cat([value.detach().flatten() for value in (*model.parameters(), *moments)]))
     assert torch.equal(states[1], states[0])

@@ -25,6 +25,7 @@ from semraft.ops.class_lists import (
 )
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
 from semraft.system.notices import inform, option, warn
+from semraft.training.adamw import AdamW
 from semraft.training.checks.weighted_classes import named_classes, require_kept_classes
 from semraft.training.head_training import supervised_heads
 from semraft.training.state import TrainingState
@@ -128,7 +129,7 @@ def _choose_classes(config: RunConfig, datasets: Sequence[FlowDataset], initial:
     return initial if any(not missing_from(initial, classes) for classes in lists) else COMMON_LIST
 
 
-def _extend_moments(optimizer: torch.optim.Optimizer) -> None:
+def _extend_moments(optimizer: AdamW) -> None:
     """Give the outputs that a resumed decoder has gained the mean moments of the other outputs."""
     for parameter, moments in optimizer.state.items():
         for name, values in moments.items():

@@ -4,18 +4,17 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import torch
-
 from semraft.config import load_config
 from semraft.models.heads import HEAD_PREFIXES, is_of_head
 from semraft.models.network import FlowNetwork, copy_network
 from semraft.runs.directory import CONFIG
 from semraft.system.notices import warn
+from semraft.training.adamw import AdamW
 from semraft.training.head_training import taught_fields
 from semraft.training.optim import make_optimizer
 
 
-def regroup_as_saved(optimizer: torch.optim.Optimizer, model: FlowNetwork, saved: Mapping[str, Any]) -> None:
+def regroup_as_saved(optimizer: AdamW, model: FlowNetwork, saved: Mapping[str, Any]) -> None:
     """Move the heads into the optimizer's first group, if a checkpoint has them there.
 
     Releases up to 0.6.0 wrapped a plugin's RAFT and did not recognize its heads. The heads had no rate of
@@ -34,7 +33,7 @@ def regroup_as_saved(optimizer: torch.optim.Optimizer, model: FlowNetwork, saved
 
 
 def drop_frozen_heads(
-    optimizer: torch.optim.Optimizer, model: FlowNetwork, saved: dict[str, Any], run: Path
+    optimizer: AdamW, model: FlowNetwork, saved: dict[str, Any], run: Path
 ) -> dict[str, Any]:
     """Return a saved optimizer without the frozen layers of heads, which releases up to 0.23.0 trained."""
     trained = {name for name, weight in model.named_parameters() if weight.requires_grad}
