@@ -102,18 +102,23 @@ def unescape_latex(text: str) -> str:
     return text
 
 
-def _read_latex_row(line: str) -> list[str]:
-    """Join the lines of each cell, and move the mark from the row's name to a further cell."""
-    line = re.sub(r"\\shortstack\[.\]\{\\strut (.*?)\}(?=\}? [&\\])", lambda cell: cell[1], line)
-    cells = [cell.strip(" \\").replace("-\\\\", "-").replace("\\\\", " ") for cell in line.split("&")]
-    name, mark, _ = cells[0].partition(r"$\dagger$")
-    return [name, *cells[1:], mark]
+def _read_latex_rows(table: str) -> list[list[str]]:
+    """Join the lines of each cell, add its section's cells, and move a name's mark to a further cell."""
+    rows, shared = [], []
+    for line in re.sub(r"\\begin\{tabular\}\[t\]\{@.@\}|\\end\{tabular\}", "", table).splitlines():
+        cells = [cell.strip(" \\").replace("-\\\\", "-").replace("\\\\", " ") for cell in line.split("&")]
+        if section := re.search(r"itshape against (.*), (\d+) seed", cells[0]):
+            shared = section.groups()
+            continue
+        name, mark, _ = cells[0].partition(r"$\dagger$")
+        rows.append([name, *shared, *cells[1:], mark])
+    return rows
 
 
 def read_latex(text: str) -> Form:
     text = unescape_latex(text)
     grids = [
-        (title, list(map(_read_latex_row, table.splitlines())))
+        (title, _read_latex_rows(table))
         for title, table in re.findall(r"(?s)\\caption\{([^\n]*)\n.*?\\hline.*?\\hline\n(.*?)\\hline", text)
     ]
     return _read_grids(text, grids, "textbf")

@@ -37,6 +37,10 @@ class Grid(NamedTuple):
     """For each column, the title of its group of columns."""
     label: str = ""
     """The words that identify the table in a paper."""
+    sections: Sequence[str] = ()
+    """For each row, the title under which LaTeX gathers it with others."""
+    repeated: Sequence[int] = ()
+    """The key columns that only repeat the title or the sections. LaTeX leaves them out."""
 
     def split(self, width: float, widths: Sequence[float] = ()) -> list[Grid]:
         """Divide the columns among grids of a width, if the keys leave room. `widths` sets the unit."""
@@ -48,7 +52,26 @@ class Grid(NamedTuple):
             if not groups or sum(widths[at] for at in (*groups[-1], column)) > width:
                 groups.append(list(range(self.key_columns)))
             groups[-1].append(column)
-        return [self._select(columns) for columns in groups] or [self]
+        return [self.select(columns) for columns in groups] or [self]
+
+    def select(self, columns: Sequence[int]) -> Grid:
+        """Return the grid with only some columns."""
+        heading, *rows = ([row[at] for at in columns] for row in (self.heading, *self.rows))
+        return self._replace(
+            heading=heading,
+            rows=rows,
+            key_columns=sum(at < self.key_columns for at in columns),
+            name_columns=sum(at < self.name_columns for at in columns),
+            groups=self.groups and [self.groups[at] for at in columns],
+        )
+
+    def select_rows(self, rows: Sequence[int]) -> Grid:
+        """Return the grid with only some rows."""
+        return self._replace(
+            rows=[self.rows[at] for at in rows],
+            remarks=self.remarks and [self.remarks[at] for at in rows],
+            sections=self.sections and [self.sections[at] for at in rows],
+        )
 
     def to_text(self) -> str:
         """Format the grid for the terminal, without its footnotes."""
@@ -85,12 +108,6 @@ class Grid(NamedTuple):
             else escape_markdown(cell)
             for at, cell in enumerate(row)
         ]
-
-    def _select(self, columns: Sequence[int]) -> Grid:
-        heading, *rows = ([row[at] for at in columns] for row in (self.heading, *self.rows))
-        return self._replace(
-            heading=heading, rows=rows, groups=self.groups and [self.groups[at] for at in columns]
-        )
 
     def _with_marks(self, lines: list[list[str]]) -> list[list[str]]:
         """Append a column to the heading and the rows that marks the rows with a remark, if there are any."""

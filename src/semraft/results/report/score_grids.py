@@ -24,7 +24,7 @@ from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
 """What follows the name of a metric in a heading."""
-MEANS = "mean ± standard deviation over seeds"
+MEANS = "mean ± standard deviation over {seeds}"
 COSTS = {"parameters": ("parameters (M)", 1e6), "time_ms": ("time (ms)", 1)}
 """The heading and the divisor of each of a row's `costs`."""
 
@@ -73,7 +73,9 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
         cells.append([variant + first.finish_mark, *seeds, *sizes, *means])
     keys = [*(["variant", "seeds"] if has_seeds else ["method"]), *(COSTS[name][0] for name in costs)]
     title = f"Scores on {list_words(list(map(describe_set, tables)))}"
-    title += f" at step {list_words(steps, 'or')}" * bool(steps) + f": {MEANS}" * has_seeds
+    counts = {row[1] for row in cells} - {"-"} if has_seeds else set()
+    spread = MEANS.format(seeds=counted(int(*counts), "seed") if len(counts) == 1 else "seeds")
+    title += f" at step {list_words(steps, 'or')}" * bool(steps) + f": {spread}" * has_seeds
     title += " that the variants share" * any(row.matched for row in every)
     title += "." + " The best mean is marked, whether or not the difference is significant." * any(
         row.best for row in every
@@ -92,6 +94,7 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
         remarks=[_join_remarks(rows) for rows in by_variant.values()],
         groups=[*[""] * len(keys), *(table.title for table, _ in columns)],
         label="main",
+        repeated=[1] * (len(counts) == 1),
     )
 
 
@@ -120,7 +123,7 @@ def score_grids(table: Table) -> Iterator[Grid]:
     for metrics, every_row in table.parts():
         rows = [row for row in every_row if row.is_variant]
         part = "heads" if metrics[0] in HEAD_METRICS else "flow"
-        spread = f", as {MEANS}" * any(row.spread for row in rows)
+        spread = f", as {MEANS.format(seeds='seeds')}" * any(row.spread for row in rows)
         yield Grid(
             title=f"All scores of the {part} on {describe_set(table)}{spread}.",
             heading=[*keys, *map(_heading, metrics)],
@@ -206,6 +209,10 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
             name_columns=2,
             remarks=[entry.get("remark", "") for entry, _ in changes],
             label=f"{split} {metric}",
+            sections=[
+                f"against {entry['against']}, {counted(entry['seeds'], 'seed')}" for entry, _ in changes
+            ],
+            repeated=(1, 2),
         )
 
 

@@ -112,6 +112,7 @@ def format_tables(
     out: Path,
     notes: Sequence[str] = (),
     more: Sequence[Grid] = (),
+    width_in: float | None = None,
 ) -> str:
     """Return the tables, the answer and the warnings of a summary, in the format of a file's suffix."""
     numbers = hide_places(numbers)
@@ -123,13 +124,15 @@ def format_tables(
     ]
     warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
     paragraphs = [f"Answer: {first}", *rest, *starts, *filter(None, [numbers.get("note")]), *notes, *warnings]
-    return format_document([*_grids(numbers, score_tables), *more], paragraphs, out)
+    return format_document([*_grids(numbers, score_tables), *more], paragraphs, out, width_in)
 
 
-def format_document(grids: Sequence[Grid], paragraphs: Sequence[str], out: Path) -> str:
+def format_document(
+    grids: Sequence[Grid], paragraphs: Sequence[str], out: Path, width_in: float | None = None
+) -> str:
     """Format tables and the paragraphs below them as LaTeX or Markdown, by a file's suffix."""
     if out.suffix.lower() == ".tex":
-        return format_latex(grids, paragraphs, out.stem)
+        return format_latex(grids, paragraphs, out.stem, width_in)
     return "\n".join(
         [*(grid.to_markdown() for grid in grids), *(f"{escape_markdown(text)}\n" for text in paragraphs)]
     )

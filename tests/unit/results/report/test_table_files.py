@@ -55,7 +55,7 @@ def test_the_csv_has_the_means_and_the_differences_of_the_summary(tmp_path):
     ("suffix", "best", "difference"),
     [
         (".md", "**1.710 ± ", r"\| v1 \| control \| 3 \| −0.200 .* better"),
-        (".tex", r"\textbf{1.710 $\pm$ ", r"v1 & control & 3 & \$-\$0.200 .* better"),
+        (".tex", r"\textbf{1.710 $\pm$ ", r"against control, 3 seeds.*\nv1 & \$-\$0.200 .* better"),
     ],
 )
 @pytest.mark.extended
@@ -95,7 +95,7 @@ def test_the_first_table_has_the_main_scores_of_every_set(tmp_path, scores):
     latex = written(study, tmp_path / "t.tex")
     captions, labels = (re.findall(rf"\\{command}\{{.*", latex) for command in ("caption", "label"))
     assert len(set(captions)) == len(set(labels)) == len(captions)
-    assert latex.count(r"\caption{") == latex.count(r"\begin{tabular}")
+    assert not re.search(r"table\*.*\n.caption.(Scores|Paired)", latex)  # The answer fits one column.
 
 
 def test_names_stay_text(tmp_path):
@@ -134,7 +134,7 @@ def test_the_page_is_not_written_under_the_suffix_of_another_format(tmp_path, ca
     run = make_run(tmp_path / "run")
     assert main.run(["report", str(run), "--out", str(tmp_path / name)]) == code
     assert (tmp_path / name).exists() == (code == 0)
-    assert (".csv, .md or .tex" in capsys.readouterr().err) == bool(code)
+    assert (".tex" in capsys.readouterr().err) == bool(code)
 
 
 def test_a_table_follows_the_step_and_spares_the_records_of_a_run(tmp_path):
@@ -185,6 +185,6 @@ def test_runs_that_are_not_comparable_are_named(tmp_path, suffix):
 
 def test_the_first_table_marks_significance_and_latex_has_typographic_quotes(tmp_path):
     latex = written(make_study(tmp_path, {"base": [0] * 3, "V1 (λ=0.5)": [-0.3] * 3}), tmp_path / "t.tex")
-    base, variant = re.findall(r"^(?:base|V1).*", latex.partition(r"\end{tabular}")[0], re.MULTILINE)
+    base, variant = re.findall(r"^(?:base|V1).*", latex.partition(r"\end{table}")[0], re.MULTILINE)
     assert (r"\ddagger" in base, r"\ddagger" in variant) == (False, True)
     assert r"\textquotedblleft{}V1 ($\lambda$=0.5)\textquotedblright{}" in latex
