@@ -13,7 +13,7 @@ from semraft.runs.study_layout import INITIAL, JOBS, RUNS, START, STUDY
 from semraft.storage.output_places import require_output_folder, require_unused
 from semraft.storage.output_tree import replace_if_asked
 from semraft.storage.records import read_json
-from semraft.studies.folder import started_variants
+from semraft.studies.stored_study import started_variants
 from semraft.system.engine.bytecode import keeping_bytecode
 from semraft.system.notices import inform
 from semraft.system.quoting import shell_command

@@ -19,7 +19,8 @@ from semraft.runs.study_layout import START, STUDY
 from semraft.storage.output_tree import replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
-from semraft.studies.folder import started_variants, with_started_seeds
+from semraft.studies.join import join_folder
+from semraft.studies.stored_study import started_variants
 from semraft.studies.study import Study, load_study
 from semraft.studies.variant_settings import configure_study, skip_loss_warmup
 from semraft.system.notices import inform, warn
@@ -38,7 +39,7 @@ class RunOptions:
     study: Positional[Annotated[str, tyro.conf.arg(metavar="STUDY")]]
     """A name that `semraft study list` shows, or a Python file that defines `study = Study(...)`."""
     out: Annotated[str, tyro.conf.arg(metavar="DIR")] = ""
-    """Output folder of the study. Default: studies/NAME."""
+    """Output folder, which may hold another study with the same base. Default: studies/NAME."""
     jobs: int | None = None
     """Number of runs to train in parallel. Default: one per GPU, or as many as the cores and memory allow."""
     only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = ""
@@ -49,7 +50,7 @@ class RunOptions:
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""
     """Command that starts each run as several processes, such as torchrun or srun (docs/clusters.md)."""
     seeds: tuple[int, ...] = ()
-    """The seeds to train each variant with. Seeds that have a run stay. Default: the study's seeds."""
+    """The seeds to train. The report keeps the runs of other seeds. Default: the study's seeds."""
     extend: Annotated[int | None, tyro.conf.arg(metavar="STEPS")] = None
     """Train all runs this many steps beyond the plan, in a new learning-rate cycle. Repeating the same number
     adds no further steps."""
@@ -94,12 +95,13 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
     with_options = partial(apply_options, options=overrides, command=f"study run {definition.name}")
     only = options.only.split(",") if options.only else ()
     with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
-        study = configure_study(definition, folder, with_options, only, options.study in STUDIES)
+        built_in = [config for known in STUDIES.values() for config in known.variants.values()]
+        study = configure_study(definition, folder, with_options, only, options.study in STUDIES, built_in)
         if options.skip_loss_warmup:
             study = skip_loss_warmup(study, folder)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
-    study = with_started_seeds(study, folder, options.seeds)
+    study = join_folder(study, folder, Path(options.study).name, only, options.seeds)
     failed = _run(resolve_plugins(study), folder, options, overrides)
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
@@ -115,8 +117,9 @@ def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) 
     except ValueError as error:
         raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     settings = [*overrides, *["--skip-loss-warmup"] * options.skip_loss_warmup]
+    settings += ["--seeds", *map(str, options.seeds)] if options.seeds else []
     execution = Execution(
-        only=options.only.split(",") if options.only else (),
+        only=list(study._requested),
         jobs=options.jobs,
         ray=options.ray,
         launcher=launcher,

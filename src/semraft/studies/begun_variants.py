@@ -7,8 +7,8 @@ from pathlib import Path
 from semraft.config.json_files import read_settings
 from semraft.results.analysis.study_file import read_study
 from semraft.runs.directory import CONFIG
-from semraft.studies.folder import load_stored_study
-from semraft.studies.study import OptionalReferences, Study, with_seeds
+from semraft.studies.stored_study import load_stored_study, read_sources, with_stored_references
+from semraft.studies.study import Study, with_seeds
 from semraft.system.notices import warn
 from semraft.training.records.release import begun_runs
 
@@ -19,19 +19,17 @@ def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
     Resuming therefore never starts days of training for a new variant, unless `only` asks for that variant.
     """
     stored = read_study(folder)
-    begun = set(stored["variants"])
-    asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
-    if stored["name"] != study.name:
+    sources = read_sources(folder, study, study.name)
+    if stored["name"] != study.name or sources.get(stored["base"], study.name) != study.name:
         return study
+    begun = {n for n in stored["variants"] if n in study.variants or sources.get(n, study.name) == study.name}
+    asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
     if begun == set(study.variants) or asks_for_more:
-        of_added = {name: reference for name, reference in study.against.items() if name not in begun}
-        merged = replace(study, against=OptionalReferences(stored["against"] | of_added))
-        is_optional = isinstance(study.against, OptionalReferences)
-        return merged if is_optional else replace(merged, against=dict(merged.against))
+        return with_stored_references(study, stored, begun & study.variants.keys())
     added = ", ".join(name for name in study.variants if name not in begun)
     without = f" without {added}" if added else ""
     warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")
-    earlier = load_stored_study(folder)
+    earlier = load_stored_study(folder, begun)
     if study.start and earlier.start and len(study.start.seeds) > 1:
         # A start that has had one seed so far must not be taken for a start that all seeds share.
         seeds = dict.fromkeys((*earlier.start.seeds, *study.start.seeds))

@@ -13,7 +13,7 @@ from semraft.studies.study import Study
 from semraft.system.notices import option
 
 
-def require_same_protocol(folder: Path, changes: Iterable[tuple[str, str]]) -> None:
+def require_same_protocol(folder: Path, changes: Iterable[tuple[str, str]], study: Study) -> None:
     """Raise a ValueError that lists each result of `find_changed_settings` under its first variant."""
     first_variants: dict[str, str] = {}
     for variant, change in changes:
@@ -21,9 +21,12 @@ def require_same_protocol(folder: Path, changes: Iterable[tuple[str, str]]) -> N
     if first_variants:
         groups = groupby(first_variants, key=first_variants.get)
         listed = "; ".join(f"{variant} had {'; '.join(of_variant)}" for variant, of_variant in groups)
+        remedy = f"restore these settings ({option('extend')} trains the runs for longer)"
+        if set(first_variants.values()) <= study.variants.keys() - {study.base}:
+            remedy = "give the changed variant a new name, restore its settings"
         raise OutputExists(
-            f"{folder} holds runs with a different protocol ({listed}): restore these settings "
-            f"({option('extend')} trains the runs for longer), choose another {option('out')}"
+            f"{folder} holds runs with a different protocol ({listed}): {remedy}, choose another "
+            f"{option('out')}"
         )
 
 

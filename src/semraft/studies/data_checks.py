@@ -9,12 +9,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from semraft.config import DataConfig
+from semraft.config import DataConfig, RunConfig
 from semraft.config.per_dataset import parse_roots
 from semraft.data import needs_root
 from semraft.data.incomplete import describe_incomplete
 from semraft.evaluation.availability import unavailable_on
 from semraft.evaluation.validate import Validation
+from semraft.plugins.records import require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.schema import Environment, RequiredRoles
@@ -69,6 +70,9 @@ def check_data(
     with use_plugins(study.plugins):
         of_runs = [recorded_roles(record, study.variants[job.variant]) for job, record in started.items()]
         required = join_roles([*of_runs, *(required_by(study.variants[variant]) for variant in new)])
+        has_begun = any(has_results(job.run) for job in started)
+        # Another study's variant may need a plugin that this one lacks. Its data is compared after the start.
+        started = {job: record for job, record in started.items() if _has_parts(study.variants[job.variant])}
         opened = _open_variants(
             study, [*started, *unfinished], required, needs_one=is_local and bool(unfinished)
         )
@@ -85,7 +89,7 @@ def check_data(
                 except ValueError as error:
                     raise ValueError(f"variant {variant}: {error}") from error
         if not is_start:  # A start only provides weights.
-            _check_validation(study, new, opened, has_begun=any(has_results(job.run) for job in started))
+            _check_validation(study, new, opened, has_begun)
         reasons: set[str] = set()
         incomplete: set[str] = set()
         for data in {opened[variant] for variant in new if variant in opened}:
@@ -97,6 +101,14 @@ def check_data(
     for reason in sorted(reasons):
         warn(f"the study's metric {reason}. The overall EPE will decide there")
     return StudyInputs(required=required, changes=changes)
+
+
+def _has_parts(config: RunConfig) -> bool:
+    try:
+        require_parts(config)
+    except ValueError:
+        return False
+    return True
 
 
 def _open_variants(

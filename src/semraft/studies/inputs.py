@@ -12,9 +12,10 @@ class InputsChanged(ValueError):
 
 
 def record_inputs(folder: Path, current_inputs: StudyInputs) -> None:
-    """Update a study's record. Earlier names of its weights stay, because its runs have recorded them."""
+    """Update a study's record. Earlier weights and plugins stay, because its runs have recorded them."""
     stored_inputs = read_inputs(folder)
     inputs = stored_inputs | current_inputs
     inputs["weights"] = stored_inputs.get("weights", {}) | current_inputs.get("weights", {})
+    inputs["plugins"] = stored_inputs.get("plugins", {}) | current_inputs.get("plugins", {})
     if inputs != stored_inputs:
         write_text(folder / INPUTS, json.dumps(inputs, indent=2) + "\n")

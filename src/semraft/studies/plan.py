@@ -19,10 +19,11 @@ from semraft.results.analysis.study_runs import shared_extensions
 from semraft.runs.directory import has_results
 from semraft.runs.study_layout import INITIAL, START, STUDY
 from semraft.storage.atomic import write_text
-from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
+from semraft.studies.folder import store_study, stored_extensions
 from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
+from semraft.studies.stored_study import started_runs, started_variants
 from semraft.studies.study import Study
 from semraft.system.notices import option
 from semraft.training.records.resuming import find_latest_checkpoint
@@ -74,7 +75,7 @@ def resolve_plugins(study: Study) -> Study:
 def prepare(
     study: Study, folder: Path, only: Collection[str] | None = None, extensions: Sequence[int] | None = None
 ) -> list[Job]:
-    """Write study.json and the configuration of every job, and return the jobs of the variants in `only`.
+    """Write study.json and the configuration of every job, and return the requested jobs of `only`.
 
     Raises:
         ValueError: If a run in the folder has a different protocol.
@@ -90,7 +91,12 @@ def prepare(
     for job in jobs:
         _write_config(job, study.job_config(job.variant, job.seed))
     check_comparable(jobs, study.base)
-    return [job for job in jobs if only is None or job.variant in only]
+    return select_jobs(study, jobs, study.variants if only is None else only)
+
+
+def select_jobs(study: Study, jobs: Sequence[Job], only: Collection[str]) -> list[Job]:
+    """Return the jobs of the variants in `only` that have a requested seed."""
+    return [job for job in jobs if job.variant in only and job.seed in study.requested_seeds(job.variant)]
 
 
 def _write_config(job: Job, config: RunConfig) -> None:

@@ -32,7 +32,8 @@ from semraft.studies.lock import lock_study
 from semraft.studies.outdated import holding, set_aside
 from semraft.studies.own_page import refresh_page
 from semraft.studies.pause import check_pause, paused_jobs, record_pause
-from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
+from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial, select_jobs
+from semraft.studies.preview import describe_plan, find_stages
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import Study, select_variants
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
@@ -55,7 +56,7 @@ class Execution:
     overwrite: bool = False
     retrain: bool = False
     command: str = ""
-    """The command that continues the study, without the options that select or place its runs."""
+    """The command that continues the study, without the options that select variants or place the runs."""
 
 
 def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
@@ -82,6 +83,9 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         jobs = prepare(study, folder, variants, extensions)
         record_pause(folder, stop_after)
         record_inputs(folder, inputs)
+        if not is_start:
+            stages = find_stages(study, folder, variants, sum(extensions), stop_after)
+            print(*describe_plan(stages), sep="\n", flush=True)
         if requested_study.start and not variants.isdisjoint(study.continuing):
             start_execution = replace(execution, only=["*"], extend=None, stop_after=None)
             if failed := run_study(requested_study.start, folder / START, start_execution, True):
@@ -148,10 +152,12 @@ def _require_present_code(study: Study, folder: Path, variants: set[str], execut
     files = _plugin_files(study)
     needs_start = not variants.isdisjoint(study.continuing)
     everywhere = find_outdated(folder, files)
+    # No file may define a variant any more, and its runs must not keep the study from having an answer.
+    affected = variants.union(study._ignored) if ACCEPTS_EDITS.get() and not execution.retrain else variants
     outdated = {
         run: changed
         for run, changed in everywhere.items()
-        if (needs_start if run.is_relative_to(folder / START) else variant_of(run) in variants)
+        if (needs_start if run.is_relative_to(folder / START) else variant_of(run) in affected)
     }
     if not outdated:
         return
@@ -210,8 +216,8 @@ def _check_request(
     extensions = plan_extensions(study, folder, execution.extend)
     unfinished = [
         job
-        for job in jobs_of(study, folder)
-        if job.variant in variants and not is_done(replace(job, steps=job.steps + sum(extensions)))
+        for job in select_jobs(study, jobs_of(study, folder), variants)
+        if not is_done(replace(job, steps=job.steps + sum(extensions)))
     ]
     changes = require_same_weights(study, folder, _begun_jobs(study, folder), unfinished, copies)
     if unfinished:

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Literal, TypedDict
 
-from semraft.results.analysis.study_file import read_study, selected_variants
+from semraft.results.analysis.study_file import planned_runs, read_study
 from semraft.runs.study_layout import STUDY
 from semraft.storage.records import DamagedFile, read_json
 from semraft.studies.job import Attempt, Job, is_done, is_running, last_error, last_step
@@ -31,14 +31,13 @@ def states(folder: Path) -> dict[str, JobStatus]:
     """
     study = read_study(folder)
     rows = {}
-    for seed in study["seeds"]:
-        for variant in selected_variants(study):
-            steps = (study["protocol"] | study["differences"].get(variant, {})).get("optim.steps")
-            if steps is None:
-                raise DamagedFile(folder / STUDY, f"has no optim.steps of {variant}")
-            steps += sum(study.get("extensions", []))
-            job = Job(study=folder.resolve(), variant=variant, seed=seed, steps=steps)
-            rows[job.name] = _status_of(job)
+    for variant, seed in sorted(planned_runs(study), key=lambda run: study["seeds"].index(run[1])):
+        steps = (study["protocol"] | study["differences"].get(variant, {})).get("optim.steps")
+        if steps is None:
+            raise DamagedFile(folder / STUDY, f"has no optim.steps of {variant}")
+        steps += sum(study.get("extensions", []))
+        job = Job(study=folder.resolve(), variant=variant, seed=seed, steps=steps)
+        rows[job.name] = _status_of(job)
     return rows
 
 

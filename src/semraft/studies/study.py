@@ -79,6 +79,14 @@ class Study:
     """A command that `semraft study run` suggests after the result."""
     _ignored: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
     """The variants that a command neither selects nor continues. They are stored, but not checked."""
+    _requested: Mapping[str, tuple[int, ...]] = dataclasses.field(
+        default_factory=dict, compare=False, repr=False
+    )
+    """The seeds that a command trains, for each variant that it selects."""
+    _sources: Mapping[str, str] = dataclasses.field(default_factory=dict, compare=False, repr=False)
+    """The name of the built-in study or of the file that has defined each variant."""
+    _required_references: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
+    """The variants whose reference is not optional, although `against` is `OptionalReferences`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
@@ -144,6 +152,10 @@ class Study:
         """The variants that continue from the checkpoint of `start`."""
         return [name for name, config in self.variants.items() if config.model.weights == START]
 
+    def requested_seeds(self, variant: str) -> tuple[int, ...]:
+        """Return the seeds with which a command trains a selected variant. By default these are all."""
+        return self._requested.get(variant, self.seeds)
+
     def job_config(self, variant: str, seed: int) -> RunConfig:
         """Return the configuration of the run with this variant and seed."""
         return replace(self.variants[variant], seed=seed, output="")
@@ -166,6 +178,8 @@ class Study:
             "base": self.base,
             "against": dict(self.against),
             **({"optional_references": True} if isinstance(self.against, OptionalReferences) else {}),
+            **({"required_references": list(self._required_references)} if self._required_references else {}),
+            **({"sources": {n: s for n, s in self._sources.items() if n in tables}} if self._sources else {}),
             **({"start": self.start.to_json()} if self.start else {}),
             "protocol": protocol,
             "variants": list(self.variants),

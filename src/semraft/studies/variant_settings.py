@@ -14,7 +14,7 @@ from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG
 from semraft.runs.study_layout import RUNS, START, run_name
 from semraft.studies.begun_variants import has_begun_at_random
-from semraft.studies.folder import started_runs, started_variants
+from semraft.studies.stored_study import started_runs, started_variants
 from semraft.studies.study import Study, select_variants, with_variants
 from semraft.system.notices import logger
 
@@ -23,11 +23,19 @@ type ApplyOptions = Callable[[RunConfig], tuple[RunConfig, set[str]]]
 
 
 def configure_study(
-    study: Study, folder: Path, apply_options: ApplyOptions, only: Sequence[str], is_built_in: bool
+    study: Study,
+    folder: Path,
+    apply_options: ApplyOptions,
+    only: Sequence[str],
+    is_built_in: bool,
+    built_in: Sequence[RunConfig] = (),
 ) -> Study:
     """Apply the options to each variant, and derive the settings that the user has not written.
 
     A variant that is neither selected nor started never raises an error.
+
+    Args:
+        built_in: The variants of the built-in studies. They keep their meaning in a file that extends one.
     """
     began_at_random = has_begun_at_random(folder)
 
@@ -36,7 +44,8 @@ def configure_study(
         for name in sorted(variants, key=lambda name: name not in used):  # Some notices come only once.
             with _reporting(name) if name in used else _ignoring():
                 variants[name], stated = apply_options(study.variants[name])
-                base, config, kept = _split_variant(study, name, variants[name], stated, is_built_in)
+                is_shipped = is_built_in or any(study.variants[name] is config for config in built_in)
+                base, config, kept = _split_variant(study, name, variants[name], stated, is_shipped)
                 variants[name] = resolve_config(
                     base, config, kept, False, began_at_random, _begun_config(folder, name)
                 )

@@ -9,7 +9,7 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.config import changed, to_json
-from semraft.results.analysis.study_file import read_study
+from semraft.results.analysis.study_file import planned_runs, read_study
 from semraft.runs.directory import clear_records
 from semraft.runs.lock import lock_run
 from semraft.runs.study_layout import START
@@ -83,15 +83,15 @@ def test_a_run_that_is_trained_outside_its_study_keeps_its_records():
 
 
 @pytest.mark.extended
-def test_a_start_gets_only_the_requested_seeds_and_those_with_a_run(plan):
+def test_a_start_gets_only_the_requested_seeds(plan):
     start = replace(STUDY, variants={"first": BASE}, base="first")
     study = replace(STUDY, variants={"base": changed(BASE, model={"weights": START})}, start=start)
     assert [job.name for job in plan(study, "--seeds", "0")] == ["first-seed0", "base-seed0"]
     (FOLDER / "runs/base-seed0/checkpoints").mkdir(parents=True)
     (FOLDER / "runs/base-seed0/checkpoints/last.pt").touch()
     jobs = plan(study, "--seeds", "5")
-    assert [job.name for job in jobs] == ["first-seed0", "first-seed5", "base-seed0", "base-seed5"]
-    assert [job.start for job in jobs[2:]] == [job.last_checkpoint for job in jobs[:2]]
+    assert [job.name for job in jobs] == ["first-seed5", "base-seed5"]
+    assert jobs[1].start == jobs[0].last_checkpoint
 
 
 def test_a_run_is_reported_although_another_command_has_stored_its_own_selection(monkeypatch):
@@ -104,7 +104,7 @@ def test_a_run_is_reported_although_another_command_has_stored_its_own_selection
     monkeypatch.setattr(runner, "run_jobs", train_beside_another_command)
     runner.run_study(replace(STUDY, seeds=(0,)), FOLDER, runner.Execution(only=["base"]))
     stored = read_study(FOLDER)
-    assert (stored["seeds"], stored["skipped"]) == ([1, 0], [])
+    assert planned_runs(stored) == [("base", 0), ("other", 1)]
 
 
 @pytest.mark.extended

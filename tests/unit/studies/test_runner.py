@@ -20,11 +20,11 @@ from semraft.runs.directory import INTERRUPTED
 from semraft.runs.study_layout import START
 from semraft.studies import hardware, runner
 from semraft.studies.built_in.catalog import STUDIES
-from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.lock import lock_study
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.status import states
+from semraft.studies.stored_study import load_stored_study, started_variants
 from semraft.studies.study import Study, override
 from tests.patience import PATIENCE_S
 from tests.unit.studies.fake_study import FAKE, STUDY, engine, wait_for

@@ -98,10 +98,6 @@ def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: P
     (tmp_path / "runs/v1-seed7/checkpoints/best.pt").touch()
     with pytest.raises(ValueError, match=r"v1 had loss\.terms"):
         store_study(tmp_path, replace(more, variants={**more.variants, "v1": changed}))
-    with pytest.raises(ValueError, match="seed 7"):
-        store_study(tmp_path, replace(more, seeds=(0, 42)))
-    with pytest.raises(ValueError, match="study tried with base base"):
-        store_study(tmp_path, replace(more, base="v1"))
     assert read_study(tmp_path) == more.to_json() | {"skipped": [], "release": semraft.__version__}
 
 

@@ -39,10 +39,16 @@ class StudyFile(TypedDict):
     against: NotRequired[dict[str, str]]
     optional_references: NotRequired[bool]
     """Whether the base replaces a reference that is skipped."""
+    required_references: NotRequired[list[str]]
+    """The variants that `optional_references` does not apply to."""
+    sources: NotRequired[dict[str, str]]
+    """The name of the built-in study or of the file that has defined each variant."""
     protocol: Settings
     variants: list[str]
     seeds: list[int]
     skipped: NotRequired[list[str]]
+    variant_seeds: NotRequired[dict[str, list[int]]]
+    """The seeds of each variant that is not planned with all `seeds`."""
     differences: NotRequired[dict[str, Settings]]
     release: NotRequired[str]
     """The release that began the study, whose rules all its runs follow."""
@@ -69,12 +75,29 @@ def selected_variants(study: Mapping[str, Any]) -> list[str]:
     return [name for name in study["variants"] if name not in study.get("skipped", ())]
 
 
+def planned_runs(study: Mapping[str, Any]) -> list[tuple[str, int]]:
+    """Return the variant and the seed of each run that a study.json plans."""
+    return [
+        (name, seed)
+        for name in selected_variants(study)
+        for seed in study["seeds"]
+        if seed in study.get("variant_seeds", {}).get(name, study["seeds"])
+    ]
+
+
+def has_optional_reference(study: Mapping[str, Any], variant: str) -> bool:
+    """Return whether the base replaces a variant's reference for as long as that is skipped."""
+    return bool(study.get("optional_references")) and variant not in study.get("required_references", ())
+
+
 def references_of(study: Mapping[str, Any]) -> dict[str, str]:
     """Return the reference of each variant of a study.json that is not compared with the base."""
     selected = selected_variants(study)
-    if not study.get("optional_references") or study["base"] not in selected:
-        return dict(study["against"])
-    return {name: reference for name, reference in study["against"].items() if reference in selected}
+    return {
+        name: reference
+        for name, reference in study["against"].items()
+        if reference in selected or study["base"] not in selected or not has_optional_reference(study, name)
+    }
 
 
 def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:

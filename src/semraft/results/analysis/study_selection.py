@@ -14,7 +14,13 @@ from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.inputs import with_common_weights, with_study_weights
 from semraft.results.analysis.runs import Run, is_finished, load_run
 from semraft.results.analysis.steps import require_step, validated_steps
-from semraft.results.analysis.study_file import DEFAULT_METRIC, read_study, references_of, selected_variants
+from semraft.results.analysis.study_file import (
+    DEFAULT_METRIC,
+    planned_runs,
+    read_study,
+    references_of,
+    selected_variants,
+)
 from semraft.results.analysis.study_runs import as_planned, with_moved_starts
 from semraft.results.analysis.variants import variants, with_study_names
 from semraft.runs.cut_files import describe_cut_files, find_cut_files, is_readable
@@ -218,12 +224,7 @@ def _select_step(
 
 
 def _planned_runs(study: Path) -> dict[Path, tuple[str, int]]:
-    described = read_study(study)
-    return {
-        study / RUNS / run_name(variant, seed): (variant, seed)
-        for variant in selected_variants(described)
-        for seed in described["seeds"]
-    }
+    return {study / RUNS / run_name(*run): run for run in planned_runs(read_study(study))}
 
 
 def begun_runs(study: Path) -> list[Run]:
