@@ -11,6 +11,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import jaxtyping
 import numpy as np
 import pytest
 from hypothesis import settings
@@ -43,6 +44,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
+    parser.addoption("--check-all-shapes", action="store_true", help="check shapes in the longer tests too")
     parser.addoption("--file-times", action="store_true", help="print each file's time after a parallel run")
 
 
@@ -57,6 +59,13 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
     output = getattr(items[0].config, "workeroutput", None) if items else None
     if output is not None:
         output["deselected"] = output.get("deselected", 0) + len(items)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Check shapes in the quick tests. The longer ones repeat the same calls, at a quarter of their time."""
+    is_long = any(marker.name in ("extended", "slow") for marker in item.iter_markers())
+    jaxtyping.config.update("jaxtyping_disable", is_long and not item.config.getoption("check_all_shapes"))
 
 
 def read_torch_settings() -> dict[str, object]:
@@ -115,6 +124,16 @@ def no_waiting_for_the_disk() -> Iterator[None]:
     """Skip fsync, which takes milliseconds per file and matters only in a power cut. Subprocesses keep it."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "fsync", os.fstat)  # It also rejects a closed file.
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def source_is_read_once() -> Iterator[None]:
+    """Keep each run, prediction and score from reading all of semraft again, in search of a user's edits."""
+    from semraft.storage import own_code
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(own_code, "read_sources", cache(own_code.read_sources))
         yield
 
 

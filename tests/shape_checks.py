@@ -5,7 +5,7 @@ from importlib.util import cache_from_source
 
 import jaxtyping
 from beartype import BeartypeConf, beartype
-from jaxtyping import _import_hook
+from jaxtyping import _import_hook, jaxtyped
 
 CHECKS_ITS_OPTIONS = "semraft.models.running.settings"
 """This module rejects a user's unknown option itself, so the option must reach it."""
@@ -16,6 +16,28 @@ def typechecked(function):
         return function
     return beartype(conf=BeartypeConf(is_pep484_tower=True))(function)  # An int is a float.
 
+
+def jaxtyped_unless_wasted(typechecker):
+    """Leave a nested function as it is while the checks are off, or if its signature has no shape.
+
+    It is defined in each call of the outer function, and building its checks takes milliseconds.
+    """
+
+    def decorate(function):
+        is_nested = "<locals>" in function.__qualname__
+        if is_nested and (jaxtyping.config.jaxtyping_disable or not has_shapes(function)):
+            return function
+        return jaxtyped(function, typechecker=typechecker)
+
+    return decorate
+
+
+def has_shapes(function):
+    hints = function.__annotations__.values()
+    return any(isinstance(hint, type) and issubclass(hint, jaxtyping.AbstractArray) for hint in hints)
+
+
+jaxtyping.jaxtyped = jaxtyped_unless_wasted
 
 # On Windows, NumPy has two types for a 32-bit integer, and jaxtyping knows only one of their names.
 for _kind in (jaxtyping.Int32, jaxtyping.Int, jaxtyping.Integer):

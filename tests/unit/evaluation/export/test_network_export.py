@@ -41,7 +41,6 @@ def sizes_stay_free() -> Iterator[None]:
     logging.disable(logging.DEBUG)
     yield
     logging.disable(logging.NOTSET)
-    jaxtyping.config.update("jaxtyping_disable", False)
 
 
 def frames(height: int, width: int) -> tuple[np.ndarray, np.ndarray]:
