@@ -29,7 +29,9 @@ CONFIG = changed(
     data={"crop": (64, 72)},
     optim={"steps": 100, "batch": 2, "learning_rate": 1e-3},
 )
-BATCH = collate([make_sample(np.random.default_rng(seed), 64, 72) for seed in range(2)])
+BATCHES = [
+    collate([make_sample(np.random.default_rng([step, n]), 64, 72) for n in range(2)]) for step in range(2)
+]
 
 
 def start(config):
@@ -49,8 +51,8 @@ def compare(config, steps):
     """Return the form of the step, and the relative errors of its last loss and of its first gradient."""
     (fast, form), (eager, _) = start(config), start(config)
     for step in range(steps):
-        found = training_step(fast, BATCH, config, fast_step=form).losses.total
-        expected = training_step(eager, BATCH, config).losses.total
+        found = training_step(fast, BATCHES[step], config, fast_step=form).losses.total
+        expected = training_step(eager, BATCHES[step], config).losses.total
         if step == 0:
             gradient, reference = (
                 torch.cat([weight.grad.flatten() for weight in state.trained]) for state in (fast, eager)
@@ -69,11 +71,11 @@ def new_scalars():
     config = with_terms(CONFIG, "semantic-v1:0.5,ramp=10")
     with trace_whole_graphs(count):
         state, form = start(config)
-        training_step(state, BATCH, config, fast_step=form)
+        training_step(state, BATCHES[0], config, fast_step=form)
     compiled = len(graphs)
     before = state.trained[0].detach().clone()
     other = changed(with_terms(CONFIG, "semantic-v1:7"), optim={"learning_rate": 1e-30})
-    logged = training_step(state, BATCH, other, fast_step=form).row.logged
+    logged = training_step(state, BATCHES[1], other, fast_step=form).row.logged
     flow_loss, term = (
         float(logged[name] @ 0.8 ** torch.arange(2.0, -1, -1)) for name in ("flow_loss", "semantic_loss")
     )
@@ -99,6 +101,18 @@ def network(arch, precision):
 
 def inductor():
     return compare(with_terms(CONFIG, "semantic-v1:0.5"), steps=2)
+
+
+def inductor_with_surgery():
+    compiled_call = regions.compile_regions()
+
+    def call(function, *arguments, **options):
+        is_small = getattr(function, "__name__", "") in ("sequence_values", "upsample")
+        return (compiled_call if is_small else regions._call)(function, *arguments, **options)
+
+    config = changed(with_terms(CONFIG, "semantic-v1:0.5"), num_updates=1, loss={"combine": "project"})
+    with patch.object(fast_step, "compile_regions", lambda: call):
+        return compare(config, steps=2)
 
 
 def roundings():

@@ -5,8 +5,8 @@
 The simulated device's tensors report that device but compute on the CPU. As on a GPU, mixing them with CPU
 tensors raises an error, and autocast lowers the precision of the same operations. Lookups use the Numba
 kernels, or inside `looking_up_with` the Triton kernels in the much slower interpreter. `tallied` counts the
-operations that a device would launch and the synchronizations with it. The simulation cannot show speed,
-CUDA's kernels or memory use.
+operations that a device would launch and the synchronizations with it. `Graph` replays operations as a
+CUDA graph does. The simulation cannot show speed, CUDA's kernels or memory use.
 
 It runs in a separate process, because torch cannot unregister such a device. Each line of the standard input
 is a Python program as a JSON string. The reply is one line with the printed text and the traceback of any
@@ -23,14 +23,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, redirect_stdout
 from dataclasses import dataclass, field
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, ClassVar
 
 os.environ["TRITON_INTERPRET"] = "1"  # This must be set before Triton is imported.
 
 import torch
 from torch import Tensor
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_map_only
+from torch.utils._python_dispatch import TorchDispatchMode, _disable_current_modes
+from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.backend_registration import (
     _DummyBackendModule,
     _setup_privateuseone_for_python_backend,
@@ -113,6 +113,61 @@ def tallied() -> Iterator[Tally]:
         TALLIES.pop()
 
 
+class Graph:
+    """Stands in for `torch.cuda.CUDAGraph`. A replay repeats the recorded calls on the recorded tensors."""
+
+    recording: ClassVar[Graph | None] = None
+    refuses_waits: ClassVar[bool] = False
+
+    def __init__(self) -> None:
+        self.calls: list[tuple[Callable[..., Any], Any, dict[str, Any], Any]] = []
+        self.overwritten: list[tuple[Tensor, Tensor]] = []
+
+    def record(self, call: Callable[..., Any], args: Any, kwargs: dict[str, Any], written: Any = ()) -> Any:
+        """Run a call on the CPU for its results' shapes. Values from Python and from the CPU freeze."""
+
+        def pin(tensor: Tensor) -> Tensor:
+            return tensor.here.detach() if isinstance(tensor, There) else tensor.clone()
+
+        self.overwritten += [(pin(tensor), pin(tensor).clone()) for tensor in tree_leaves(written)]
+        args, kwargs = tree_map_only(Tensor, pin, (args, kwargs))
+        found = call(*args, **kwargs)
+        self.calls.append((call, args, kwargs, tree_map_only(Tensor, Tensor.detach, found)))
+        return found
+
+    def replay(self) -> None:
+        with _disable_current_modes(), torch.no_grad():
+            for call, args, kwargs, recorded in self.calls:
+                for old, new in zip(tree_leaves(recorded), tree_leaves(call(*args, **kwargs)), strict=True):
+                    if isinstance(old, Tensor) and old.data_ptr() != new.data_ptr():
+                        old.copy_(new)
+
+
+@contextmanager
+def capturing(graph: Graph, capture_error_mode: str) -> Iterator[None]:
+    """Stand in for `torch.cuda.graph`. As on a GPU, a capture must not wait, and changes no tensor."""
+    Graph.recording, Graph.refuses_waits = graph, True
+    try:
+        yield
+    finally:
+        Graph.recording, Graph.refuses_waits = None, False
+        with _disable_current_modes():
+            for tensor, before in reversed(graph.overwritten):
+                tensor.copy_(before)
+
+
+def set_sync_debug_mode(mode: str) -> None:
+    Graph.refuses_waits = {"error": True, "default": False}[mode]
+
+
+def _written_by(operation: Any, args: Any, kwargs: dict[str, Any]) -> list[Any]:
+    """Return the arguments that an operation changes in place."""
+    parameters = operation._schema.arguments
+    values = kwargs | {parameter.name: value for parameter, value in zip(parameters, args, strict=False)}
+    names = [parameter.name for parameter in parameters if parameter.is_write]
+    return [values[name] for name in names if values.get(name) is not None]
+
+
 def _is_non_blocking(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
     return bool(kwargs.get("non_blocking", name == "copy_" and len(args) > 2 and args[2]))
 
@@ -183,11 +238,18 @@ def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
             raise RuntimeError(f"{operation}: a generator of the CPU for a tensor of the stand-in")
         for tally in TALLIES:
             tally.count(operation, args, kwargs)
+        if Graph.refuses_waits:
+            (waits := Tally()).count(operation, args, kwargs)
+            if waits.reads or waits.uploads:
+                raise RuntimeError(f"{operation} waits for the stand-in")
     if asked is not None:
         is_there = goes_there
         kwargs = {**kwargs, "device": torch.device("cpu")}
     compute = with_float32_sums(operation) if operation in CONVOLUTIONS else operation
-    found = compute(*of_here(args), **{name: of_here(value) for name, value in kwargs.items()})
+    if Graph.recording and is_there and torch.Tag.inplace_view not in operation.tags:
+        found = Graph.recording.record(compute, args, kwargs, _written_by(operation, args, kwargs))
+    else:
+        found = compute(*of_here(args), **{name: of_here(value) for name, value in kwargs.items()})
     returned = operation._schema.returns
     if len(returned) == 1 and returned[0].alias_info is not None and returned[0].alias_info.is_write:
         return kwargs["out"] if "out" in kwargs else args[0]
@@ -320,7 +382,8 @@ def over_here(kernels: Any) -> Callable[[Tensor], Any]:
         def run(*args: Any) -> Any:
             for tally in TALLIES:
                 tally.operations[kernel.__name__] += 1
-            return sent_there(kernel(*of_here(args)))
+            found = Graph.recording.record(kernel, args, {}) if Graph.recording else kernel(*of_here(args))
+            return sent_there(found)
 
         return run
 
@@ -381,6 +444,8 @@ def pretended(kernels: Any = correlation_triton) -> Iterator[None]:
     # No work is ever pending, and torch would reject the call.
     torch.accelerator.synchronize = lambda device: None
     torch.Event = Event
+    torch.cuda.CUDAGraph, torch.cuda.graph = Graph, capturing
+    torch.cuda.set_sync_debug_mode = set_sync_debug_mode
     with looking_up_with(kernels), MadeThere():
         yield
     del libraries  # The reference is kept until here, because the registrations are removed with it.

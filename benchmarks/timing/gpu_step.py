@@ -34,7 +34,7 @@ WARM_UP_STEPS, ROUNDS, STEPS = 4, 5, 10
 
 def semraft_step(config: RunConfig, batch: FlowBatch) -> Callable[[], object]:
     state = initial_state(config, GPU)
-    plan = plan_steps(state, config, GPU, config.optim.steps)
+    plan = state.plan = plan_steps(state, config, GPU, config.optim.steps)
     fast_step = FastStep(form=plan["form"], loss=config.loss)
     training_step(state, batch, config, fast_step=fast_step)
     if fast_step.form != plan["form"]:

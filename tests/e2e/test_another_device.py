@@ -312,7 +312,7 @@ def test_an_ordinary_step_never_waits_for_its_device(told: Told, precision: str,
     """The steps 2 to 5 are ordinary. The host reads each row behind the operations of the next step."""
     options = (*SMALL, "--model.heads", "occlusion", "segmentation", "--loss.terms", *TERMS[1:])
     options += (
-        "semantic-v1:0.5,modulation=uncertainty",
+        "semantic-v1:0.5,modulation=uncertainty,schedule=flow-loss",
         "--optim.head-optimizer",
         "muon",
         "--optim.ema",
@@ -343,6 +343,30 @@ def test_an_ordinary_step_never_waits_for_its_device(told: Told, precision: str,
     assert (reads, uploads) == ([], [])
     assert len(waits) == 3
     assert min(waits) > 500
+
+
+def captured_steps(told: Told, call: str) -> list[Any]:
+    return told(f"from tests import captured_steps\nprint(json.dumps(captured_steps.{call}))")
+
+
+def test_a_graph_replays_each_batch_with_its_rate_and_its_weights(told: Told) -> None:
+    assert captured_steps(told, "replays()") == ["captured", "", True]
+
+
+@pytest.mark.parametrize(
+    ("call", "reason"),
+    [
+        ("waiting()", "waits for the GPU"),
+        ("broken_replay('batch')", "loss differs"),
+        ("broken_replay('update')", "update of the weights differs"),
+        ("broken_replay('average')", "update of the average differs"),
+        ("without_memory_beside_the_graph()", "out of memory"),
+    ],
+)
+def test_a_step_stays_compiled_if_its_graph_cannot_be_used(told: Told, call: str, reason: str) -> None:
+    form, failures = captured_steps(told, call)
+    assert form == "compiled"
+    assert reason in failures
 
 
 def test_a_device_skips_all_updates_after_a_failed_step(told: Told, tmp_path: Path) -> None:

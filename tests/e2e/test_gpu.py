@@ -7,6 +7,8 @@ import sys
 import pytest
 import torch
 
+from semraft.config import load_config
+from semraft.models.weights import build_model
 from tests.accelerators import has_cuda, showing_accelerators
 from tests.e2e.commands import lines, weights
 
@@ -19,7 +21,8 @@ RUN = (
     "--health-every 5"
 )
 CASES = {
-    "v1": "--loss.terms semantic-v1:0.5,ramp=8",
+    "v1": "--loss.terms semantic-v1:0.5,ramp=8,schedule=flow-loss",
+    "surgery": "--loss.terms semantic-v1:0.5 --loss.combine project",
     "float16": "--loss.terms semantic-v1:0.5 --precision float16 --altered half-softmax unscaled-mask",
     "labels": "--loss.terms motion-model:0.1 signed-distance:0.1,where=things class-weight:0.1",
     "passes": "--loss.terms transform-consistency:0.2 census:0.1,mask=forward-backward",
@@ -36,6 +39,11 @@ def train(options, *paths):
     return done.stderr
 
 
+def initial_weights(run):
+    config = load_config(run / "config.json")
+    return build_model(config.model, config.seed).state_dict()
+
+
 @pytest.mark.parametrize("case", CASES)
 def test_a_captured_run_follows_the_eager_one(case, tmp_path):
     train(f"{RUN} {CASES[case]} --compile never --out", tmp_path / "eager")
@@ -47,6 +55,15 @@ def test_a_captured_run_follows_the_eager_one(case, tmp_path):
     ):
         for name in expected.keys() & {"total_loss", "true_length_px", "rate_ratio", "weight_semantic-v1"}:
             assert found[name] == pytest.approx(expected[name], rel=0.05), (found["step"], name)
+    # These are the averages, which a run validates and saves.
+    start, fast, eager = (
+        torch.cat([tensor.flatten().float() for tensor in tensors.values()])
+        for tensors in (
+            initial_weights(tmp_path / "eager"),
+            *(weights(tmp_path / run) for run in ("fast", "eager")),
+        )
+    )
+    assert (fast - eager).norm() < 0.5 * (eager - start).norm()
 
 
 @pytest.mark.parametrize("compile_step", ["never", "always"])

@@ -322,7 +322,7 @@ class RunConfig(_WithOrigin):
     to save time when many runs start from the same weights."""
     health_every: int = 0
     """Number of steps between lines of health.jsonl. 0 selects 60 steps for each auxiliary loss term, or 300
-    with `--compile`."""
+    if the step is compiled."""
     checkpoint_every: int = 1000
     """Number of steps between updates of checkpoints/last.pt."""
     altered: tuple[str, ...] = ()

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import torch
-from jaxtyping import Float
+from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig, TermConfig
@@ -30,35 +30,26 @@ class ShareMeasurement(NamedTuple):
     """The weight from the last complete window, or 0 before the first."""
 
 
-class FlowLevel(NamedTuple):
-    """The state of the schedule `flow-loss`. Checkpoints store the fields in this order."""
+def follow_level(level: Float[Tensor, "3"], flow_loss: Float[Tensor, ""]) -> Float[Tensor, "3"]:
+    """Return the state of the schedule `flow-loss` after another batch.
 
-    initial: float = 0.0
-    """The mean flow loss of the first batches."""
-    running: float = 0.0
-    """The running mean since then."""
-    batches: float = 0.0
-    """The number of batches in `initial`."""
-
-    @property
-    def remaining_frac(self) -> float:
-        """The running flow loss divided by the initial one, at most 1."""
-        return min(self.running / self.initial, 1.0) if self.initial > 0 else 1.0
-
-    def follow(self, flow_loss: float) -> "FlowLevel":
-        """Return the state after another batch.
-
-        During the first MEASURED_STEPS batches, both values are the mean so far. Afterwards the initial value
-        is fixed, and the running mean moves by 1 / FOLLOWED_STEPS toward each batch.
-        """
-        if self.batches >= MEASURED_STEPS:
-            return self._replace(running=self.running + (flow_loss - self.running) / FOLLOWED_STEPS)
-        batches = self.batches + 1
-        mean = self.initial + (flow_loss - self.initial) / batches
-        return FlowLevel(initial=mean, running=mean, batches=batches)
+    The state holds the mean flow loss of the first MEASURED_STEPS batches, the running mean, and the number
+    of batches in the first value. During those batches, both means are equal. Afterwards, the running mean
+    moves by 1 / FOLLOWED_STEPS toward each batch.
+    """
+    initial, running, batches = level.unbind()
+    mean = initial + (flow_loss - initial) / (batches + 1)
+    later = torch.stack([initial, running + (flow_loss - running) / FOLLOWED_STEPS, batches])
+    return torch.where(batches >= MEASURED_STEPS, later, torch.stack([mean, mean, batches + 1]))
 
 
-def to_stored(state: ShareMeasurement | FlowLevel) -> Float[Tensor, " N"]:
+def remaining_frac(level: Float[Tensor, "3"]) -> Float[Tensor, ""]:
+    """Return the running flow loss divided by the initial one, at most 1."""
+    initial, running, _ = level.unbind()
+    return torch.where(initial > 0, running / initial, 1).clamp(max=1)
+
+
+def to_stored(state: ShareMeasurement) -> Float[Tensor, " N"]:
     """Convert a state to the tensor that a checkpoint holds."""
     return torch.tensor(state, dtype=torch.float64)
 
@@ -79,8 +70,8 @@ class TermWeights:
 
     shares: dict[str, Float[Tensor, "4"]] = field(default_factory=dict)
     """The `ShareMeasurement` of each term, in its stored form."""
-    flow_level: Float[Tensor, "3"] = field(default_factory=lambda: to_stored(FlowLevel()))
-    """The `FlowLevel`, in its stored form."""
+    flow_level: Float[Tensor, "3"] = field(default_factory=lambda: torch.zeros(3, dtype=torch.float64))
+    """The state of `follow_level`. It is on the network's device, so that no step waits for its weight."""
     log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
     """The log variance s of each term with `modulation=uncertainty`, on the device of the network."""
 
@@ -88,26 +79,39 @@ class TermWeights:
     def initial(cls, config: LossConfig, device: torch.device | None = None) -> "TermWeights":
         """Create the initial state. Every s is 0, so a learned weight starts at the configured weight."""
         learnt = [chosen.name for chosen in config.terms if chosen.modulation == "uncertainty"]
-        return cls(log_variances={name: nn.Parameter(torch.zeros((), device=device)) for name in learnt})
+        is_on_cpu = device is None or device.type == "cpu"  # Some devices have no float64.
+        return cls(
+            flow_level=torch.zeros(3, device=device, dtype=torch.float64 if is_on_cpu else torch.float32),
+            log_variances={name: nn.Parameter(torch.zeros((), device=device)) for name in learnt},
+        )
+
+    def full(self, config: LossConfig) -> dict[str, float]:
+        """Return each term's weight without its schedule. An unmeasured share has weight 0."""
+        return {
+            chosen.name: chosen.weight if chosen.share is None else measurement_of(self, chosen.name).weight
+            for chosen in config.terms
+        }
 
     def at(self, step: int, config: RunConfig) -> dict[str, float]:
-        """Return each term's weight at optimizer step `step` (from 1). An unmeasured share has weight 0."""
+        """Return the part of each term's weight that depends only on the optimizer step (from 1)."""
         begin, end, peak = config.optim.cycle_at(step - 1)
         rate_frac, left_frac = config.optim.rate_at(step - 1) / peak, (end - step) / (end - begin)
-        flow_loss_frac = self._level().remaining_frac
-        weights = {}
-        for chosen in config.loss.terms:
-            full = chosen.weight
-            if chosen.share is not None:
-                full = measurement_of(self, chosen.name).weight
-            weights[chosen.name] = full * scheduled_frac(chosen, step, left_frac, rate_frac, flow_loss_frac)
-        return weights
+        full = self.full(config.loss)
+        return {
+            chosen.name: full[chosen.name] * scheduled_frac(chosen, step, left_frac, rate_frac)
+            for chosen in config.loss.terms
+        }
 
-    def with_learned(self, weights: Mapping[str, Float[Tensor, ""]]) -> dict[str, Float[Tensor, ""]]:
-        """Return the effective weights w exp(-s) for some weights of `at`."""
+    def effective(
+        self, weights: Mapping[str, Float[Tensor, ""]], config: LossConfig
+    ) -> dict[str, Float[Tensor, ""]]:
+        """Multiply some weights of `at` by the remaining flow loss and by exp(-s), where these apply."""
         effective = dict(weights)
+        for chosen in config.terms:
+            if chosen.name in weights and chosen.schedule == "flow-loss":
+                effective[chosen.name] = weights[chosen.name] * remaining_frac(self.flow_level)
         for name in weights.keys() & self.log_variances.keys():
-            effective[name] = weights[name] * torch.exp(-self.log_variances[name].detach())
+            effective[name] = effective[name] * torch.exp(-self.log_variances[name].detach())
         return effective
 
     def learn(
@@ -124,19 +128,12 @@ class TermWeights:
             loss = refinement_sum(losses[TERMS[name].scalar], config.gamma)
             log_variance.grad = (weights[name] * (log_variance.detach().exp() / 2 - loss)).to(log_variance)
 
-    def follow(self, losses: Mapping[str, Tensor], config: LossConfig) -> None:
-        """Update the running mean of the flow loss, if a schedule uses it."""
-        if follows_flow_loss(config):
-            flow_loss = float(refinement_sum(losses["flow_loss"], config.gamma))
-            self.flow_level = to_stored(self._level().follow(flow_loss))
-
-    def _level(self) -> FlowLevel:
-        return FlowLevel(*self.flow_level.tolist())
-
-
-def follows_flow_loss(config: LossConfig) -> bool:
-    """Return whether the weight of a term depends on the flow loss of the previous step."""
-    return any(chosen.schedule == "flow-loss" for chosen in config.terms)
+    def follow(self, losses: Mapping[str, Tensor], config: LossConfig, has_failed: Bool[Tensor, ""]) -> None:
+        """Update the running mean of the flow loss in place, if a schedule uses it."""
+        if any(chosen.schedule == "flow-loss" for chosen in config.terms):
+            level = self.flow_level
+            flow_loss = refinement_sum(losses["flow_loss"], config.gamma).to(level)
+            level.copy_(torch.where(has_failed, level, follow_level(level, flow_loss)))
 
 
 def measurement_of(weights: TermWeights, term: str) -> ShareMeasurement:
@@ -144,17 +141,14 @@ def measurement_of(weights: TermWeights, term: str) -> ShareMeasurement:
     return ShareMeasurement(*weights.shares[term].tolist()) if term in weights.shares else ShareMeasurement()
 
 
-def scheduled_frac(
-    chosen: TermConfig, step: int, left_frac: float, learning_rate_frac: float, flow_loss_frac: float
-) -> float:
+def scheduled_frac(chosen: TermConfig, step: int, left_frac: float, learning_rate_frac: float) -> float:
     """Return the fraction of its full weight that a term has at optimizer step `step` (from 1).
 
     Args:
         left_frac: The fraction of the learning rate cycle that remains after the step.
         learning_rate_frac: The learning rate of the step divided by the peak learning rate.
-        flow_loss_frac: The current flow loss divided by the initial flow loss, at most 1.
     """
-    schedules = {"learning-rate": learning_rate_frac, "decay": left_frac, "flow-loss": flow_loss_frac}
+    schedules = {"learning-rate": learning_rate_frac, "decay": left_frac}
     return ramp_frac(chosen, step) * schedules.get(chosen.schedule, 1.0)
 
 

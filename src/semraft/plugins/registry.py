@@ -61,10 +61,9 @@ def use_plugins(plugins: Plugins) -> Iterator[None]:
         for source in as_sources(plugins):
             plugin = stack.enter_context(_activated(import_plugin(source)))
             if plugin.parts["ARCHITECTURES"] or plugin.parts["TERMS"]:
-                from torch._functorch import config
+                from semraft.ops.kernels.regions import repeatable_backward  # It imports torch.
 
-                # By default, compiled code allows only one backward pass. Training makes one for each term.
-                stack.enter_context(config.patch(donated_buffer=False))
+                stack.enter_context(repeatable_backward())
         yield
 
 

@@ -50,6 +50,11 @@ class Scope(NamedTuple):
 
 
 TRAINING = Scope("inference/")
+STEP = Scope(
+    "inference/|cli/|studies/|evaluation/|results/|runs/|data/|storage/|system/|models/running/"
+    "|training/(checks|monitor|progress|records)/"
+)
+"""What runs between a batch on the device and the updated weights."""
 EVALUATION = Scope("training/|studies/").using([ALL_LAYERS])
 PREDICTION = Scope("training/|studies/|evaluation/|results/|losses/")
 NETWORK = Scope(

@@ -1,33 +1,24 @@
 """The fast step: `run_step` with its regions compiled and, on a GPU, replayed as one CUDA graph."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, fields, replace
-from typing import NamedTuple
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from typing import Any
 from warnings import catch_warnings, filterwarnings
 
 import torch
-from torch import Tensor
 
 from semraft.config import LossConfig
 from semraft.models.kernel_choice import describe_error
 from semraft.ops.kernels.regions import compile_regions, compiling_regions
 from semraft.runs.schema import StepForm
 from semraft.sample import FlowBatch
-from semraft.sample.samples import map_fields
-from semraft.system.notices import inform, warn
+from semraft.system.notices import inform
+from semraft.training.capture import Step, capture, tensors_of, waits_for_device
+from semraft.training.plan import fall_back
 from semraft.training.row import StepOutputs
-from semraft.training.scalars import StepScalars
+from semraft.training.scalars import StepScalars, trial_scalars
 from semraft.training.state import TrainingState
-from semraft.training.trials import keeping_buffers
-
-type Step = Callable[[FlowBatch, StepScalars], StepOutputs]
-
-LOSS_TOLERANCE = 0.02
-GRADIENT_TOLERANCE = 0.2
-"""The relative differences from the eager step that count as rounding."""
-MAX_OVERFLOWS = 16
-"""The number of times that a trial in float16 may halve its loss scale."""
+from semraft.training.step_trial import Passes, describe_difference, run_trial, undoing_steps
 
 
 @dataclass(kw_only=True, slots=True)
@@ -40,133 +31,84 @@ class FastStep:
     form: StepForm
     """The form that is planned, and after the trial the form that runs."""
     loss: LossConfig
+    failures: list[str] = field(default_factory=list)
+    """The message for each form that has failed its trial."""
     _step: Step | None = None
-    _shapes: dict[str, torch.Size] | None = None
+    _fields: dict[str, tuple[torch.Size, torch.dtype]] | None = None
+    _announced: set[str] = field(default_factory=set)
 
-    def run(self, eager: Step, state: TrainingState, batch: FlowBatch, scalars: StepScalars) -> StepOutputs:
+    def run(self, eager: Passes, state: TrainingState, batch: FlowBatch, scalars: StepScalars) -> StepOutputs:
         """Run a step. The first ordinary one is preceded by the compilation and the trial."""
-        if self.form == "eager":
-            return eager(batch, scalars)
-        terms = tuple(chosen.name for chosen in self.loss.terms if chosen.weight or chosen.share)
-        is_ordinary = scalars.weighted_terms == terms
-        shapes = {name: tensor.shape for name, tensor in _tensors_of(batch).items()}
-        if is_ordinary and self._shapes is None:
-            self._shapes = shapes
-            if problem := self._prepare(eager, state, batch, scalars):
-                self.form, self._step = "eager", None
-                warn(f"the run continues with the eager step, because {problem}")
-        if self._step is None or not is_ordinary or shapes != self._shapes:
-            return eager(batch, scalars)
-        if self.form == "captured":
-            state.whole = None  # A replay includes the update.
-        return self._step(batch, scalars)
+        if self.form != "eager" and not self._is_exception(batch, scalars):
+            if self._step is None:
+                self._prepare(eager, state, batch, scalars)
+            if self.form == "captured":
+                state.whole = None  # A replay includes the update.
+            if self._step is not None:
+                return self._step(batch, scalars)
+        return eager.step(batch, scalars)
 
-    def _prepare(self, eager: Step, state: TrainingState, batch: FlowBatch, scalars: StepScalars) -> str:
-        """Compile and capture the step, and return why it cannot be used, or an empty string."""
+    def _is_exception(self, batch: FlowBatch, scalars: StepScalars) -> bool:
+        """Return whether a step differs from the compiled one, and announce each kind of them once."""
+        terms = [chosen.name for chosen in self.loss.terms if chosen.weight or chosen.share]
+        if idle := [name for name in terms if name not in scalars.weighted_terms]:
+            kind = f"in which {idle[0]} has no weight"
+        else:
+            fields = {name: (tensor.shape, tensor.dtype) for name, tensor in tensors_of(batch).items()}
+            self._fields = self._fields or fields
+            if fields == self._fields:
+                return False
+            kind = "whose batch has other fields than the first"
+        if kind not in self._announced:
+            self._announced.add(kind)
+            inform(f"the steps {kind} run eagerly")
+        return True
+
+    def _prepare(self, eager: Passes, state: TrainingState, batch: FlowBatch, scalars: StepScalars) -> None:
+        """Try the planned form and then the slower ones, and keep the first that passes."""
         inform("compiling the training step, which takes a minute or two; later runs reuse most of it")
         compiled_call = compile_regions()
+        compiled = Passes(_compiled(eager.step, compiled_call), _compiled(eager.probe, compiled_call))
+        scalars = trial_scalars(scalars, state.term_weights.full(self.loss))
+        while self.form != "eager":
+            try:
+                with catch_warnings():
+                    # The compiler's advice is for semraft's authors.
+                    filterwarnings("ignore", module="torch")
+                    problem = self._try_form(compiled, eager, state, batch, scalars)
+            except Exception as error:  # The compiler and its tools raise errors of many types.
+                problem = f"it failed ({describe_error(error)})"
+            if not problem:
+                return
+            state.optimizer.zero_grad()  # The gradients would keep the graph's memory.
+            self.form, message = fall_back(self.form, problem)
+            self.failures.append(message)
 
-        def compiled(batch: FlowBatch, scalars: StepScalars) -> StepOutputs:
-            with compiling_regions(compiled_call):
-                return eager(replace(batch), scalars)  # A copy of the batch has no cached masks.
-
-        try:
-            with _without_updates(state), catch_warnings():
-                filterwarnings("ignore", module="torch")  # The compiler's advice is for semraft's authors.
-                compiled(batch, scalars)
-                if self.form == "captured" and _waits_for_device(compiled, batch, scalars):
-                    self.form = "compiled"
-                    inform("the step is not captured as a CUDA graph, because a part of it waits for the GPU")
-                self._step = capture(compiled, batch, scalars) if self.form == "captured" else compiled
-                fast_result = _try_step(self._step, state, batch, scalars)
-                # This also shows that the memory suffices for the eager passes beside the graph.
-                return _describe_difference(fast_result, _try_step(eager, state, batch, scalars))
-        except Exception as error:  # The compiler and its tools raise errors of many types.
-            return f"the fast step failed ({describe_error(error)})"
-
-
-def capture(step: Step, batch: FlowBatch, scalars: StepScalars) -> Step:
-    """Record a step as a CUDA graph, and return a function that replays it on other inputs."""
-    # The inputs differ from those of the trial, which therefore detects a value that has frozen in the graph.
-    graph_batch = map_fields(batch, Tensor, lambda tensor: tensor.flip(-2))
-    graph_scalars = replace(scalars, values=torch.ones_like(scalars.values))
-    graph = torch.cuda.CUDAGraph()
-    # The loader's thread pins memory meanwhile.
-    with torch.cuda.graph(graph, capture_error_mode="thread_local"):
-        outputs = step(graph_batch, graph_scalars)
-
-    def replay(batch: FlowBatch, scalars: StepScalars) -> StepOutputs:
-        for name, tensor in _tensors_of(graph_batch).items():
-            tensor.copy_(getattr(batch, name))
-        graph_scalars.values.copy_(scalars.values)
-        graph.replay()
-        return outputs
-
-    return replay
+    def _try_form(
+        self, compiled: Passes, eager: Passes, state: TrainingState, batch: FlowBatch, scalars: StepScalars
+    ) -> str:
+        """Keep the step in the present form, or return why it cannot be used."""
+        fast = compiled
+        if self.form == "captured":
+            with undoing_steps(state):
+                compiled.step(batch, scalars)
+                if waits_for_device(compiled.step, batch, scalars):
+                    return "a part of it waits for the GPU"
+                fast = compiled._replace(step=capture(compiled.step, batch, scalars))
+        # The eager trial also shows that the memory suffices for a run's eager passes beside the graph.
+        trials = [run_trial(passes, state, batch, scalars) for passes in (fast, eager)]
+        problem = describe_difference(*trials)
+        self._step = None if problem else fast.step
+        return problem
 
 
-def _tensors_of(batch: FlowBatch) -> dict[str, Tensor]:
-    values = {field.name: getattr(batch, field.name) for field in fields(batch)}
-    return {name: value for name, value in values.items() if isinstance(value, Tensor)}
+def _compiled[Result](
+    function: Callable[[FlowBatch, StepScalars], Result], compiled_call: Callable[..., Any]
+) -> Callable[[FlowBatch, StepScalars], Result]:
+    """Return a pass whose regions are compiled."""
 
+    def run(batch: FlowBatch, scalars: StepScalars) -> Result:
+        with compiling_regions(compiled_call):
+            return function(replace(batch), scalars)  # A copy of the batch has no cached masks.
 
-@contextmanager
-def _without_updates(state: TrainingState) -> Iterator[None]:
-    """Let steps compute their gradients inside a `with` block, and keep the state as it is."""
-    whole = state.whole
-    scaler = state.scaler.state_dict()
-    has_failed = state.has_failed.clone()
-    state.has_failed.fill_(True)  # A step skips its update after a failure.
-    try:
-        with keeping_buffers(state.model):
-            yield
-    finally:
-        state.has_failed.copy_(has_failed)
-        state.scaler.load_state_dict(scaler)
-        state.whole = whole
-
-
-def _waits_for_device(step: Step, batch: FlowBatch, scalars: StepScalars) -> bool:
-    """Return whether a step synchronizes, which would leave a capture in a broken state."""
-    with catch_warnings(record=True, action="always") as caught:
-        torch.cuda.set_sync_debug_mode("warn")
-        try:
-            step(batch, scalars)
-        finally:
-            torch.cuda.set_sync_debug_mode("default")
-    return any("called a synchronizing" in str(warning.message) for warning in caught)
-
-
-class _Trial(NamedTuple):
-    loss: Tensor
-    gradient_norm: Tensor
-    gradients: dict[str, Tensor]
-    """The clipped gradient of each part of the network, as one vector."""
-
-
-def _try_step(step: Step, state: TrainingState, batch: FlowBatch, scalars: StepScalars) -> _Trial:
-    """Run a step, and repeat it at lower loss scales while its gradient overflows."""
-    for _ in range(MAX_OVERFLOWS if state.scaler.is_enabled() else 1):
-        logged = step(batch, scalars).row.logged
-        if logged["gradient_norm"].isfinite():
-            break
-    parts: dict[str, list[Tensor]] = {}
-    for name, parameter in state.model.named_parameters():
-        if parameter.requires_grad:
-            gradient = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
-            parts.setdefault(name.partition(".")[0], []).append(gradient.flatten())
-    gradients = {name: torch.cat(of_part) for name, of_part in parts.items()}
-    return _Trial(logged["total_loss"].clone(), logged["gradient_norm"].clone(), gradients)
-
-
-def _describe_difference(fast: _Trial, eager: _Trial) -> str:
-    """Name the first result in which two steps differ by more than rounding, or return an empty string."""
-    compared = {"loss": (fast.loss, eager.loss, LOSS_TOLERANCE)}
-    compared["gradient norm"] = fast.gradient_norm, eager.gradient_norm, GRADIENT_TOLERANCE
-    for name, gradient in eager.gradients.items():
-        compared[f"gradient of {name}"] = fast.gradients[name], gradient, GRADIENT_TOLERANCE
-    for name, (found, expected, tolerance) in compared.items():
-        difference, size = (found - expected).norm(), expected.norm()
-        if not difference <= tolerance * size:
-            return f"the fast step's {name} differs from the eager step's by {difference / size:.1%}"
-    return ""
+    return run

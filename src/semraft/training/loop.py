@@ -110,7 +110,7 @@ def train(
                 steps_left = None if stop_after is None else max(0, stop_after - state.step)
                 for batch in islice(session.batches(), steps_left):
                     session.monitor.prepare(state.step + 1)
-                    separates = separates_terms(session.config, state.step + 1)
+                    separates = separates_terms(session.config, state.step + 1, state.is_compiled)
                     result = step(state, batch, session.config, separates, session.fast_step)
                     stop_reason = session.agree_on_stop_reason()
                     is_last = stop_reason is not StopReason.NONE or state.step == stop_after

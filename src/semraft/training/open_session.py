@@ -127,14 +127,12 @@ def open_session(
         share_batch_norm(session.state, session.config, device, processes.is_main)
         session.last_step = min(stop_after or asked.optim.steps, asked.optim.steps)
         steps_left = session.last_step - session.state.step
-        session.plan = plan_steps(session.state, session.config, device, steps_left)
-        session.fast_step = FastStep(form=session.plan["form"], loss=session.config.loss)
+        plan = session.state.plan = plan_steps(session.state, session.config, device, steps_left)
+        session.fast_step = FastStep(form=plan["form"], loss=session.config.loss)
         starting.close()
         with by_all(processes):
             if processes.is_main and session.state.step < session.config.optim.steps:
-                with editing_environment(run) as environment:
-                    add_warnings(environment, [*device_warnings, *issued])
-                record_plan(run, session.plan)
+                record_plan(run, plan, [*device_warnings, *issued])
         session.state.share(device)
         session.state.model.train()
         try:

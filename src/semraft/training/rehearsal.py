@@ -9,8 +9,6 @@ from collections.abc import Callable, Generator, Iterator
 from dataclasses import replace
 from itertools import islice
 
-import torch
-
 from semraft.config import OptimConfig, RunConfig, TermConfig, changed
 from semraft.config.loss_warmup import MEASURED_STEPS, idle_steps
 from semraft.config.run_span import count_moment_batches
@@ -22,6 +20,7 @@ from semraft.system.notices import inform
 from semraft.training.records.environment import editing_environment
 from semraft.training.session import Session
 from semraft.training.step import StepResult
+from semraft.training.trials import keeping_values
 
 type Step = Callable[..., StepResult]
 """`training_step`, or a function with the same arguments."""
@@ -101,20 +100,13 @@ def _estimate_moments(session: Session, step: Step, count: int) -> None:
 def _run_steps(session: Session, step: Step, config: RunConfig, after_steps: range) -> Iterator[StepResult]:
     """Run one step after each of `after_steps`, always from the same weights."""
     state = session.state
-    tensors = [*state.term_weights.log_variances.values()]
-    for model in {state.model, state.scored}:
-        saved = model.state_dict(keep_vars=True).values()
-        tensors += [value for value in saved if isinstance(value, torch.Tensor)]
-    kept = [tensor.detach().clone() for tensor in tensors]
     for after_step, batch in zip(after_steps, islice(session.batches(), len(after_steps)), strict=True):
         state.step = after_step
         try:
-            result = step(state, batch, config)
+            # A batch that is not finite changes no moment. If the weights are to blame, the first step fails.
+            with keeping_values(state.learned_tensors()):
+                result = step(state, batch, config)
         finally:
             state.step = config.start_step
-            for tensor, value in zip(tensors, kept, strict=True):
-                tensor.detach().copy_(value)
-        # A batch that is not finite has changed no moment. If the weights are to blame, the first step fails.
-        state.has_failed.zero_()
         session.end_if_agreed(session.agree_on_stop_reason(may_be_late=False))
         yield result

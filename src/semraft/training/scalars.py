@@ -1,7 +1,7 @@
 """The numbers that change from step to step. They form one tensor, which a captured step reads again."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import torch
 from jaxtyping import Float
@@ -15,6 +15,8 @@ from semraft.training.optim import average_decay
 
 RATE, DECAY, VIEW, WEIGHTS = 0, 1, slice(2, 7), slice(7, None)
 """The positions in `StepScalars.values`."""
+TRIAL_RATE, TRIAL_DECAY = 1e-3, 0.5
+"""With a run's first rate and its decay, an update of the average would be lost in the rounding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,3 +66,11 @@ def step_scalars(config: RunConfig, step: int, weights: Mapping[str, float], bat
     dtype = torch.float64 if device.type == "cpu" else torch.float32  # Fused AdamW needs float32 on a GPU.
     values = torch.tensor(numbers, dtype=dtype, device="cpu", pin_memory=device.type == "cuda")
     return StepScalars(values.to(device, non_blocking=True), tuple(weighted))
+
+
+def trial_scalars(scalars: StepScalars, full_weights: Mapping[str, float]) -> StepScalars:
+    """Return scalars with which every part of a step has a clear effect, even at the start of a run."""
+    values = scalars.values.clone()
+    values[RATE], values[DECAY] = TRIAL_RATE, TRIAL_DECAY
+    values[WEIGHTS] = values.new_tensor([full_weights[name] for name in scalars.weighted_terms])
+    return replace(scalars, values=values)

@@ -15,11 +15,10 @@ from semraft.config import DECODERS, RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
-from semraft.losses.schedules import follows_flow_loss, is_measured
+from semraft.losses.schedules import is_measured
 from semraft.models.network import reference_tensor
 from semraft.runs import directory
 from semraft.runs.checkpoints import CHECKPOINTS, LAST, checkpoint_name
-from semraft.runs.schema import StepPlan
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.atomic import append_line
@@ -36,7 +35,6 @@ from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.gradient_stats import has_statistics
 from semraft.training.monitor.monitor import Monitor, is_judged
-from semraft.training.plan import configured_lookup
 from semraft.training.progress.clearml_tracker import ClearMLSession
 from semraft.training.progress.run_timer import RunTimer
 from semraft.training.progress.score_lines import validation_line
@@ -85,7 +83,6 @@ class Session:
     progress: Any = field(init=False)
     last_step: int = field(init=False)
     """The step after which the session ends, which may precede the end of the schedule."""
-    plan: StepPlan = field(init=False)
     fast_step: FastStep = field(init=False)
     unread: deque[UnreadStep] = field(default_factory=deque)
     is_late: Callable[[], bool]
@@ -176,9 +173,10 @@ class Session:
         """Return whether the next step can be queued before anything is known of this one."""
         config = self.config
         is_saved = self._is_validated(step) or step % config.checkpoint_every == 0
-        is_examined = self._is_logged(step) or has_statistics(config, step) or self._may_go_back(step)
+        is_described = self._is_logged(step) or has_statistics(config, step, self.state.is_compiled)
+        is_examined = is_described or self._may_go_back(step)
         is_probed = any(is_measured(chosen, step + 1) for chosen in config.loss.terms)
-        return not (is_saved or is_examined or is_probed or follows_flow_loss(config.loss))
+        return not (is_saved or is_examined or is_probed)
 
     def _is_logged(self, step: int) -> bool:
         return step % self.config.log_every == 0 or self.config.optim.ends_cycle(step)
@@ -198,11 +196,10 @@ class Session:
                 for name, weight in result.measured.items() if self.processes.is_main else ():
                     append_line(self.run / directory.WEIGHTS, {"step": step, "term": name, "weight": weight})
                     inform(f"loss term {name}: weight {weight:.4g}, measured up to step {step}")
-                state.term_weights.follow(result.row.logged, self.config.loss)
                 add_step(state.window, result.row.logged)
-        if self.fast_step.form != self.plan["form"]:
-            self.plan |= {"after_step": step - 1, "form": self.fast_step.form}
-            record_plan(self.run, self.plan)
+        if state.plan and state.plan["form"] != self.fast_step.form:
+            state.plan |= {"after_step": step - 1, "form": self.fast_step.form}
+            record_plan(self.run, state.plan, self.fast_step.failures)
         return result, unread.batch
 
     def _end_window(self, result: StepResult, batch: FlowBatch) -> None:
@@ -260,7 +257,7 @@ class Session:
         keep_pairs |= state.step == self.last_step or config.tracker == "clearml"
         device = str(reference_tensor(state.model).device)
         remedy = _validation_remedy(config)
-        with naming_memory_remedies(device, "a validation", remedy), configured_lookup(state.model, config):
+        with naming_memory_remedies(device, "a validation", remedy):
             scored = validate(
                 state.scored,
                 self.validation,

@@ -36,6 +36,7 @@ from semraft.plugins.records import used_plugins
 from semraft.runs import directory
 from semraft.runs.checkpoints import BEST, CHECKPOINTS, checkpoints_of
 from semraft.runs.pair_scores import forget_pair_scores
+from semraft.runs.schema import StepPlan
 from semraft.storage.atomic import atomic_write, errors_with_path
 from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
@@ -89,6 +90,8 @@ class TrainingState:
     term_weights: TermWeights
     has_failed: Tensor
     """A flag on the device that a loss or gradient was not finite. All further updates are skipped."""
+    plan: StepPlan | None = None
+    """How the steps are computed. Without a plan, the model's settings apply."""
     plugins: list[PluginRecord] = field(default_factory=list)
     """The plugins whose parts the run uses."""
     can_separate_terms: bool = True
@@ -124,6 +127,19 @@ class TrainingState:
     def trained(self) -> list[nn.Parameter]:
         """The parameters of the model that get gradients."""
         return [parameter for parameter in self.model.parameters() if parameter.requires_grad]
+
+    @property
+    def is_compiled(self) -> bool:
+        """Whether the ordinary steps are compiled, which makes the eager probes comparatively expensive."""
+        return self.plan is not None and self.plan["form"] != "eager"
+
+    def learned_tensors(self) -> list[Tensor]:
+        """Return the tensors that a step changes in place, apart from the optimizer's and the scaler's."""
+        tensors = [self.has_failed, self.term_weights.flow_level, *self.term_weights.log_variances.values()]
+        for model in {self.model, self.scored}:
+            saved = model.state_dict(keep_vars=True).values()
+            tensors += [value for value in saved if isinstance(value, Tensor)]
+        return tensors
 
     def share(self, device: torch.device) -> None:
         """Wrap the model for distributed training. All processes start from the main process's weights."""
@@ -255,7 +271,7 @@ class TrainingState:
         self.statistics = saved.get("pulses", [])
         weights = self.term_weights
         weights.shares = saved.get("measured", {})
-        weights.flow_level = saved.get("flow_level", weights.flow_level)
+        weights.flow_level.copy_(saved.get("flow_level", weights.flow_level))
         with torch.no_grad():
             for term, log_variance in saved.get("log_variances", {}).items():
                 weights.log_variances[term].copy_(log_variance)

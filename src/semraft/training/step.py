@@ -40,9 +40,11 @@ from semraft.training.micro_batches import (
     sync_gradients,
 )
 from semraft.training.optim import move_average, set_rate
+from semraft.training.plan import following_plan
 from semraft.training.row import Row, StepOutputs, logged_statistics, pass_statistics, update_statistics
 from semraft.training.scalars import StepScalars, step_scalars
 from semraft.training.state import TrainingState
+from semraft.training.step_trial import Passes
 from semraft.training.trials import keeping_buffers, seeded_step
 
 
@@ -87,19 +89,18 @@ def training_step(
     compute_losses = loss_function or select_loss_function(config)
     weights = state.term_weights.at(step, config)
     scalars = step_scalars(config, step, weights, batch)
-    probe = partial(probe_gradients, state, batch, scalars, config, compute_losses)
-    gradients, measured = {}, {}
+    eager = Passes(
+        step=partial(run_step, state, config=config, compute_losses=compute_losses),
+        probe=partial(probe_each_loss, state, config=config, compute_losses=compute_losses),
+    )
+    measured = {}
     with explain_out_of_memory(config, batch.flow.device):
-        if separate_terms and state.can_separate_terms:
-            gradients = probe({FLOW: 1.0, **state.term_weights.with_learned(scalars.weights)})
+        gradients = eager.probe(batch, scalars) if separate_terms else {}
         if due := [chosen.name for chosen in config.loss.terms if is_measured(chosen, step)]:
-            unweighted = probe(dict.fromkeys([FLOW, *due], 1.0))
+            factors = dict.fromkeys([FLOW, *due], 1.0)
+            unweighted = probe_gradients(state, batch, scalars, config, compute_losses, factors)
             measured = update_shares(state.term_weights, unweighted, config.loss, step)
-        eager_step = partial(run_step, state, config=config, compute_losses=compute_losses)
-        if fast_step is None:
-            outputs = eager_step(batch, scalars)
-        else:
-            outputs = fast_step.run(eager_step, state, batch, scalars)
+        outputs = fast_step.run(eager, state, batch, scalars) if fast_step else eager.step(batch, scalars)
     state.step = step
     set_rate(state.optimizer, config.optim.rate_at(step - 1))  # A checkpoint stores the rate as a number.
     if untrained := state.model.untrained_heads:
@@ -118,7 +119,7 @@ def run_step(
     """Update the weights with one batch, unless its loss or gradient, or an earlier one, is not finite."""
     # 1. Run the forward pass, compute the losses and run the backward pass.
     state.optimizer.zero_grad()
-    weights = state.term_weights.with_learned(scalars.weights)
+    weights = state.term_weights.effective(scalars.weights, config.loss)
     factors: Mapping[str, float | Tensor] = {FLOW: 1.0, **weights} if config.loss.has_surgery else {}
     prediction, losses, gradients = run_passes(state, batch, scalars, config, compute_losses, factors)
 
@@ -135,6 +136,7 @@ def run_step(
         state.has_failed |= has_overflowed
     state.term_weights.learn(logged, weights, config.loss)
     update_weights(state, scalars, is_skipped=state.has_failed | has_overflowed)
+    state.term_weights.follow(logged, config.loss, state.has_failed)
 
     # 4. Describe the step.
     pulse = pass_statistics(prediction, losses, weights, batch, config)
@@ -157,7 +159,7 @@ def run_passes(
     """
     device = batch.flow.device
     view = scalars.view_of(batch)
-    weights = state.term_weights.with_learned(scalars.weights)
+    weights = state.term_weights.effective(scalars.weights, config.loss)
     micro_batches = split_batch(batch, config.optim)
     gradients: dict[str, Gradients] = dict.fromkeys(factors, ())
 
@@ -196,20 +198,22 @@ def predict(
     """Run the network on a batch in the run's precision, including the extra passes that loss terms need."""
     assert config.precision != "auto"
     mixed_precision = autocast(batch.image1.device, config.precision)
-    with record_function("network forward"), mixed_precision:
-        if needs_flow(config):
-            prediction: Prediction = state.network(
-                batch.image1,
-                batch.image2,
-                config.num_updates,
-                labels1=batch.labels1,
-                labels2=batch.labels2,
-                keep="last" if config.model.has_frozen_flow else "all",
-            )
-        else:
-            image2 = batch.image2 if needs_frame2(config, batch) else batch.image1
-            prediction = state.network(batch.image1, image2, with_flow=False)
-    add_passes(prediction, state.model, batch, config, view or draw_step_view(config, state.step + 1, batch))
+    with following_plan(state.model, state.plan):
+        with record_function("network forward"), mixed_precision:
+            if needs_flow(config):
+                prediction: Prediction = state.network(
+                    batch.image1,
+                    batch.image2,
+                    config.num_updates,
+                    labels1=batch.labels1,
+                    labels2=batch.labels2,
+                    keep="last" if config.model.has_frozen_flow else "all",
+                )
+            else:
+                image2 = batch.image2 if needs_frame2(config, batch) else batch.image1
+                prediction = state.network(batch.image1, image2, with_flow=False)
+        view = view or draw_step_view(config, state.step + 1, batch)
+        add_passes(prediction, state.model, batch, config, view)
     return prediction
 
 
@@ -247,6 +251,21 @@ def update_weights(state: TrainingState, scalars: StepScalars, is_skipped: Bool[
         state.scaler.update()
         if state.average is not None:
             move_average(state.average, state.model, torch.where(state.has_failed, 1, scalars.decay))
+
+
+def probe_each_loss(
+    state: TrainingState,
+    batch: FlowBatch,
+    scalars: StepScalars,
+    config: RunConfig,
+    compute_losses: LossFunction,
+) -> dict[str, Gradients]:
+    """Compute the weighted gradient of each loss by itself, if the run's plugins allow that."""
+    of_flow = {} if config.model.has_frozen_flow else {FLOW: 1.0}
+    factors = of_flow | state.term_weights.effective(scalars.weights, config.loss)
+    if not (factors and state.can_separate_terms):
+        return {}
+    return probe_gradients(state, batch, scalars, config, compute_losses, factors)
 
 
 def probe_gradients(

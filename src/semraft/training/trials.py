@@ -1,12 +1,12 @@
 """Contexts in which a pass through the network can be repeated, and leaves no trace."""
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import numpy as np
 import torch
-from torch import nn
+from torch import Tensor, nn
 
 from semraft.distributed import process_count
 
@@ -15,13 +15,24 @@ _STEP_STREAM_ID = 5  # Separates this random stream from the streams of the load
 
 @contextmanager
 def keeping_buffers(model: nn.Module) -> Iterator[None]:
-    """Restore the values of a network's buffers after a `with` block."""
+    """Restore the values of a network's buffers after a `with` block, even if it replaces them."""
     buffers = [buffer.clone() for buffer in model.buffers()]
     try:
         yield
     finally:
         for buffer, kept in zip(model.buffers(), buffers, strict=False):
             buffer.detach().copy_(kept)
+
+
+@contextmanager
+def keeping_values(tensors: Sequence[Tensor]) -> Iterator[None]:
+    """Restore the values of some tensors after a `with` block."""
+    values = [tensor.detach().clone() for tensor in tensors]
+    try:
+        yield
+    finally:
+        for tensor, kept in zip(tensors, values, strict=True):
+            tensor.detach().copy_(kept)
 
 
 @contextmanager

@@ -1,5 +1,6 @@
 """Term weights from schedules, from gradient-norm ratios, and from learned log variances."""
 
+import math
 from dataclasses import replace
 
 import pytest
@@ -23,14 +24,13 @@ def measure_shares(weights, losses, parameters, config, step, loss_scale):
 
 def test_schedules_are_functions_of_the_step() -> None:
     def fractions(text: str, steps: tuple[int, ...]) -> list[float]:
-        return [scheduled_frac(parse_term(text), step, 1 - step / 100, 0.25, 0.6) for step in steps]
+        return [scheduled_frac(parse_term(text), step, 1 - step / 100, 0.25) for step in steps]
 
     assert fractions("label-warp:3", (1, 100)) == [1, 1]
     assert fractions("label-warp:3,ramp=20", (1, 10, 20, 100)) == [0.05, 0.5, 1, 1]
     assert fractions("label-warp:3,schedule=decay", (1, 50, 100)) == [0.99, 0.5, 0]
     assert fractions("label-warp:3,schedule=decay,ramp=20", (10, 50)) == [0.45, 0.5]
     assert fractions("label-warp:3,schedule=learning-rate,ramp=20", (10, 50)) == [0.125, 0.25]
-    assert fractions("label-warp:3,schedule=flow-loss,ramp=20", (10, 50)) == [0.3, 0.6]
     # The ramp starts at the step at which the weight is first known.
     begin = 30 + MEASURED_STEPS
     shared = "label-warp:share=0.4,measure-after=30,ramp=10"
@@ -66,16 +66,19 @@ def test_a_weight_falls_with_the_flow_loss() -> None:
 
     def follow(value: float) -> None:
         values = {"flow_loss": torch.tensor([value, value / 2])}  # The sum over iterations is `value`.
-        weights.follow(values, config.loss)
+        weights.follow(values, config.loss, torch.tensor(math.isnan(value)))
 
     def weight() -> float:
-        return weights.at(1, config)["matching"]
+        scheduled = {"matching": torch.tensor(weights.at(1, config)["matching"])}
+        return float(weights.effective(scheduled, config.loss)["matching"])
 
     for value in (1.0, 3.0, 2.0, 6.0, 4.0, 4.0, 7.0, 5.0):
         assert weight() == 3
         follow(value)
     assert weights.flow_level.tolist() == pytest.approx([4, 4, MEASURED_STEPS])
-    level = weights.flow_level
+    level = weights.flow_level.clone()
+    follow(math.nan)
+    assert torch.equal(weights.flow_level, level)
     follow(1e6)
     assert weight() == 3
     weights.flow_level = level
@@ -84,10 +87,10 @@ def test_a_weight_falls_with_the_flow_loss() -> None:
     for _ in range(1000):
         follow(1.0)
     assert weight() == pytest.approx(3 / 4)
-    level = weights.flow_level
+    level = weights.flow_level.clone()
     other = config_of(TermConfig(name="matching"))
-    weights.follow({}, other.loss)
-    assert weights.flow_level is level
+    weights.follow({}, other.loss, torch.tensor(False))
+    assert torch.equal(weights.flow_level, level)
 
 
 def losses_of(shared: nn.Parameter, own: nn.Parameter, step: int) -> Objective:
@@ -163,7 +166,8 @@ VALUES = {
 
 
 def effective_weights(learnt):
-    return learnt.with_learned({name: torch.tensor(weight) for name, weight in learnt.at(1, LEARNT).items()})
+    weights = {name: torch.tensor(weight) for name, weight in learnt.at(1, LEARNT).items()}
+    return learnt.effective(weights, LEARNT.loss)
 
 
 def test_the_gradient_of_a_log_variance_is_that_of_the_formula() -> None:

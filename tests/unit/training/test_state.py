@@ -83,7 +83,7 @@ def test_checkpoint_tensors_are_restored_to_their_devices(tmp_path: Path) -> Non
     weights = state.term_weights
     assert devices(state.window) == {"flow_loss": "cpu", "steps": "cpu"}
     assert devices(state.term_weights.shares) == {"semantic-v1": "cpu"}
-    assert (weights.flow_level.device, weights.log_variances["semantic-v1"].device) == (CPU, ELSEWHERE)
+    assert (weights.flow_level.device, weights.log_variances["semantic-v1"].device) == (ELSEWHERE, ELSEWHERE)
     assert state.step == 1
 
 

@@ -6,7 +6,7 @@ regions, because its calls share one gradient.
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -46,9 +46,18 @@ def compiling_regions(compiled_call: Callable[..., Any]) -> Iterator[None]:
     """Run the compiled regions inside a `with` block."""
     token = _compiled_call.set(compiled_call)
     try:
-        yield
+        with repeatable_backward():
+            yield
     finally:
         _compiled_call.reset(token)
+
+
+def repeatable_backward() -> AbstractContextManager[None]:
+    """Let compiled code run one backward pass for each loss. By default, the first one frees its inputs."""
+    from torch._functorch import config  # It imports the compiler.
+
+    context: AbstractContextManager[None] = config.patch(donated_buffer=False)
+    return context
 
 
 def _call(function: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:

@@ -22,7 +22,7 @@ from semraft.runtime import widen
 STEPS_PER_TERM = 60
 """The interval between statistics, in steps per loss term. A term's backward pass costs 0.6 of a step."""
 COMPILED_STEPS_PER_TERM = 300
-"""The same for a run that may be compiled. A probe is eager, and so costs several of its steps."""
+"""The same for a compiled run. A probe is eager, and so costs several of its steps."""
 MODULES = {
     "feature_encoder": "encoder",
     "context_encoder": "context",
@@ -44,16 +44,16 @@ def module_of(parameter: str) -> str | None:
     return None if is_of_head(parameter) else MODULES.get(parameter.split(".")[0], OTHER_MODULE)
 
 
-def has_statistics(config: RunConfig, step: int) -> bool:
+def has_statistics(config: RunConfig, step: int, is_compiled: bool = False) -> bool:
     """Return whether a step writes a line of health.jsonl. Its statistics describe the flow network."""
-    return (step == 1 and not config.model.has_frozen_flow) or separates_terms(config, step)
+    return (step == 1 and not config.model.has_frozen_flow) or separates_terms(config, step, is_compiled)
 
 
-def separates_terms(config: RunConfig, step: int) -> bool:
+def separates_terms(config: RunConfig, step: int, is_compiled: bool = False) -> bool:
     """Return whether a step computes the gradient of each loss term separately."""
     if config.model.has_frozen_flow:
         return False
-    steps_per_term = STEPS_PER_TERM if config.compile == "never" else COMPILED_STEPS_PER_TERM
+    steps_per_term = COMPILED_STEPS_PER_TERM if is_compiled else STEPS_PER_TERM
     return step % (config.health_every or steps_per_term * max(1, len(config.loss.terms))) == 0
 
 

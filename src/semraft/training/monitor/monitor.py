@@ -61,7 +61,7 @@ class Monitor:
 
     def prepare(self, step: int) -> None:
         """Copy the weights before a step that records the size of its update."""
-        if has_statistics(self.config, step):
+        if has_statistics(self.config, step, self.state.is_compiled):
             self._before = gradient_stats.shared_weights(self.state.model)
 
     def observe(self, result: StepResult, batch: FlowBatch) -> None:
@@ -70,7 +70,7 @@ class Monitor:
         A step that `has_statistics` must be observed before the next one runs.
         """
         has_failed = bool(result.row.has_failed)
-        if not has_failed and has_statistics(self.config, result.step):
+        if not has_failed and has_statistics(self.config, result.step, self.state.is_compiled):
             self._record_health(result, batch)
         if self.tracker is None:
             return

@@ -32,9 +32,10 @@ def add_warnings(environment: Environment, issued: Sequence[str]) -> None:
         environment["warnings"] = [*environment.get("warnings", []), *new]
 
 
-def record_plan(run: Path, plan: StepPlan) -> None:
-    """Record how a run computes its next steps, unless the earlier ones were computed in the same way."""
+def record_plan(run: Path, plan: StepPlan, issued: Sequence[str]) -> None:
+    """Record the warnings so far, and how a run computes its next steps unless that has stayed the same."""
     with editing_environment(run) as environment:
+        add_warnings(environment, issued)
         earlier = [
             entry for entry in environment.get("steps", []) if entry["after_step"] < plan["after_step"]
         ]

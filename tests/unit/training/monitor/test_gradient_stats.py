@@ -195,5 +195,8 @@ def test_when_there_are_statistics() -> None:
 
 
 def test_a_compiled_run_has_a_longer_interval() -> None:
-    config = RunConfig(loss=LOSS, compile="auto")
-    assert [step for step in range(1, 1201) if gradient_stats.separates_terms(config, step)] == [600, 1200]
+    config = RunConfig(loss=LOSS)
+    steps = [
+        step for step in range(1, 1201) if gradient_stats.separates_terms(config, step, is_compiled=True)
+    ]
+    assert steps == [600, 1200]
