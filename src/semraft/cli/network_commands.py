@@ -11,6 +11,7 @@ from semraft.cli import fast_imports
 from semraft.cli.frame_options import FlowFlags, FlowOptions, ObjectFlags, check_object_options
 from semraft.cli.options import Arch, DatasetName, Json, Kernels, Names, Overwrite, UnscaledMask, print_table
 from semraft.config.data import ScoredClasses, Split
+from semraft.config.figures import FigureFlags, FigureOptions
 from semraft.config.label_models import ObjectOptions
 from semraft.runs.find import spell_weights
 from semraft.storage.paths import STANDARD_OUTPUT
@@ -44,6 +45,7 @@ def evaluate(
     overwrite: Overwrite = False,
     unscaled_mask: UnscaledMask = None,
     names: Names = "",
+    figure: FigureFlags = FigureOptions(),
 ) -> None:
     """Score checkpoints, studies, classical methods or existing flow files on a dataset.
 
@@ -105,6 +107,7 @@ def evaluate(
         overwrite,
         out,
         ids,
+        figure,
     )
     methods, runs = expand_folders({name: name for name in ordered}, arch, names)
     runtime.keep_freed_memory()

@@ -8,6 +8,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli.options import Names, Overwrite
+from semraft.config.figures import FigureFlags, FigureOptions
 from semraft.runs.study_layout import STUDY
 from semraft.storage.output_file import open_output
 from semraft.storage.paths import is_same_path
@@ -23,6 +24,7 @@ def report(
     overwrite: Overwrite = False,
     names: Names = "",
     details: bool = False,
+    figure: FigureFlags = FigureOptions(),
 ) -> None:
     """Compare runs and write a self-contained HTML report, tables of their scores, or a figure.
 
@@ -47,11 +49,16 @@ def report(
 
     file = out or Path("report.html")
     options = {"without_pictures": sorted(without_pictures), "metric": metric, "step": step, "names": names}
+    options |= vars(figure)
     # A study has no answer after an edit, and that page must not replace the one with the answer.
     edits = {f"the study's {name}:": "edited" for run in runs for name in chain(*find_outdated(run).values())}
     read = [part for run in runs for part in find_own_runs(run) or find_curve_files(run)]
     with open_output(file, "report", runs, overwrite, options=options, code=edits, contents=read).writing():
-        print(write_report(list(runs), file, without_pictures, metric or None, step, details, names=names))
+        print(
+            write_report(
+                list(runs), file, without_pictures, metric or None, step, details, names=names, figure=figure
+            )
+        )
     if len(runs) == 1 and (runs[0] / STUDY).is_file() and not is_same_path(file, runs[0] / "report.html"):
         refresh_page(runs[0], without_pictures)
     print(f"report: {file.resolve()}")

@@ -13,6 +13,7 @@ from torch.utils.data import Subset
 
 from semraft.config import KernelChoice
 from semraft.config.data import IdTable, ScoredClasses, Split
+from semraft.config.figures import FigureOptions
 from semraft.config.label_models import ObjectOptions
 from semraft.data.torch_data import is_augmented
 from semraft.evaluation import evaluate_command
@@ -71,6 +72,9 @@ def evaluate(
     ids: Sequence[str] = (),
     unscaled_mask: bool | PathName | Sequence[PathName] = False,
     names: str = "",
+    curves: Sequence[str] = (),
+    steps: tuple[int, int] | None = None,
+    width: float | None = None,
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -119,6 +123,9 @@ def evaluate(
         out: Write tables (.csv, .md or .tex) with each network's parameters and time for a pair, or a figure
             (.pdf, .svg or .png) of each method's flow and error on the pairs of `ids`, or on the first pair.
         ids: Score only the pairs with these ids.
+        curves: The names of the curves in a figure of checkpoints, such as "kitti-epe".
+        steps: The first and the last step of these curves.
+        width: The width of the figure or of LaTeX's tables in inches.
         unscaled_mask: The checkpoints that were trained without RAFT's factor 0.25 on the mask of the
             upsampling, as files, folders or patterns such as "v1*". True means all files of other code.
         names: How the paths of other code's checkpoints state their seeds, as in "{variant}_{seed}".
@@ -160,8 +167,9 @@ def evaluate(
         inputs += [method.source for method in named.values() if isinstance(method, FlowNetwork)]
         if not isinstance(dataset, str):
             inputs += [str(file.parent) for pair in dataset.pairs[:1] for file in frame_files(pair)]
+        figure = FigureOptions((curves,) if isinstance(curves, str) else tuple(curves), steps, width)
         files = ScoreFiles(
-            expand_home(json), expand_home(per_sample), inputs, overwrite, expand_home(out), ids
+            expand_home(json), expand_home(per_sample), inputs, overwrite, expand_home(out), ids, figure
         )
         methods, runs = expand_folders(named, arch, names)
         results = evaluate_command.score(

@@ -15,13 +15,13 @@ from semraft.results.report.pair_figure import ScoredPair, write_pair_figure
 from semraft.results.report.pair_pictures import shown_runs
 from semraft.results.report.paper_figure import write_figure
 from semraft.results.report.score_grids import paper_metrics, score_grids, variant_grid
-from semraft.results.report.tables import KEY_METRICS, Table, tables
+from semraft.results.report.tables import KEY_METRICS, Table
 from semraft.results.report.text_forms import format_document, format_tables
 from semraft.runs.scores import EPE, IMAGE_MEAN
 from semraft.storage.atomic import write_text
 from semraft.storage.pages.places import hide_places, shorten_names
 from semraft.storage.spreadsheet import Cell, format_csv
-from semraft.system.notices import option
+from semraft.system.notices import option, warn
 
 
 def write_paper_file(
@@ -33,21 +33,25 @@ def write_paper_file(
     with files.output_file("out").writing() as out:
         if files.has_figure and compared and compared.has_curves and not files.ids:
             plotted = plot_runs([*compared.runs, *compared.shorter], compared.numbers)
-            write_figure(plotted, tables(compared.numbers), (), compared.numbers["step"], out)
+            write_figure(plotted, compared.numbers, (), files.figure, out)
         elif files.has_figure:
-            _write_figure(out, evaluations, compared)
+            if files.figure.curves or files.figure.steps:
+                warn(f"{option('curves')} and {option('steps')} have no effect on a figure of pairs")
+            _write_figure(out, evaluations, compared, files.figure.width)
         else:
-            write_text(out, _format_tables(out, evaluations, compared))
+            write_text(out, _format_tables(out, evaluations, compared, files.figure.width))
 
 
-def _format_tables(out: Path, evaluations: dict[str, Evaluation], compared: ComparedRuns | None) -> str:
+def _format_tables(
+    out: Path, evaluations: dict[str, Evaluation], compared: ComparedRuns | None, width_in: float | None
+) -> str:
     notes = list(dict.fromkeys(of.costs.conditions for of in evaluations.values() if of.costs))
     if compared:
         notes += hide_places([line.removeprefix("! ").strip() for line in compared.list_remarks()])
         listed = [compared.list_checkpoints()] if compared.has_curves else []
         if listed and out.suffix.lower() == ".csv":
             return format_csv([listed[0].heading, *listed[0].rows])
-        return format_tables(compared.numbers, [compared.score_table()], out, notes, listed)
+        return format_tables(compared.numbers, [compared.score_table()], out, notes, listed, width_in)
     evaluations = {short: evaluations[name] for name, short in shorten_names(evaluations).items()}
     table = _tabulate(evaluations)
     notes += [
@@ -58,7 +62,7 @@ def _format_tables(out: Path, evaluations: dict[str, Evaluation], compared: Comp
     notes += hide_places(list_warnings(evaluations))
     if out.suffix.lower() == ".csv":
         return _format_csv(table, " ".join(notes))
-    return format_document([variant_grid([table]), *score_grids(table)], notes, out)
+    return format_document([variant_grid([table]), *score_grids(table)], notes, out, width_in)
 
 
 def _tabulate(evaluations: Mapping[str, Evaluation]) -> Table:
@@ -80,7 +84,9 @@ def _format_csv(table: Table, warnings: str) -> str:
     return format_csv(lines)
 
 
-def _write_figure(out: Path, evaluations: Mapping[str, Evaluation], compared: ComparedRuns | None) -> None:
+def _write_figure(
+    out: Path, evaluations: Mapping[str, Evaluation], compared: ComparedRuns | None, width_in: float | None
+) -> None:
     """Draw the kept pairs. A variant is shown by one seed and judged by its metric, as in its report."""
     shown = {}
     references = {}
@@ -113,10 +119,13 @@ def _write_figure(out: Path, evaluations: Mapping[str, Evaluation], compared: Co
                 flow_gt=sample.flow,
                 valid=sample.valid,
                 flow=flow,
+                labels1=sample.labels1,
             )
             pairs.setdefault(sample.id, {})[name] = ScoredPair(pair, rows[sample.id])
     if not pairs:
         raise ValueError(
             f"{out}: none of the pairs to draw could be read: choose others with {option('ids')}"
         )
-    write_pair_figure(list(pairs.values()), out, EPE if metric == IMAGE_MEAN else metric, references)
+    write_pair_figure(
+        list(pairs.values()), out, EPE if metric == IMAGE_MEAN else metric, references, width_in
+    )

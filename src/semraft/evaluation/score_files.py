@@ -7,6 +7,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
+from semraft.config.figures import FigureOptions
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.per_sample import format_per_sample
 from semraft.evaluation.score_identity import Scored
@@ -33,6 +34,7 @@ class ScoreFiles:
     """The tables or the figure for a paper."""
     ids: Sequence[str] = ()
     """The pairs that the user has chosen."""
+    figure: FigureOptions = FigureOptions()
 
     @property
     def has_figure(self) -> bool:
@@ -48,6 +50,7 @@ class ScoreFiles:
         """Raise a ValueError if a file cannot be written, or would replace an input or the other file."""
         if self.out:
             require_format(Path(self.out), {"tables": TABLES, "a figure": FIGURES})
+        self.figure.check(Path(self.out))
         refuse_other_format(Path(self.json), (".json",), "json")
         refuse_other_format(Path(self.per_sample), (".csv",), "per_sample")
         require_matplotlib(Path(self.out))
@@ -82,7 +85,8 @@ class ScoreFiles:
         """Return the output of one of the three options."""
         kind: Kind = "report" if name == "out" else "scores"
         path = Path(getattr(self, name))
-        identity = self.scored.identify(self.inputs, path) if self.scored else None
+        options = vars(self.figure) if name == "out" else {}
+        identity = self.scored.identify(self.inputs, path, options) if self.scored else None
         return OutputFile(path, kind, self.overwrite, identity, argument=name)
 
     def _write(self, name: str, text: str) -> None:

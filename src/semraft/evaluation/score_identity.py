@@ -43,8 +43,8 @@ class Scored:
         pairs = [self.dataset.pairs[index] for index in self.indices]
         return [digest(pair.id, [*describe(pair, by_size)]) for by_size in (False, True) for pair in pairs]
 
-    def identify(self, inputs: Sequence[str], out: Path) -> Identity:
-        """Return the identity of the file `out`. `inputs` name the methods, the dataset and its folder."""
+    def identify(self, inputs: Sequence[str], out: Path, options: Mapping[str, object]) -> Identity:
+        """Return the identity of a file with its own `options`. `inputs` name the methods and the dataset."""
         weights = [method for method in self.methods.values() if isinstance(method, str)]
         data = identify_inputs(inputs, out, True, weights) | {"other pairs": self._pair_digests}
         files = [file.resolve() for pair in self.dataset.pairs[:1] for file in pair.files.values()]
@@ -57,6 +57,6 @@ class Scored:
         return Identity(
             edits=self.code,
             data=data,
-            request=state_request(self.options),
+            request=state_request({**self.options, **options}),
             ranges={"pairs": (1, len(self.indices))},
         )

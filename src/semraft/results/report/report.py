@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 
+from semraft.config.figures import FigureOptions
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.ops.color import color_wheel_legend
 from semraft.results.analysis.answer import answer_lines
@@ -92,6 +93,7 @@ def write_report(
     details: bool = True,
     served_from: Path | None = None,
     names: str = "",
+    figure: FigureOptions = FigureOptions(),
 ) -> str:
     """Write the page, the tables or the figure that compares runs, and return the report as text.
 
@@ -110,6 +112,7 @@ def write_report(
         details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
         served_from: The folder of the viewer that will serve the page, and with it each run's diagnosis.
         names: The pattern that gives the variants and the seeds of other code's runs.
+        figure: The choices for a figure, and the width of LaTeX's tables.
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
@@ -120,6 +123,7 @@ def write_report(
         raise ValueError("a report needs at least one run directory")
     suffix = out.suffix.lower()
     require_format(out, {"a page": PAGES, "tables": TABLES, "a figure": FIGURES})
+    figure.check(out)
     require_matplotlib(out)
     is_study = len(paths) == 1 and is_whole(paths[0] / STUDY)
     if is_study:
@@ -141,9 +145,9 @@ def write_report(
     if suffix in TABLES:
         if not numbers["splits"]:
             warn(f"{out} has no scores, because no run has been validated yet")
-        write_text(out, format_tables(numbers, tables(numbers), out))
+        write_text(out, format_tables(numbers, tables(numbers), out, width_in=figure.width))
     elif suffix in FIGURES:
-        write_figure(plot_runs([*runs, *unfinished], numbers), tables(numbers), scored, numbers["step"], out)
+        write_figure(plot_runs([*runs, *unfinished], numbers), numbers, scored, figure, out)
     else:
         command = read_inputs(paths[0]).get("command", "") if "missing" in numbers else ""
         write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished, served_from, command)
