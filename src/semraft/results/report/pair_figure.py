@@ -145,7 +145,7 @@ def _describe(scores: Mapping[str, float], metric: str) -> str:
 def _lay_out(
     columns: Sequence[Sequence[_Row]], scales: Sequence[_Cell], legend: str, width_in: float, out: Path
 ) -> None:
-    """Draw columns with rows of two images, and below them the color wheel with its legend, and the scales."""
+    """Draw columns with rows of two images, and below them the color wheel, its legend and the scales."""
     em_in = font_size_in(width_in)
     cell_in = (width_in + 3 * GAP_IN) / len(columns) / 2 - 2 * GAP_IN
     letters = count_letters(cell_in, 0.9 * em_in)  # Digits and spaces are narrower than the average.
