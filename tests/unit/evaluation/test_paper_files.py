@@ -100,6 +100,8 @@ def test_the_figure_shows_the_chosen_pairs_on_one_scale(tmp_path, monkeypatch):
     ("options", "named"),
     [
         ("--out t.html", "t.html"),
+        ("--json t.csv", "t.csv"),
+        ("--out t.md --width 5", "--width"),
         ("--ids absent", "absent"),
         ("--ids a --pairs 1", "--pairs"),
         ("--out t.md --json t.md", "t.md"),
@@ -142,3 +144,4 @@ def test_a_variant_shows_the_deciding_metric_and_its_change_in_error(tmp_path):
     text = (tmp_path / "f.svg").read_text("utf-8")
     assert "people and vehicles 1.055 px" in text
     assert "change from base" in text
+    assert "lines: people" in text

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from semraft.cli import main
+from semraft.config.figures import FigureOptions
 from semraft.results.report.report import write_report
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run, make_study
 from tests.unit.results.analysis.fake_studies import plant
@@ -133,13 +134,49 @@ def test_a_missing_extra_or_curve_is_named(tmp_path, capsys, monkeypatch):
     assert not (tmp_path / "curves.pdf").exists()
 
 
-def test_the_axis_keeps_the_range_before_a_divergence(tmp_path, figures):
+def write_divergence(folder):
     steps = range(5000, 100_001, 5000)
     for variant, slope in (("base", 0), ("v1", 1e-4)):
-        errors = [2 + 2000 / step + slope * max(step - 55_000, 0) for step in steps]
-        rows = "".join(f"{step},{error},{error}\n" for step, error in zip(steps, errors, strict=True))
-        (tmp_path / f"{variant}-seed0.csv").write_text(f"Step,kitti-epe,epe\n{rows}", "utf-8")
-    write_report([tmp_path], tmp_path / "curves.svg")
+        errors = {step: 2 + 2000 / step + slope * max(step - 55_000, 0) for step in steps}
+        rows = "".join(f"{step},{error},{error},{1 - error / 10},7\n" for step, error in errors.items())
+        (folder / f"{variant}-seed0.csv").write_text(f"Step,kitti-epe,epe,1px,my/tag\n{rows}", "utf-8")
+    return folder
+
+
+def test_the_user_chooses_the_curves_the_steps_and_the_width(tmp_path, figures, capsys):
+    command = ["report", str(write_divergence(tmp_path)), "--out", str(tmp_path / "curves.svg")]
+    assert (
+        main.run([*command, *["--curves", "my/*", "kitti-epe", "--steps", "50000", "70000", "--width", "6"]])
+        == 0
+    )
+    assert len(capsys.readouterr().out.splitlines()) < 30
+    panels = panels_of(figures[0])
+    assert (list(panels), figures[0].get_figwidth()) == ([("my/tag", "value"), ("kitti", "EPE (px)")], 6)
+    axes = panels["kitti", "EPE (px)"]
+    assert {tuple(line.get_xdata()[[0, -1]]) for line in axes.lines} == {(50_000, 70_000)}
+    assert axes.get_ylim()[1] > 3.5
+    for mistake, named in (
+        ("--curves kiti-epe", "kitti-epe"),
+        ("--steps 1 9", "--steps"),
+        ("--width 90", "inches"),
+    ):
+        assert main.run([*command, "--overwrite", *mistake.split()]) == 2
+        assert named in capsys.readouterr().err
+
+
+def test_a_loss_is_drawn_at_each_iteration(tmp_path, figures):
+    log = make_run(tmp_path / "run") / "metrics.jsonl"
+    log.write_text(
+        log.read_text("utf-8").replace('_000": 3.0', '_000": 3.0, "flow_loss_iter_001": 2.0'), "utf-8"
+    )
+    write_report([log.parent], tmp_path / "curves.svg", figure=FigureOptions(curves=("flow_loss_iter",)))
+    (axes,) = figures[0].axes
+    assert [set(line.get_ydata()) for line in axes.lines] == [{3.0}, {2.0}]
+
+
+def test_a_divergence_shows_the_cited_curves_in_their_earlier_range(tmp_path, figures):
+    write_report([write_divergence(tmp_path)], tmp_path / "curves.svg")
+    assert "1 px accuracy" in [label for _, label in panels_of(figures[0])]
     axes = figures[0].axes[0]
     assert 2.4 < axes.get_ylim()[1] < 3
     assert "6.52" in axes.texts[0].get_text()
