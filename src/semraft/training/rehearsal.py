@@ -92,6 +92,9 @@ def _estimate_moments(session: Session, step: Step, count: int) -> None:
         inform(f"entering the schedule after step {start}, with optimizer moments from {count} batches")
     for _ in _run_steps(session, step, changed(config, loss={"terms": fixed}), range(start - count, start)):
         pass
+    # A momentum from unchanging weights has never been corrected by its own updates, and would overshoot.
+    for moments in session.state.optimizer.state.values():
+        moments["exp_avg"].zero_()
     if session.processes.is_main:
         with editing_environment(session.run) as environment:
             environment["entry"] = Entry(after_step=start, moment_batches=count)

@@ -43,7 +43,9 @@ def runs(tmp_path_factory):
     seen = []
 
     def step(state, batch, *arguments):
-        seen.append((state.step + 1, batch.ids, [weight.detach().clone() for weight in state.trained]))
+        moments = state.optimizer.state.values()
+        sums = [sum(float(each[name].abs().sum()) for each in moments) for name in ("exp_avg", "exp_avg_sq")]
+        seen.append((state.step + 1, sums, [weight.detach().clone() for weight in state.trained]))
         return training_step(state, batch, *arguments)
 
     return whole, loop.train(config, folder / "entered", step=step), config, seen
@@ -69,8 +71,9 @@ def test_an_entered_run_continues_the_schedules(runs):
 @pytest.mark.extended
 def test_the_moments_are_estimated_without_changing_the_weights(runs):
     _, entered, _, seen = runs
-    *rehearsed, (first_step, _, first_weights) = seen[:-3]
+    *rehearsed, (first_step, (momentum, squares), first_weights) = seen[:-3]
     assert first_step == START + 1
+    assert momentum == 0 < squares
     assert all(all(map(torch.equal, weights, first_weights)) for *_, weights in rehearsed)
     assert {int(moments["step"]) for moments in last(entered)["optimizer"]["state"].values()} == {START + 4}
     environment = json.loads((entered / "environment.json").read_text("utf-8"))
