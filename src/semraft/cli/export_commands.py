@@ -76,7 +76,7 @@ def convert(
         remove_heads(*models)
     model = mix_weights(models[0], models[1], mix_frac) if mix_with else models[0]
     with output.writing():
-        difference_px, lost = convert_weights(model, out, layout)
+        difference_px, lost = convert_weights(model, out, layout, unscaled_mask)
     if lost:
         warn(lost)
     print(f"weights: {out} (flow on a synthetic pair differs by {difference_px:.1g} px)")

@@ -24,6 +24,8 @@ from semraft.models.trained_code import edits_of_network
 from semraft.models.training_history import HISTORY, history_of
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.ops.classes import CLASSES
+from semraft.results.diagnosis.upsampling_checks import UNSCALED_MASK
+from semraft.runs.schema import Stage
 from semraft.storage.atomic import trial_path, write_bytes
 from semraft.storage.identity import require_accepted
 from semraft.storage.own_code import files_of
@@ -86,10 +88,16 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     return model
 
 
-def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[float, str]:
+def convert_weights(
+    model: FlowNetwork, out: Path, layout: Layout, was_unscaled: bool = False
+) -> tuple[float, str]:
     """Write the weights of a network in a layout, then load the file again and compare the flow.
 
     The extension of `out` selects the format: .pt or .pth for `torch.save`, or .safetensors.
+
+    Args:
+        was_unscaled: Whether the network's weights were enlarged to make up for a missing factor 0.25. The
+            file records that, so that a run without the factor does not enlarge them again.
 
     Returns:
         The largest difference in pixels between the two flows on a synthetic pair, and a message about the
@@ -127,7 +135,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         notes["plugins"] = json.dumps(plugins) if out.suffix == ".safetensors" else plugins
     if untrained := list(model.untrained_heads):
         notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
-    if history := portable_history(history_of(model.source)):
+    stages = [Stage(weights="", altered=[UNSCALED_MASK])] if was_unscaled else []
+    if history := portable_history([*stages, *history_of(model.source)]):
         notes[HISTORY] = history
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else {}
