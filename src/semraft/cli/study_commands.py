@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from json import dumps
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
@@ -16,7 +16,8 @@ from semraft.cli.options import Json, apply_options, print_table
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
 from semraft.runs.study_layout import START, STUDY
-from semraft.storage.output_tree import replace_if_asked
+from semraft.storage.output_folder import name_unused_subfolder
+from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.join import join_folder
@@ -25,6 +26,9 @@ from semraft.studies.study import Study, load_study
 from semraft.studies.variant_settings import configure_study, skip_loss_warmup
 from semraft.system.notices import inform, warn
 from semraft.system.quoting import shell_command, split_command
+
+if TYPE_CHECKING:
+    from semraft.studies.runner import Execution
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -40,6 +44,8 @@ class RunOptions:
     """A name that `semraft study list` shows, or a Python file that defines `study = Study(...)`."""
     out: Annotated[str, tyro.conf.arg(metavar="DIR")] = ""
     """Output folder, which may hold another study with the same base. Default: studies/NAME."""
+    dry_run: FlagCreatePairsOff[bool] = False
+    """Print which runs would be trained, with their time and disk space on this machine. Write nothing."""
     jobs: int | None = None
     """Number of runs to train in parallel. Default: one per GPU, or as many as the cores and memory allow."""
     only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = ""
@@ -83,12 +89,19 @@ def run(arguments: Sequence[str]) -> int:
     read = [options.study, *(value for word in overrides for value in re.split("[=,]", word))]
     read += [config.model.weights for config in definition.variants.values() if config.model.weights != START]
     request = partial(_run_definition, definition, folder, options, overrides)
-    return replace_if_asked(request, folder, STUDY_ENTRIES, options.overwrite, read)
+    if not (options.dry_run and options.overwrite):
+        return replace_if_asked(request, folder, STUDY_ENTRIES, options.overwrite, read)
+    try:
+        return request()
+    except OutputExists:
+        inform(f"--overwrite would move the study in {folder} aside, and start again")
+        return _run_definition(definition, folder / name_unused_subfolder(folder), options, overrides)
 
 
 def _run_definition(definition: Study, folder: Path, options: RunOptions, overrides: list[str]) -> int:
     from semraft.studies.built_in.catalog import STUDIES
     from semraft.studies.plan import resolve_plugins
+    from semraft.studies.runner import run_study
 
     if options.study in STUDIES and started_variants(folder):
         definition = with_begun_variants(definition, folder, options.only)
@@ -102,15 +115,25 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
     study = join_folder(study, folder, Path(options.study).name, only, options.seeds)
-    failed = _run(resolve_plugins(study), folder, options, overrides)
+    study = resolve_plugins(study)
+    execution = _describe_execution(study, folder, options, overrides)
+    if options.dry_run:
+        from semraft.studies.dry_run import print_dry_run
+
+        return 0 if print_dry_run(study, folder, execution) else 1
+    try:
+        failed = run_study(study, folder, execution)
+    except KeyboardInterrupt:
+        report = shell_command("semraft", "report", folder)
+        inform(f"the study is unfinished: the same command resumes it, and `{report}` shows its results")
+        raise
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
     return 1 if failed else 0
 
 
-def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) -> dict[str, str]:
-    """Run a study as the options ask, and return the error message of each failed run."""
-    from semraft.studies.runner import Execution, run_study
+def _describe_execution(study: Study, folder: Path, options: RunOptions, overrides: list[str]) -> "Execution":
+    from semraft.studies.runner import Execution
 
     try:
         launcher = split_command(options.launcher)
@@ -118,7 +141,7 @@ def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) 
         raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     settings = [*overrides, *["--skip-loss-warmup"] * options.skip_loss_warmup]
     settings += ["--seeds", *map(str, options.seeds)] if options.seeds else []
-    execution = Execution(
+    return Execution(
         only=list(study._requested),
         jobs=options.jobs,
         ray=options.ray,
@@ -130,12 +153,6 @@ def _run(study: Study, folder: Path, options: RunOptions, overrides: list[str]) 
         retrain=options.retrain,
         command=shell_command("semraft", "study", "run", options.study, "--out", folder, *settings),
     )
-    try:
-        return run_study(study, folder, execution)
-    except KeyboardInterrupt:
-        report = shell_command("semraft", "report", folder)
-        inform(f"the study is unfinished: the same command resumes it, and `{report}` shows its results")
-        raise
 
 
 def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from semraft.config import RunConfig
 from semraft.config.resumable import MICRO_BATCH
@@ -29,37 +30,53 @@ RUNS_MEMORY_FRAC = 0.85
 """The fraction of the memory that the runs may fill. The system and the study's own process need the rest."""
 
 
+class Slots(NamedTuple):
+    """How the runs of a study share this machine. These are the first arguments of `local_engine`."""
+
+    jobs: int
+    gpus: list[str]
+    threads: dict[str, str]
+
+
 def engine(
     study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str], folder: Path | None = None
 ) -> Engine:
     """Choose where the jobs of a study run: on this machine, or on the Ray cluster at the address `ray`.
 
-    By default this machine runs one job per GPU or, without GPUs, as many jobs as it has cores and memory
-    for. The number depends only on the study and the machine, not on how many jobs remain or on the memory
-    that is free, because the number of threads affects rounding. With a launcher, the launcher assigns the
-    resources.
-
-    Args:
-        folder: The study's folder. Its begun runs gain no threads if the memory leaves cores unused.
-
     Raises:
         ValueError: If `require_valid_options` refuses the options.
     """
     require_valid_options(jobs, ray, launcher)
-    configs = study.variants.values()
+    if not ray:
+        return partial(local_engine, *choose_slots(study, jobs, launcher, folder), launcher)
+    devices = {config.device for config in study.variants.values()}
+    device = "cuda" if devices - {"auto", "cpu"} else "auto" if "auto" in devices else "cpu"
+    return partial(ray_engine, ray, cores=_count_processes(study, on_ray=True), device=device)
+
+
+def choose_slots(study: Study, jobs: int | None, launcher: Sequence[str], folder: Path | None) -> Slots:
+    """Divide this machine among the runs of a study.
+
+    By default it runs one job per GPU or, without GPUs, as many jobs as it has cores and memory for. The
+    number depends only on the study and the machine, not on how many jobs remain or on the memory that is
+    free, because the number of threads affects rounding. With a launcher, the launcher assigns the resources.
+
+    Args:
+        folder: The study's folder. Its begun runs gain no threads if the memory leaves cores unused.
+    """
     gpus = [] if launcher else study_gpus(study)
-    processes = 1 + max(_workers(config, bool(ray)) for config in configs)
-    if ray:
-        devices = {config.device for config in configs}
-        device = "cuda" if devices - {"auto", "cpu"} else "auto" if "auto" in devices else "cpu"
-        return partial(ray_engine, ray, cores=processes, device=device)
     cores = usable_cores()
     runs = len(study.variants) * len(study.seeds)
     if jobs or launcher or gpus or _uses_other_gpu(study):
         jobs = jobs or min(runs, len(gpus) or 1)
-        return partial(local_engine, jobs, gpus, {} if launcher else share_cores(cores, jobs), launcher)
-    jobs, threads = _fit_into_memory(study, min(runs, max(1, cores // processes)), cores, folder)
-    return partial(local_engine, jobs, gpus, threads, launcher)
+        return Slots(jobs, gpus, {} if launcher else share_cores(cores, jobs))
+    by_cores = min(runs, max(1, cores // _count_processes(study, on_ray=False)))
+    jobs, threads = _fit_into_memory(study, by_cores, cores, folder)
+    return Slots(jobs, gpus, threads)
+
+
+def _count_processes(study: Study, on_ray: bool) -> int:
+    return 1 + max(_workers(config, on_ray) for config in study.variants.values())
 
 
 def require_valid_options(jobs: int | None, ray: str, launcher: Sequence[str]) -> None:

@@ -5,11 +5,43 @@ from contextlib import ExitStack, contextmanager
 from itertools import count
 from pathlib import Path
 
+from semraft.plugins.records import plugin_files
+from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.summary import SUMMARY
-from semraft.runs.study_layout import EARLIER, parse_run_name
+from semraft.runs.code import find_outdated
+from semraft.runs.study_layout import EARLIER, START, parse_run_name, variant_of
+from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.studies.job import Job, if_idle
+from semraft.studies.study import Study
 from semraft.system.files import move_file, remove_file
 from semraft.system.notices import inform
+
+
+def find_plugin_files(study: Study) -> dict[str, Path]:
+    """Return the file of each part of the plugins of a study and of its starts."""
+    with use_plugins(study.plugins):
+        files = plugin_files()
+    return (find_plugin_files(study.start) if study.start else {}) | files
+
+
+def find_affected_runs(
+    study: Study, folder: Path, variants: set[str], retrain: bool
+) -> dict[Path, list[str]]:
+    """Return the outdated runs that a command for these variants must deal with, and their changed files."""
+    everywhere = find_outdated(folder, find_plugin_files(study))
+    needs_start = not variants.isdisjoint(study.continuing)
+    affected = set(variants)
+    if retrain and needs_start and any(run.is_relative_to(folder / START) for run in everywhere):
+        affected.update(study.continuing)  # They could not tell afterwards that their start was replaced.
+    if ACCEPTS_EDITS.get() and not retrain:
+        affected.update(
+            study._ignored
+        )  # No file may define them any more, so nothing else could select them.
+    return {
+        run: changed
+        for run, changed in everywhere.items()
+        if (needs_start if run.is_relative_to(folder / START) else variant_of(run) in affected)
+    }
 
 
 @contextmanager

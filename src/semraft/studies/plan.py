@@ -110,11 +110,10 @@ def _has_other_protocol(job: Job, config: RunConfig) -> bool:
     return bool(protocol_changes(settings_of(load_config(job.config)), settings_of(config)))
 
 
-def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
+def find_initial_jobs(study: Study, jobs: Sequence[Job]) -> list[Job]:
     """Return one job for each distinct start of these jobs, which only scores the initial weights.
 
-    Random initial weights are not scored, and neither is a frozen flow. Earlier scores are deleted if their
-    variant has changed, or if no run has started, because the data may have changed too.
+    Random initial weights are not scored, and neither is a frozen flow.
     """
 
     def key(job: Job) -> tuple[Any, ...]:
@@ -128,7 +127,17 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
     needed = {key(job) for job in jobs if job.variant in tuned}
     all_jobs = with_first_precision(study, jobs_of(study, jobs[0].study))
     first_jobs = {key(job): job for job in reversed(all_jobs) if job.variant in tuned}
-    initial_jobs = [_initial_job(job) for k, job in first_jobs.items() if k in needed]
+    return [_initial_job(job) for k, job in first_jobs.items() if k in needed]
+
+
+def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
+    """Write the configurations of `find_initial_jobs`, and return these jobs.
+
+    Earlier scores are deleted if their variant has changed, or if no run has started, because the data may
+    have changed too.
+    """
+    initial_jobs = find_initial_jobs(study, jobs)
+    all_jobs = jobs_of(study, jobs[0].study)
     started = started_variants(jobs[0].study)
     if not started and not any(map(is_running, [*initial_jobs, *all_jobs])):
         initial = jobs[0].study / INITIAL

@@ -17,9 +17,10 @@ class Stage:
 
     study: Study
     folder: Path
-    trained: list[Job]
+    pending: list[Job]
+    """The requested runs that are unfinished, in the order in which they are trained."""
     resumed: dict[Job, int]
-    """The last logged step of each run that continues."""
+    """The last logged step of each pending run that has a checkpoint."""
     reused: list[Job]
     """The finished runs, which are all reported, even if the command does not select them."""
 
@@ -45,7 +46,7 @@ def find_stages(
     stage = Stage(
         study=study,
         folder=folder,
-        trained=[job for job in pending if job not in kept],
+        pending=pending,
         resumed={job: last_step(job) for job in pending if job in kept},
         reused=reused,
     )
@@ -61,7 +62,7 @@ def describe_plan(stages: Sequence[Stage]) -> Iterator[str]:
     def name(job: Job) -> str:
         return (job.study / job.name).relative_to(folder).as_posix()
 
-    trained = [name(job) for stage in stages for job in stage.trained]
+    trained = [name(job) for stage in stages for job in stage.pending if job not in stage.resumed]
     resumed = [
         f"{name(job)} (step {step} of {job.steps})" for stage in stages for job, step in stage.resumed.items()
     ]

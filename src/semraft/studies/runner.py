@@ -9,17 +9,16 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import accumulate
 from pathlib import Path
+from typing import NamedTuple
 
 from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
-from semraft.plugins.records import plugin_files
-from semraft.plugins.registry import use_plugins
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
-from semraft.runs.code import accept_changes, describe_outdated, find_outdated
+from semraft.runs.code import accept_changes, describe_outdated
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
-from semraft.runs.study_layout import JOBS, START, StudyInputs, variant_of
+from semraft.runs.study_layout import JOBS, START, StudyInputs
 from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import relative_path
@@ -29,7 +28,7 @@ from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
 from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
-from semraft.studies.outdated import holding, set_aside
+from semraft.studies.outdated import find_affected_runs, find_plugin_files, holding, set_aside
 from semraft.studies.own_page import refresh_page
 from semraft.studies.pause import check_pause, paused_jobs, record_pause
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial, select_jobs
@@ -59,26 +58,42 @@ class Execution:
     """The command that continues the study, without the options that select variants or place the runs."""
 
 
-def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
-    """Run a study and any study that it starts from, and return the error message of each failed run."""
+class Request(NamedTuple):
+    """A command's study, as far as it follows from the weights and the folder."""
+
+    requested_study: Study
+    study: Study
+    """The study with the folder's names of equal weights."""
+    copies: dict[str, str]
+    """The file to read for each of those names."""
+    variants: set[str]
+    stop_after: int | None
+
+
+def resolve_request(study: Study, folder: Path, execution: Execution) -> Request:
+    """Resolve the weights and the selection of a command, and check its options."""
     requested_study = _with_architectures(study)
     study = _with_stored_spellings(requested_study, folder)
-    copies = copied_weights(requested_study, study)
     variants = select_variants(study, execution.only)
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
     stop_after = check_pause(study, folder, variants, execution.stop_after, execution.extend)
+    require_output_folder(folder)
+    return Request(requested_study, study, copied_weights(requested_study, study), variants, stop_after)
+
+
+def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
+    """Run a study and any study that it starts from, and return the error message of each failed run."""
+    requested_study, study, copies, variants, stop_after = resolve_request(study, folder, execution)
     # The choice reads the data and may be announced, so it waits until a job needs it.
     choose_engine: Callable[[], Engine] = cache(
         partial(
             engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher, folder=folder
         )
     )
-    require_output_folder(folder)
     with collect_warnings() as announced, _reporting_changes(study, folder):
         if not is_start:
-            warn_of_unused_options(_all_variants(study))
             _require_present_code(study, folder, variants, execution)
-        extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
+        extensions, inputs = check_request(study, folder, variants, execution, copies, is_start)
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
         record_pause(folder, stop_after)
@@ -149,28 +164,16 @@ def _reporting_changes(study: Study, folder: Path) -> Iterator[None]:
 
 def _require_present_code(study: Study, folder: Path, variants: set[str], execution: Execution) -> None:
     """Train again, accept or reject the runs of these variants that an edit has outdated."""
-    files = _plugin_files(study)
-    needs_start = not variants.isdisjoint(study.continuing)
-    everywhere = find_outdated(folder, files)
-    # No file may define a variant any more, and its runs must not keep the study from having an answer.
-    affected = variants.union(study._ignored) if ACCEPTS_EDITS.get() and not execution.retrain else variants
-    outdated = {
-        run: changed
-        for run, changed in everywhere.items()
-        if (needs_start if run.is_relative_to(folder / START) else variant_of(run) in affected)
-    }
+    outdated = find_affected_runs(study, folder, variants, execution.retrain)
     if not outdated:
         return
     require_same_study(folder, study)
     if execution.retrain:
-        # Other variants could not tell afterwards that their start was replaced.
-        has_new_start = any(run.is_relative_to(folder / START) for run in outdated)
-        continuing = (run for run in everywhere if has_new_start and variant_of(run) in study.continuing)
-        return set_aside({*outdated, *continuing}, folder)
+        return set_aside(outdated, folder)
     if ACCEPTS_EDITS.get():
         with holding(outdated):
             for run in outdated:
-                accept_changes(run, files)
+                accept_changes(run, find_plugin_files(study))
         return
     with suppress(OSError, ValueError):  # The study may be read-only.
         record_inputs(folder, {"plugins": _relative_files(study, folder), "command": execution.command})
@@ -178,15 +181,9 @@ def _require_present_code(study: Study, folder: Path, variants: set[str], execut
     raise ValueError(describe_outdated(folder, outdated))
 
 
-def _plugin_files(study: Study) -> dict[str, Path]:
-    with use_plugins(study.plugins):
-        files = plugin_files()
-    return (_plugin_files(study.start) if study.start else {}) | files
-
-
 def _relative_files(study: Study, folder: Path) -> dict[str, str]:
     """Return the value of `StudyInputs.plugins`, which stays right if the whole project is copied."""
-    return {part: relative_path(file, folder.resolve()) for part, file in _plugin_files(study).items()}
+    return {part: relative_path(file, folder.resolve()) for part, file in find_plugin_files(study).items()}
 
 
 def _warn_of_untested_terms(study: Study, variants: set[str], added_steps: int) -> None:
@@ -202,7 +199,7 @@ def _warn_of_untested_terms(study: Study, variants: set[str], added_steps: int) 
         warn(f"{', '.join(names)}: {text}")
 
 
-def _check_request(
+def check_request(
     study: Study,
     folder: Path,
     variants: set[str],
@@ -211,6 +208,8 @@ def _check_request(
     is_start: bool,
 ) -> tuple[list[int], StudyInputs]:
     """Check a request before anything is trained, and return the steps of its extensions and its inputs."""
+    if not is_start:
+        warn_of_unused_options(_all_variants(study))
     require_same_study(folder, study)
     open_report(folder, execution.overwrite).check(creates_folder=True)
     extensions = plan_extensions(study, folder, execution.extend)

@@ -46,7 +46,7 @@ def train(tmp_path, monkeypatch):
     """Return a function that runs a study's command, and returns the names of the trained runs."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(runner, "report", lambda *_: "")
-    monkeypatch.setattr(runner, "_check_request", check_only_the_folder)
+    monkeypatch.setattr(runner, "check_request", check_only_the_folder)
 
     def run_study(study, *options, code=0):
         names = []

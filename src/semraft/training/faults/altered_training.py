@@ -35,6 +35,8 @@ from semraft.training.faults.half_softmax import (
 )
 from semraft.training.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
 from semraft.training.micro_batches import LossFunction
+from semraft.training.rehearsal import Step
+from semraft.training.session import OpenBatches
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult, select_loss_function, training_step
 
@@ -81,17 +83,25 @@ def train(
             f"the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
             f"{config.optim.steps}. Give an earlier step with {option('altered', f'{fault.kind}@STEP')}."
         )
+    open_batches, step = alterations_of(config)
     return loop.train(
         config,
         run,
         resume,
         *arguments,
         draw_seed=draw_seed(config),
-        open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
-        step=partial(altered_step, altered, fault),
+        open_batches=open_batches,
+        step=step,
         validate_only=validate_only,
         alter_start=partial(remove_factor, config.model.weights) if UNSCALED_MASK in altered else None,
     )
+
+
+def alterations_of(config: RunConfig) -> tuple[OpenBatches, Step]:
+    """Return the functions that load the batches and run the steps of an altered run."""
+    altered, fault = frozenset(config.altered), fault_of(config.altered)
+    open_batches = partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered))
+    return open_batches, partial(altered_step, altered, fault)
 
 
 def draw_seed(config: RunConfig) -> int:

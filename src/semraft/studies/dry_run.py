@@ -1,0 +1,110 @@
+"""State what a study's command would train, and what that costs on this machine. Nothing is written."""
+
+import shutil
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from statistics import fmean
+from tempfile import TemporaryDirectory
+
+from semraft.runs.code import describe_outdated
+from semraft.storage.identity import ACCEPTS_EDITS
+from semraft.studies.costs import StageCosts, estimate_stage
+from semraft.studies.hardware import choose_slots
+from semraft.studies.outdated import find_affected_runs
+from semraft.studies.preview import Stage, describe_plan, find_stages
+from semraft.studies.runner import Execution, check_request, resolve_request
+from semraft.studies.study import Study
+from semraft.system.engine.bytecode import cache_bytecode
+from semraft.system.notices import inform
+
+BUDGET_S = 45.0
+"""The time after which no further variant is measured, counted from the start of the command."""
+
+
+def print_dry_run(study: Study, folder: Path, execution: Execution) -> bool:
+    """Print the plan of a command with its costs, and return whether no trial has failed on its machine."""
+    _, study, copies, variants, stop_after = resolve_request(study, folder, execution)
+    outdated = find_affected_runs(study, folder, variants, execution.retrain)
+    extensions, _ = check_request(study, folder, variants, execution, copies, is_start=False)
+    if outdated and not (execution.retrain or ACCEPTS_EDITS.get()):
+        raise ValueError(describe_outdated(folder, outdated))
+    stages = find_stages(
+        study, folder, variants, sum(extensions), stop_after, outdated if execution.retrain else ()
+    )
+    print(*describe_plan(stages), sep="\n", flush=True)
+    stages = [stage for stage in stages if stage.pending]
+    if not stages:
+        return True
+    inform("measuring a few steps and validation pairs; the first use on a machine also compiles kernels")
+    cache_bytecode()
+    is_local = not (execution.launcher or execution.ray)
+    checks_s = time.process_time()  # The command has so far only computed, and will repeat these checks.
+    estimates: list[StageCosts] = []
+    with TemporaryDirectory(prefix="semraft-") as scratch:
+        for number, stage in enumerate(stages):
+            slots = choose_slots(stage.study, execution.jobs if is_local else None, (), stage.folder)
+            weights = {name: copies.get(c.model.weights, "") for name, c in stage.study.variants.items()}
+            if estimates and estimates[-1].checkpoint:
+                weights |= dict.fromkeys(stage.study.continuing, str(estimates[-1].checkpoint))
+            budget_s = (BUDGET_S - min(checks_s, BUDGET_S / 3)) / len(stages)
+            estimates.append(estimate_stage(stage, slots, weights, Path(scratch, str(number)), budget_s))
+    errors = {name: error for estimate in estimates for name, error in estimate.errors.items()}
+    if not errors:
+        print(*_describe_costs(stages, estimates, checks_s, folder, is_local), sep="\n")
+    for name, error in errors.items():
+        print(f"! there is no estimate, because {name} failed on this machine: {error}")
+    return not (errors and is_local)
+
+
+def _describe_costs(
+    stages: Sequence[Stage], estimates: Sequence[StageCosts], checks_s: float, folder: Path, is_local: bool
+) -> Iterator[str]:
+    total_s = checks_s + sum(estimate.total_s for estimate in estimates)
+    measured = {name: costs for estimate in estimates for name, costs in estimate.measured.items()}
+    devices = ", ".join(sorted({costs.device.partition(":")[0] for costs in measured.values()}))
+    parallel = max(estimate.parallel for estimate in estimates)
+    in_other_unit = "" if 2 * 3600 <= total_s < 48 * 3600 else f" ({format_duration(total_s)})"
+    runs = "1 run" if parallel == 1 else f"{parallel} runs"
+    yield f"Time: about {_round(total_s / 3600)} hours{in_other_unit}, with {runs} at a time on {devices}."
+    for stage, estimate in zip(stages, estimates, strict=True):
+        for name, costs in estimate.measured.items():
+            run_s = fmean(estimate.run_s[job] for job in stage.pending if job.variant == name)
+            validation_s = costs.validation.sets_s + costs.validation.fixed_pairs_s
+            yield (
+                f"  {(stage.folder / name).relative_to(folder).as_posix()}: {format_duration(run_s)} per run, "
+                f"{format_duration(costs.steps.step_s)} per step, {format_duration(validation_s)} per validation"
+            )
+    existing = next(place for place in (folder, *folder.absolute().parents) if place.exists())
+    disk_bytes = sum(estimate.disk_bytes for estimate in estimates)
+    free_gb = _round(shutil.disk_usage(existing).free / 1e9)
+    yield f"Disk space: about {_round(disk_bytes / 1e9)} GB, and {free_gb} GB are free."
+    limited = [costs.steps for costs in measured.values() if costs.steps.loader_remedy]
+    if slowest := max(limited, key=lambda steps: steps.waiting_frac, default=None):
+        yield (
+            f"The loader is the limit: a step waits for its data {100 * slowest.waiting_frac:.0f} % of the time. "
+            f"{slowest.loader_remedy}."
+        )
+    left_out = ["compiling kernels", "the logs and the report", "runs that fail or roll back"]
+    if not is_local:
+        left_out.append("the launcher or the cluster, so the time applies only to this machine")
+    yield f"Left out: {'; '.join(left_out)}."
+    if assumed := [name for estimate in estimates for name in estimate.assumed]:
+        yield f"The time did not suffice to measure {', '.join(assumed)}, so each counts as the first variant."
+    if any(costs.steps.is_scaled for costs in measured.values()):
+        yield "A whole step takes too long to measure here, so its time is scaled from one pair of the batch."
+    if any(costs.validation.is_scaled for costs in measured.values()):
+        yield "A validation pair takes too long to measure here, so its time is scaled from a training crop."
+
+
+def format_duration(seconds: float) -> str:
+    """Write a time in the largest unit of which it has at least two."""
+    for unit, unit_s in (("days", 86400), ("hours", 3600), ("minutes", 60), ("s", 1)):
+        if seconds >= 2 * unit_s:
+            return f"{_round(seconds / unit_s)} {unit}"
+    return f"{1000 * seconds:.0f} ms"
+
+
+def _round(value: float) -> str:
+    """Keep two significant digits, without an exponent."""
+    return f"{float(f'{value:.2g}'):f}".rstrip("0").rstrip(".")

@@ -1,0 +1,266 @@
+"""Measure the time and the disk space of a run's parts, with a few real steps and validation pairs.
+
+On a CPU, one step or one pair of a large network can take longer than the whole measurement may. It is then
+timed on a part, and scaled by the number of pixels.
+"""
+
+import math
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from statistics import fmean
+from typing import NamedTuple
+
+from numba.core import event
+
+from semraft import runtime
+from semraft.config import RunConfig, changed
+from semraft.data.loader import training_batches
+from semraft.distributed import joined_processes
+from semraft.evaluation.validate import validate, write_validation
+from semraft.models.kernel_choice import use_kernels
+from semraft.runs.checkpoints import LAST
+from semraft.runs.directory import PAIRS
+from semraft.runs.pair_scores import VALIDATIONS
+from semraft.training import fixed_pairs
+from semraft.training.device import training_device
+from semraft.training.faults.altered_training import alterations_of
+from semraft.training.monitor.gradient_stats import separates_terms
+from semraft.training.open_session import open_session
+from semraft.training.progress.run_timer import MAX_WAITING_PCT, loading_remedy
+from semraft.training.rehearsal import Step
+from semraft.training.session import Session
+from semraft.training.state import TrainingState
+from semraft.training.step import training_step
+
+type Clock = Callable[[], float]
+
+MAX_STEPS = 24
+MAX_PAIRS = 24
+"""The most steps and the most pairs of a validation set that are timed."""
+WARM_UP_STEPS = 4
+"""The further steps in which a GPU or a compiled step selects its kernels and captures its graph."""
+MIN_SET_S = 8.0
+"""The time that a validation set may always take, because scaling a crop leaves out reading and scoring."""
+SAVED_BYTES_PX = 14
+"""The size of a saved pair before its compression: two images and two flows in float16."""
+PREFETCHED = 2
+"""The number of batches that each worker of a DataLoader holds ready."""
+NEVER = 10**9
+"""A number of steps that no trial reaches."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepCosts:
+    """The times of a run's steps."""
+
+    start_s: float
+    """The checks before the first step, and the time by which the first steps exceed later ones."""
+    step_s: float
+    """An ordinary step with its wait for the batch, and its part of the periodic statistics."""
+    waiting_frac: float
+    loader_remedy: str
+    """What helps if the loader limits the steps, and otherwise an empty string."""
+    is_scaled: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValidationCosts:
+    """The time and the files of one validation."""
+
+    sets_s: float
+    fixed_pairs_s: float
+    checkpoint_s: float
+    checkpoint_bytes: int
+    scores_bytes: float
+    saved_pairs_bytes: float
+    """The size of the images, which only the last validation saves."""
+    is_scaled: bool
+
+
+class RunCosts(NamedTuple):
+    """The result of `measure_costs`."""
+
+    device: str
+    steps: StepCosts
+    validation: ValidationCosts
+
+
+@contextmanager
+def clock_without_compiling() -> Iterator[Clock]:
+    """Yield a clock in seconds that leaves out the compilation of kernels, which later runs do not repeat."""
+    compiling = event.TimingListener()  # type: ignore[no-untyped-call]
+    with event.install_listener("numba:compile", compiling):
+        yield lambda: time.monotonic() - (compiling.duration if compiling.done else 0)
+
+
+def measure_costs(
+    config: RunConfig, scratch: Path, budget_s: float, clock: Clock, validation: ValidationCosts | None = None
+) -> RunCosts:
+    """Begin a run in a scratch folder, and time its parts for about `budget_s`.
+
+    Args:
+        validation: The costs of a run with the same network and validation sets, which are then not measured.
+    """
+    began_s = clock()
+    with _open_trial(config, scratch) as (session, step):
+        steps = _measure_steps(
+            session, step, config, budget_s if validation else budget_s / 2, clock, began_s
+        )
+        validation = validation or _measure_validation(session, config, budget_s / 2, clock)
+        return RunCosts(str(session.state.has_failed.device), steps, validation)
+
+
+@contextmanager
+def _open_trial(config: RunConfig, scratch: Path) -> Iterator[tuple[Session, Step]]:
+    """Open a session whose terms act at once, and which neither validates nor saves by itself."""
+    terms = tuple(
+        replace(term, share=None, measure_after=0, measure_again=0, ramp=0) for term in config.loss.terms
+    )
+    config = changed(
+        config,
+        loss={"terms": terms},
+        optim={"steps": max(config.optim.steps - config.start_step, 1000), "restarts": ()},
+        start_step=0,
+        validate_every=NEVER,
+        health_every=NEVER,
+        tracker="tensorboard",
+        when_worse="go-on",
+    )
+    open_batches, step = alterations_of(config) if config.altered else (training_batches, training_step)
+
+    def skip_first_validation(state: TrainingState) -> None:
+        state.step = 1
+
+    with ExitStack() as held:
+        held.enter_context(use_kernels(config.kernels))
+        held.enter_context(runtime.deterministic_algorithms(config.deterministic))
+        device = held.enter_context(training_device(config))
+        runtime.keep_freed_memory()
+        processes = held.enter_context(joined_processes(device, scratch))
+        session = open_session(
+            config,
+            scratch,
+            False,
+            device,
+            processes,
+            lambda: False,
+            open_batches,
+            None,
+            has_own_loop=bool(config.altered),
+            alter_start=skip_first_validation,
+        )
+        yield held.enter_context(session), step
+
+
+def _measure_steps(
+    session: Session, step: Step, config: RunConfig, budget_s: float, clock: Clock, began_s: float
+) -> StepCosts:
+    state = session.state
+    device = state.has_failed.device
+    batches = session.batches()
+
+    def run_steps(count: int, pairs: int = 0, separates: bool = False) -> tuple[float, float]:
+        """Return the mean time of some steps, and the part of it that they waited for their batches."""
+        started_s, waited_s = clock(), session.timer.seconds["data"]
+        for number in range(1, count + 1):
+            batch = next(batches)
+            batch = batch.part(slice(pairs)) if pairs else batch
+            result = step(state, batch, session.config, separates, session.fast_step)
+            session.read_rows(result, batch, is_last=number == count)
+            state.end_step()
+            session.end_if_agreed(session.agree_on_stop_reason())
+        return (clock() - started_s) / count, (session.timer.seconds["data"] - waited_s) / count
+
+    may_scale = device.type == "cpu" and session.fast_step.form == "eager"
+    pairs = 1 if may_scale else 0
+    run_steps(1, pairs)
+    warm_s = clock()
+    step_s, waiting_s = run_steps(1, pairs)
+    start_s = warm_s - began_s - step_s
+    if may_scale:
+        step_s = waiting_s + config.optim.batch * (step_s - waiting_s)
+    is_scaled = may_scale and 3 * step_s > budget_s
+    if not is_scaled:
+        first_s, _ = run_steps(1 if may_scale else WARM_UP_STEPS)
+        workers = max(session.workers, 1)
+        if session.workers:  # The batches that they have loaded in advance would hide a slow loader.
+            for _ in range(PREFETCHED * workers):
+                next(batches)
+            run_steps(1)
+        # The workers deliver their batches together, so only whole rounds give the mean wait.
+        rounds = math.ceil(min(MAX_STEPS, budget_s / 2 / min(step_s, first_s)) / workers)
+        step_s, waiting_s = run_steps(rounds * workers)
+        start_s += max(0, first_s - step_s) * (1 if may_scale else WARM_UP_STEPS)
+        trained = range(config.start_step + 1, config.optim.steps + 1)
+        if statistics_frac := fmean(separates_terms(config, number) for number in trained):
+            step_s += statistics_frac * max(0, run_steps(1, separates=True)[0] - step_s)
+    is_limited = 100 * waiting_s / step_s > MAX_WAITING_PCT
+    return StepCosts(
+        start_s=start_s,
+        step_s=step_s,
+        waiting_frac=waiting_s / step_s,
+        loader_remedy=loading_remedy(session.fixed_pairs.datasets, session.workers, device) * is_limited,
+        is_scaled=is_scaled and config.optim.batch > 1,
+    )
+
+
+def _measure_validation(
+    session: Session, config: RunConfig, budget_s: float, clock: Clock
+) -> ValidationCosts:
+    state, run = session.state, session.run
+    assert session.tracker is not None
+
+    def seconds(function: Callable[[], object]) -> float:
+        started_s = clock()
+        function()
+        return clock() - started_s
+
+    def time_crop(num_updates: int) -> float:
+        """Return the time of predicting one training crop, or about 0 if the run has no fixed pairs."""
+        one_pair = changed(session.config, optim={"steps": 1, "batch": 1}, num_updates=num_updates)
+        score = partial(replace(session.fixed_pairs, config=one_pair).score, state.scored)
+        first_s = seconds(score)  # This also reads the pair.
+        return first_s if first_s > budget_s / 4 else min(seconds(score), seconds(score))
+
+    def score_pairs(split: str, indices: tuple[int, ...], keep_pairs: bool) -> None:
+        subset = {split: (session.validation[split][0], indices)}
+        scored = validate(state.scored, subset, session.config, run, session.processes, keep_pairs)
+        if not keep_pairs:
+            write_validation(scored, run, state.step, session.tracker)
+
+    crop_s = time_crop(config.num_updates)
+    longer_crop_s = 0.0
+    sets_s = scores_bytes = saved_bytes = 0.0
+    set_budget_s = budget_s / max(1, len(session.validation))
+    for split, (dataset, indices) in session.validation.items():
+        sample = dataset[indices[0]]
+        crops = sample.valid.size / math.prod(config.data.crop)
+        saved = min(config.saved_pairs, len(indices))
+        if 2 * crops * crop_s * config.validation_updates / config.num_updates > max(set_budget_s, MIN_SET_S):
+            longer_crop_s = longer_crop_s or time_crop(config.validation_updates)
+            sets_s += len(indices) * crops * longer_crop_s
+            saved_bytes += saved * SAVED_BYTES_PX * sample.valid.size
+            continue
+        first_s = seconds(partial(score_pairs, split, indices[:1], True))
+        count = max(1, min(MAX_PAIRS, len(indices), int(set_budget_s / first_s)))
+        sets_s += len(indices) / count * seconds(partial(score_pairs, split, indices[-count:], False))
+        scores_bytes += len(indices) / count * _count_bytes(run / VALIDATIONS)
+        saved_bytes += saved * _count_bytes(run / PAIRS / split)
+    checkpoint_s = seconds(partial(state.save, run / LAST, session.config))
+    return ValidationCosts(
+        sets_s=sets_s,
+        fixed_pairs_s=crop_s * min(fixed_pairs.PAIRS, config.optim.steps * config.optim.batch),
+        checkpoint_s=checkpoint_s,
+        checkpoint_bytes=(run / LAST).stat().st_size,
+        scores_bytes=scores_bytes,
+        saved_pairs_bytes=saved_bytes,
+        is_scaled=bool(longer_crop_s),
+    )
+
+
+def _count_bytes(folder: Path) -> int:
+    return sum(file.stat().st_size for file in folder.glob("*"))
