@@ -16,7 +16,7 @@ from semraft.cli.options import Json, apply_options, print_table
 from semraft.config.purpose import purpose_of
 from semraft.plugins.registry import use_plugins
 from semraft.runs.study_layout import START, STUDY
-from semraft.storage.output_folder import name_unused_subfolder
+from semraft.storage.output_folder import EARLIER, name_unused_subfolder
 from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
@@ -95,7 +95,9 @@ def run(arguments: Sequence[str]) -> int:
         return request()
     except OutputExists:
         inform(f"--overwrite would move the study in {folder} aside, and start again")
-        return _run_definition(definition, folder / name_unused_subfolder(folder), options, overrides)
+        return _run_definition(
+            definition, folder / EARLIER / name_unused_subfolder(folder), options, overrides
+        )
 
 
 def _run_definition(definition: Study, folder: Path, options: RunOptions, overrides: list[str]) -> int:

@@ -17,6 +17,7 @@ from semraft.studies.runner import Execution, check_request, resolve_request
 from semraft.studies.study import Study
 from semraft.system.engine.bytecode import cache_bytecode
 from semraft.system.notices import inform
+from semraft.training.progress.run_costs import clock_without_compiling
 
 BUDGET_S = 45.0
 """The time after which no further variant is measured, counted from the start of the command."""
@@ -24,9 +25,13 @@ BUDGET_S = 45.0
 
 def print_dry_run(study: Study, folder: Path, execution: Execution) -> bool:
     """Print the plan of a command with its costs, and return whether no trial has failed on its machine."""
+    imports_s = time.process_time()  # The command has so far only computed.
     _, study, copies, variants, stop_after = resolve_request(study, folder, execution)
     outdated = find_affected_runs(study, folder, variants, execution.retrain)
-    extensions, _ = check_request(study, folder, variants, execution, copies, is_start=False)
+    with clock_without_compiling() as clock:
+        began_s = clock()
+        extensions, _ = check_request(study, folder, variants, execution, copies, is_start=False)
+        checks_s = imports_s + clock() - began_s
     if outdated and not (execution.retrain or ACCEPTS_EDITS.get()):
         raise ValueError(describe_outdated(folder, outdated))
     stages = find_stages(
@@ -39,7 +44,6 @@ def print_dry_run(study: Study, folder: Path, execution: Execution) -> bool:
     inform("measuring a few steps and validation pairs; the first use on a machine also compiles kernels")
     cache_bytecode()
     is_local = not (execution.launcher or execution.ray)
-    checks_s = time.process_time()  # The command has so far only computed, and will repeat these checks.
     estimates: list[StageCosts] = []
     with TemporaryDirectory(prefix="semraft-") as scratch:
         for number, stage in enumerate(stages):
@@ -71,10 +75,9 @@ def _describe_costs(
         for name, costs in estimate.measured.items():
             run_s = fmean(estimate.run_s[job] for job in stage.pending if job.variant == name)
             validation_s = costs.validation.sets_s + costs.validation.fixed_pairs_s
-            yield (
-                f"  {(stage.folder / name).relative_to(folder).as_posix()}: {format_duration(run_s)} per run, "
-                f"{format_duration(costs.steps.step_s)} per step, {format_duration(validation_s)} per validation"
-            )
+            parts = {"run": run_s, "step": costs.steps.step_s, "validation": validation_s}
+            times = ", ".join(f"{format_duration(seconds)} per {part}" for part, seconds in parts.items())
+            yield f"  {(stage.folder / name).relative_to(folder).as_posix()}: {times}"
     existing = next(place for place in (folder, *folder.absolute().parents) if place.exists())
     disk_bytes = sum(estimate.disk_bytes for estimate in estimates)
     free_gb = _round(shutil.disk_usage(existing).free / 1e9)
@@ -82,15 +85,15 @@ def _describe_costs(
     limited = [costs.steps for costs in measured.values() if costs.steps.loader_remedy]
     if slowest := max(limited, key=lambda steps: steps.waiting_frac, default=None):
         yield (
-            f"The loader is the limit: a step waits for its data {100 * slowest.waiting_frac:.0f} % of the time. "
-            f"{slowest.loader_remedy}."
+            f"The loader is the limit: a step waits for its data {100 * slowest.waiting_frac:.0f} % of the "
+            f"time. {slowest.loader_remedy}."
         )
     left_out = ["compiling kernels", "the logs and the report", "runs that fail or roll back"]
     if not is_local:
         left_out.append("the launcher or the cluster, so the time applies only to this machine")
     yield f"Left out: {'; '.join(left_out)}."
     if assumed := [name for estimate in estimates for name in estimate.assumed]:
-        yield f"The time did not suffice to measure {', '.join(assumed)}, so each counts as the first variant."
+        yield f"There was no time to measure {', '.join(assumed)}, so each counts as the first variant."
     if any(costs.steps.is_scaled for costs in measured.values()):
         yield "A whole step takes too long to measure here, so its time is scaled from one pair of the batch."
     if any(costs.validation.is_scaled for costs in measured.values()):

@@ -34,9 +34,7 @@ def find_affected_runs(
     if retrain and needs_start and any(run.is_relative_to(folder / START) for run in everywhere):
         affected.update(study.continuing)  # They could not tell afterwards that their start was replaced.
     if ACCEPTS_EDITS.get() and not retrain:
-        affected.update(
-            study._ignored
-        )  # No file may define them any more, so nothing else could select them.
+        affected.update(study._ignored)  # Their file may be gone, so that no command could select them.
     return {
         run: changed
         for run, changed in everywhere.items()

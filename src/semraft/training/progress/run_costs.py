@@ -103,7 +103,7 @@ def measure_costs(
     """Begin a run in a scratch folder, and time its parts for about `budget_s`.
 
     Args:
-        validation: The costs of a run with the same network and validation sets, which are then not measured.
+        validation: The costs of a run with the same network and validation sets, to use again.
     """
     began_s = clock()
     with _open_trial(config, scratch) as (session, step):
@@ -196,7 +196,7 @@ def _measure_steps(
         step_s, waiting_s = run_steps(rounds * workers)
         start_s += max(0, first_s - step_s) * (1 if may_scale else WARM_UP_STEPS)
         trained = range(config.start_step + 1, config.optim.steps + 1)
-        if statistics_frac := fmean(separates_terms(config, number) for number in trained):
+        if statistics_frac := fmean(separates_terms(config, number, state.is_compiled) for number in trained):
             step_s += statistics_frac * max(0, run_steps(1, separates=True)[0] - step_s)
     is_limited = 100 * waiting_s / step_s > MAX_WAITING_PCT
     return StepCosts(
