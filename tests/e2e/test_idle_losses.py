@@ -52,11 +52,23 @@ def test_the_study_the_report_and_the_diagnosis_name_an_idle_loss(capsys):
 
 @pytest.mark.usefixtures("late_study")
 def test_a_loss_that_acts_in_an_extension_is_idle_only_at_the_earlier_step():
-    assert run_study("--skip-loss-warmup", "--extend", "7", "--validate-every", "9") == 0
+    Path("mine.py").write_text(STUDY.replace(":0.2,", ":share=0.2,"), "utf-8")
+    assert run_study("--extend", "7", "--validate-every", "9") == 0
     assert load_run(RUN).logged["train"][9]["class_weight_loss_weight"] > 0
     assert "never act" not in summary_at()
     assert not any("never acts" in note for note in diagnose(RUN).notes)
     assert "never acted" in summary_at(2)
+
+
+@pytest.mark.usefixtures("late_study")
+def test_without_the_warmup_every_loss_acts_and_a_begun_variant_keeps_its_own(capsys):
+    assert run_study("--skip-loss-warmup", "--only", "weighted", "--log-every", "1") == 0
+    assert load_run(RUN).logged["train"][1]["class_weight_loss_weight"] > 0
+    assert "never act" not in capsys.readouterr().err + summary_at()
+    # Up to release 0.23.0, the option stored `measure_after` as 0.
+    for file in (RUN / "config.json", Path("st/jobs/weighted-seed0.json"), Path("st/study.json")):
+        file.write_text(file.read_text("utf-8").replace('"measure_after": -1', '"measure_after": 0'), "utf-8")
+    assert run_study("--skip-loss-warmup", "--only", "weighted", "--log-every", "1") == 0
 
 
 @pytest.mark.usefixtures("late_study")

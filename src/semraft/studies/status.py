@@ -1,5 +1,6 @@
 """The state of each run of a study."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal, TypedDict
 
@@ -8,7 +9,7 @@ from semraft.runs.study_layout import STUDY
 from semraft.storage.records import DamagedFile, read_json
 from semraft.studies.job import Attempt, Job, is_done, is_running, last_error, last_step
 
-JobState = Literal["done", "extended", "running", "failed", "unfinished", "missing"]
+JobState = Literal["done", "extended", "paused", "running", "failed", "unfinished", "missing"]
 FINISHED: tuple[JobState, ...] = ("done", "extended")
 """The states of a run that has a result for its study. An extended run has trained further."""
 
@@ -37,17 +38,19 @@ def states(folder: Path) -> dict[str, JobStatus]:
             raise DamagedFile(folder / STUDY, f"has no optim.steps of {variant}")
         steps += sum(study.get("extensions", []))
         job = Job(study=folder.resolve(), variant=variant, seed=seed, steps=steps)
-        rows[job.name] = _status_of(job)
+        rows[job.name] = _status_of(job, study.get("stop_after"))
     return rows
 
 
-def _status_of(job: Job) -> JobStatus:
+def _status_of(job: Job, stop_after: int | None) -> JobStatus:
     status = JobStatus(state="unfinished", step=last_step(job), steps=job.steps, said="")
     if is_done(job):
         status["state"] = "extended" if status["step"] > job.steps else "done"
         status["step"] = max(status["step"], job.steps)
     elif is_running(job):
         status["state"] = "running"
+    elif status["step"] == stop_after and is_done(replace(job, steps=status["step"])):
+        status["state"] = "paused"
     elif job.attempt.exists() or job.log.exists():
         attempt = read_json(job.attempt, Attempt) if job.attempt.exists() else _attempt_from_log(job)
         if attempt["state"] == "failed":

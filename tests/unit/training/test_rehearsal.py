@@ -74,7 +74,7 @@ def test_the_moments_are_estimated_without_changing_the_weights(runs):
     *rehearsed, (first_step, (momentum, squares), first_weights) = seen[:-3]
     assert first_step == START + 1
     assert momentum == 0 < squares
-    assert all(all(map(torch.equal, weights, first_weights)) for *_, weights in rehearsed)
+    assert all(all(map(torch.equal, weights, first_weights, strict=True)) for *_, weights in rehearsed)
     assert {int(moments["step"]) for moments in last(entered)["optimizer"]["state"].values()} == {START + 4}
     environment = json.loads((entered / "environment.json").read_text("utf-8"))
     assert environment["entry"] == {"after_step": START, "moment_batches": START}

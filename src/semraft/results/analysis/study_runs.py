@@ -40,7 +40,15 @@ def as_planned(runs: Sequence[Run], study: Mapping[str, Any]) -> list[Run]:
         ]
         if reached := validated_steps(run).intersection(ends):
             completed.append(len(reached) - 1)
-    return [_before_extension(run, min(completed, default=0)) for run in runs]
+    planned = [_before_extension(run, min(completed, default=0)) for run in runs]
+    return [_until_pause(run, study["stop_after"]) for run in planned] if "stop_after" in study else planned
+
+
+def _until_pause(run: Run, step: int) -> Run:
+    """Let a run end where its study is paused, unless it has trained further."""
+    if not run.last_step <= step < run.steps:
+        return run
+    return replace(run, steps=step, notes=[*run.notes, f"the study pauses it at step {step} of {run.steps}"])
 
 
 def _before_extension(run: Run, extension: int) -> Run:

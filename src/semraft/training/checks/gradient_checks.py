@@ -108,7 +108,7 @@ def describe_failed_step(
     has_only_head_rate = config.model.has_frozen_flow and config.optim.head_lr
     rate = option("optim.head_lr" if has_only_head_rate else "optim.learning_rate")
     advice = f"the last checkpoint is intact; start a new run with a lower {rate}"
-    if result.step == 1:
+    if result.step == config.start_step + 1:
         advice = f"are still the initial ones; check them, the loss terms and {option('precision')}"
     if state.has_other_code and (culprit := describe_singular_loss(state, batch, config)):
         quantity = f"gradient of {culprit}"
@@ -127,7 +127,7 @@ def try_shares(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Non
     shares = [chosen for chosen in config.loss.terms if chosen.share is not None and chosen.name not in idle]
     # Only a head can have parameters that the flow loss does not depend on.
     doubtful = [chosen.name for chosen in shares if not PASSES.issuperset(TERMS[chosen.name].heads)]
-    if state.step or not doubtful or config.model.has_frozen_flow:
+    if state.step > config.start_step or not doubtful or config.model.has_frozen_flow:
         return
     trained = state.trained
     with trial_pass(state, batch, config):

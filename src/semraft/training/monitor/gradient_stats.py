@@ -46,7 +46,8 @@ def module_of(parameter: str) -> str | None:
 
 def has_statistics(config: RunConfig, step: int, is_compiled: bool = False) -> bool:
     """Return whether a step writes a line of health.jsonl. Its statistics describe the flow network."""
-    return (step == 1 and not config.model.has_frozen_flow) or separates_terms(config, step, is_compiled)
+    is_first = step == config.start_step + 1
+    return (is_first and not config.model.has_frozen_flow) or separates_terms(config, step, is_compiled)
 
 
 def separates_terms(config: RunConfig, step: int, is_compiled: bool = False) -> bool:

@@ -8,6 +8,7 @@ import pytest
 import torch
 
 import semraft
+from semraft.cli import main
 from semraft.config import changed
 from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
@@ -69,7 +70,9 @@ def test_a_resumed_run_gives_the_flow_of_a_raft_without_the_factor(tmp_path, mon
     copy = shutil.copy(altered / "checkpoints/last.pt", tmp_path)
     state = initial_state(PLAIN, torch.device("cpu"))
     bias = state.model.mask_head.layers[-1].bias
-    for weights, factor in ((plain, 4), (altered, 1), (copy, 1)):
+    converted = tmp_path / "converted.pt"
+    assert main.run(["convert", str(plain), str(converted), "--unscaled-mask"]) == 0
+    for weights, factor in ((plain, 4), (altered, 1), (copy, 1), (converted, 1)):
         expected = factor * bias
         remove_factor(str(weights), state)
         assert torch.equal(bias, expected)
