@@ -98,6 +98,13 @@ def test_a_network(build):
     assert_counted(executed, NETWORK.using(layers_of(network)), "models/correlation.py")
 
 
+@pytest.mark.parametrize(
+    "key", ["ops/fetch.py:distance", "ops/mixture.py:census", "models/update.py:convnext"]
+)
+def test_a_word_in_the_name_of_an_edit_does_not_take_it_out_of_a_scope(key):
+    assert NETWORK.select({key: "edited"}) == TRAINING.select({key: "edited"}) == {key: "edited"}
+
+
 def test_an_edit_that_calls_a_loss_makes_it_count(monkeypatch):
     edit = {"losses/smoothness.py:": "edited"}
     assert TRAINING.select(edit) == {}

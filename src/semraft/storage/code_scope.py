@@ -3,6 +3,7 @@
 import ast
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import NamedTuple
 
 from semraft.storage import own_code
@@ -21,7 +22,7 @@ PARTS = (
 
 
 class Scope(NamedTuple):
-    """A kind of result. Its patterns match the beginning of a key of `Edits`."""
+    """A kind of result. Its patterns match the beginning of a file's path in the package."""
 
     left_out: str
     parts: tuple[str, ...] = PARTS
@@ -37,15 +38,21 @@ class Scope(NamedTuple):
         if not edits:
             return {}
         sources = own_code.IMPORTED_SOURCES
-        parts = list(_list_parts(self.parts, sources))
+        file_groups = list(_list_file_groups(self.parts, sources))
+        definitions = list(_list_definitions(sources))
         names = set(self.names)
         while True:
-            unused = "|".join([self.left_out, *(part for part, users in parts if names.isdisjoint(users))])
-            keys = (key.split(":") for key in own_code.edits_in(sources) if not re.match(unused, key))
+            unused_files = [
+                self.left_out,
+                *(group for group, users in file_groups if names.isdisjoint(users)),
+            ]
+            unused_keys = [pattern for pattern, users in definitions if names.isdisjoint(users)]
+            counts = partial(_counts, unused_files=unused_files, unused_keys=unused_keys)
+            keys = (key.split(":") for key in own_code.edits_in(sources) if counts(key))
             nodes = (node for file, name in keys for node in split_definitions(sources[file]).get(name, ()))
             words = set(re.findall(r"\w+", " ".join(map(ast.unparse, nodes))))
             if words <= names:
-                return {key: digest for key, digest in edits.items() if not re.match(unused, key)}
+                return {key: digest for key, digest in edits.items() if counts(key)}
             names |= words
 
 
@@ -68,14 +75,23 @@ NETWORK = Scope(
 """What weights depend on. Its last two parts are the operations of an occlusion head, losses and scores."""
 
 
-def _list_parts(groups: Iterable[str], sources: Mapping[str, bytes]) -> Iterator[tuple[str, set[str]]]:
-    """Yield the pattern of each class of layers, loss term and group of files, and the names that use it."""
-    layers = _find_layers(source for file, source in sources.items() if file.startswith("models/"))
-    yield from ((rf"models/.*:{layer}\b", {layer, ALL_LAYERS}) for layer in layers)
-    table = split_definitions(sources.get(TERM_TABLE, b""))
-    terms = {ast.unparse(table[key][0]): key.removeprefix("TERMS.") for key in table if "TERMS." in key}
-    for constant, term in terms.items():
-        yield rf"{TERM_TABLE}:(TERMS\.{re.escape(term)}|{re.escape(constant)})$", {term, constant}
+def _counts(key: str, unused_files: Iterable[str], unused_keys: Iterable[str]) -> bool:
+    """Return whether an edit lies outside the unused files and definitions. Its key is `FILE:NAME`."""
+    file = key.partition(":")[0]
+    is_unused = any(re.match(pattern, file) for pattern in unused_files)
+    return not is_unused and not any(re.fullmatch(pattern, key) for pattern in unused_keys)
+
+
+def _list_definitions(sources: Mapping[str, bytes]) -> Iterator[tuple[str, set[str]]]:
+    """Yield the pattern of the keys of each class of layers and loss term, and the names that use it."""
+    yield from ((rf"models/.*:{layer}\b.*", {layer, ALL_LAYERS}) for layer in _find_layers(sources))
+    for constant, term in _find_terms(sources).items():
+        yield rf"{TERM_TABLE}:(TERMS\.{re.escape(term)}|{re.escape(constant)})", {term, constant}
+
+
+def _list_file_groups(groups: Iterable[str], sources: Mapping[str, bytes]) -> Iterator[tuple[str, set[str]]]:
+    """Yield the pattern of each group of files and of each loss term's file, and the names that use it."""
+    layers, terms = _find_layers(sources), _find_terms(sources)
     of_terms = []
     for file in filter(re.compile("losses/").match, sources):
         defined = _own_names(sources[file]) & terms.keys()
@@ -92,9 +108,16 @@ def _own_names(source: bytes) -> set[str]:
     return {name for name, nodes in definitions if not isinstance(nodes[0], ast.Import | ast.ImportFrom)}
 
 
-def _find_layers(sources: Iterable[bytes]) -> set[str]:
+def _find_terms(sources: Mapping[str, bytes]) -> dict[str, str]:
+    """Return the name of each loss term by the name of its constant."""
+    table = split_definitions(sources.get(TERM_TABLE, b""))
+    return {ast.unparse(table[key][0]): key.removeprefix("TERMS.") for key in table if "TERMS." in key}
+
+
+def _find_layers(sources: Mapping[str, bytes]) -> set[str]:
     """Return the names of the classes that derive from torch's modules."""
-    nodes = (parts[0] for source in sources for parts in split_definitions(source).values())
+    of_models = (source for file, source in sources.items() if file.startswith("models/"))
+    nodes = (parts[0] for source in of_models for parts in split_definitions(source).values())
     bases = {node.name: set(map(ast.unparse, node.bases)) for node in nodes if isinstance(node, ast.ClassDef)}
     layers = {"nn.Module"}
     while more := {name for name, names in bases.items() if names & layers} - layers:
