@@ -16,6 +16,7 @@ from safetensors import SafetensorError
 from semraft.storage.paths import expand_home
 from semraft.storage.shipped.hugging_face import (
     cached_file,
+    describe_failure,
     find_file,
     first_sentence,
     looks_like_path,
@@ -75,7 +76,7 @@ def load_from_hub[Loaded](name: str, purpose: str, load: Callable[[Any, str], Lo
                 else f"check the name and the network, or download https://huggingface.co/{name} on "
                 "another machine and pass that folder; HF_HUB_OFFLINE=1 forbids downloads"
             )
-            raise ValueError(f"cannot load the model {name}: {advice} ({first_sentence(error)})") from error
+            raise ValueError(f"cannot load the model {name}: {advice} ({describe_failure(error)})") from error
 
 
 def read_settings(transformers: Any, place: str) -> dict[str, Any]:

@@ -57,7 +57,7 @@ def download(repository: str, timeout_s: float) -> Path:
             path = Path(hub.hf_hub_download(repository, find_file(repository, FILES, timeout_s)))
     except Exception as error:  # The client's errors share no base class.
         raise OSError(
-            f"cannot download {hub.constants.ENDPOINT}/{repository} ({first_sentence(error)}): check the "
+            f"cannot download {hub.constants.ENDPOINT}/{repository} ({describe_failure(error)}): check the "
             "name, or download it on another machine and pass its folder"
         ) from error
     inform(f"downloaded {repository} to {path}")
@@ -101,7 +101,19 @@ def find_file(repository: str, names: Sequence[str], timeout_s: float) -> str:
     raise OSError(f"the repository has no {names[0]}")
 
 
-def first_sentence(error: Exception) -> str:
+def describe_failure(error: BaseException) -> str:
+    """State an error and its innermost cause, because the libraries blame the network for any error."""
+    cause = error
+    while inner := cause.__cause__ or (None if cause.__suppress_context__ else cause.__context__):
+        cause = inner
+    outer, innermost = first_sentence(error), first_sentence(cause)
+    if cause is error:
+        return outer
+    named = f"{type(cause).__name__}: {innermost}"
+    return named if innermost == outer else f"{outer}; {named}"
+
+
+def first_sentence(error: BaseException) -> str:
     """Shorten an error of the client or of `transformers` to the reason that fits into one line."""
     return re.split(r"\. |\n| for url", str(error).strip())[0].removesuffix(".") or type(error).__name__
 

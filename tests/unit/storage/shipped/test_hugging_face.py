@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -133,6 +134,21 @@ def test_a_failed_download_is_one_line_and_is_not_retried(
     assert f"{hub.url}/{SPRING}" in line
     assert reason in line
     assert len(set(hub.requests)) == len(hub.requests)
+
+
+@pytest.mark.parametrize("is_model", [False, True])
+def test_a_failed_download_names_its_innermost_error(hub: Hub, is_model: bool, monkeypatch) -> None:
+    def fail(*arguments, **options):
+        try:
+            raise OverflowError("timeout is too large")
+        except OverflowError as error:
+            raise OSError("We couldn't connect. Check your network.") from error
+
+    monkeypatch.setattr("huggingface_hub.hf_hub_download", fail)
+    monkeypatch.setattr("semraft.models.hub.find_file", lambda *arguments: None)
+    monkeypatch.setattr("semraft.models.hub.imported_transformers", nullcontext)
+    with pytest.raises((OSError, ValueError), match="OverflowError: timeout is too large"):
+        load_from_hub(SPRING, "a test", fail) if is_model else weights_file(SPRING)
 
 
 def test_an_interrupted_download_is_not_cached(hub: Hub, monkeypatch: pytest.MonkeyPatch) -> None:
