@@ -21,7 +21,7 @@ import numpy as np
 import scipy
 
 from semraft.data.datasets import pairs
-from semraft.data.files.pictures import read_image, whole
+from semraft.data.files.pictures import read_dataset_image, whole
 from semraft.data.labels.taxonomy import read_labels
 from semraft.data.lidar import LidarFlow, lidar_flow, rigid, transform, vehicle_flow
 from semraft.ops.classes import with_background
@@ -269,7 +269,7 @@ def _read(pair: Pair, choose: Choose, drives: dict[Path, RawDrive], with_vehicle
     files, folder = pair.files, pair.files["image1"].parents[2]
     if folder not in drives:
         drives[folder] = RawDrive(folder)
-    image1, image2 = read_image(files["image1"]), read_image(files["image2"])
+    image1, image2 = read_dataset_image(files["image1"]), read_dataset_image(files["image2"])
     size = image1.shape[0], image1.shape[1]
     part = FramePart(choose(size), size, files["image1"].name)
     require_size(files["image2"], (image2.shape[0], image2.shape[1]), size, part.measured)

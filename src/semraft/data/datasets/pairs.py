@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 
 from semraft.data.files.formats import Encoding, read_flow
-from semraft.data.files.pictures import decode_image, read_image, whole
+from semraft.data.files.pictures import decode_image, read_dataset_image, whole
 from semraft.data.labels.native_classes import label_fields, native_classes
 from semraft.data.labels.taxonomy import read_source_ids
 from semraft.ops.bounds import in_frame
@@ -153,7 +153,7 @@ def read_frames(
     else:
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
     has_one_frame = pair.files.keys().isdisjoint(("image2", "flow"))
-    image2 = image1 if has_one_frame else read_image(pair.files["image2"], part, bits, upright)
+    image2 = image1 if has_one_frame else read_dataset_image(pair.files["image2"], part, bits, upright)
     files = files_to_read(pair)
     others = {role: fields[role](path, part=part) for role, path in files.items() if role in fields}
     for role in CLASS_FIELDS:

@@ -7,9 +7,11 @@ Other formats are rejected, even if OpenCV supports them.
 """
 
 import io
+import os
 import re
 import struct
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -56,7 +58,8 @@ def read_image(
     Args:
         path: The image file.
         part: The window to read, and the size that the image must have. Default: the whole image.
-        bits: The number of bits that a 16-bit file uses. By default a 16-bit file is rejected.
+        bits: The number of bits that a 16-bit file uses. Default: as few as hold its values, as in a command.
+            State it if several frames need the same scale.
         upright: Whether to apply the EXIF orientation of a photograph. By default the stored pixels are
             returned, which are the grid of a ground-truth flow.
 
@@ -71,6 +74,16 @@ def read_image(
         [7, 7, 7]
     """
     path = user_path(path)
+    if bits is not None:
+        return read_dataset_image(path, part, bits, upright)
+    image, _ = _decode_and_turn(path, read_bytes(path), chosen(path, part), upright)
+    return FrameDepth().to_8_bits([image])[0]
+
+
+def read_dataset_image(
+    path: Path, part: FramePart | None = None, bits: int | None = None, upright: bool = False
+) -> UInt8[np.ndarray, "H W 3"]:
+    """Read an image like `read_image`, but reject a 16-bit file whose dataset does not state its `bits`."""
     return decode_image(path, read_bytes(path), chosen(path, part), bits, upright)
 
 
@@ -87,7 +100,7 @@ def chosen(path: Path, part: FramePart | None) -> Choose:
 def decode_image(
     path: Path, data: bytes, choose: Choose, bits: int | None = None, upright: bool = False
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """Decode the window that `choose` selects from the bytes of an image file, as `read_image` does."""
+    """Decode the window that `choose` selects from the bytes of an image file, for a dataset."""
     image, _ = _decode_and_turn(path, data, choose, upright)
     if image.dtype == np.uint8:
         return image
@@ -181,6 +194,35 @@ def narrow_range(images: Sequence[np.ndarray]) -> tuple[int, int] | None:
 def used_bits(largest: int) -> int:
     """Return the smallest common bit depth that holds a value."""
     return next(bits for bits in (8, 10, 12, 14, 16) if largest < 2**bits)
+
+
+@dataclass
+class FrameDepth:
+    """The number of bits that the 16-bit frames of one input have used so far.
+
+    Cameras store 10, 12 or 14 bits in 16-bit files without scaling them.
+    """
+
+    bits: int = 0
+
+    def to_8_bits(self, images: Sequence[np.ndarray]) -> list[UInt8[np.ndarray, "H W 3"]]:
+        """Give the 16-bit images of a pair one scale, and stretch a narrow range such as a thermal one."""
+        deep = [image for image in images if image.dtype == np.uint16]
+        self.bits = max([self.bits, *(used_bits(int(image.max())) for image in deep)])
+        if deep and (narrow := narrow_range(images)):
+            return [stretch_range(image, *narrow) for image in images]
+        return [image if image.dtype == np.uint8 else to_8_bits(image, self.bits) for image in images]
+
+    def read_files(self, *images: object) -> list[object]:
+        """Replace the paths among some images with their upright pixels."""
+        paths = {at: user_path(path) for at, path in enumerate(images) if isinstance(path, str | os.PathLike)}
+        pixels = self.to_8_bits([read_full_depth(path, upright=True) for path in paths.values()])
+        return list((dict(enumerate(images)) | dict(zip(paths, pixels, strict=True))).values())
+
+
+def stretch_range(image: UInt16[np.ndarray, "H W 3"], low: int, high: int) -> UInt8[np.ndarray, "H W 3"]:
+    """Map the values from `low` to `high` to 0..255, without enlarging their differences."""
+    return np.asarray(np.rint((image.clip(low, high) - low) * (255 / max(high - low, 255))), np.uint8)
 
 
 def _decode_and_turn(

@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.data.files.orientation import UPRIGHT
-from semraft.data.files.pictures import narrow_range, read_upright, to_8_bits, used_bits
+from semraft.data.files.pictures import narrow_range, read_upright, stretch_range, to_8_bits, used_bits
 from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import (
     MIN_TIME_STAMP,
@@ -265,8 +265,8 @@ class ImageReader:
                 self.frame_source.notices.append(
                     f"the narrow range of 16-bit images is stretched: {low} to {high} in {paths[0]}"
                 )
-            self.has_stretched, gain = True, 255 / max(high - low, 255)
-            return [np.rint((image.clip(low, high) - low) * gain).astype(np.uint8) for image in images]
+            self.has_stretched = True
+            return [stretch_range(image, low, high) for image in images]
         return [self._scaled(path, self.bits) for path in paths]
 
     def _read_stored(self, path: Path) -> np.ndarray | None:

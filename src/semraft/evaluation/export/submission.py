@@ -11,7 +11,7 @@ import numpy as np
 
 from semraft.config.label_models import ObjectOptions, warn_of_untracked, warn_of_unused
 from semraft.data.files.formats import read_flow, write_flow
-from semraft.data.files.pictures import read_image
+from semraft.data.files.pictures import read_dataset_image
 from semraft.data.objects.files.matching import InputFrames
 from semraft.evaluation.export.benchmark_files import (
     KITTI_PAIRS,
@@ -148,11 +148,11 @@ def write_submission(
         first: Start = cold_start
         if file in followed:
             first = carried_forward(read_flow(folder / followed[file])[0] if flow is None else flow)
-        frame1 = read_image(image1)
+        frame1 = read_dataset_image(image1)
         flow = predict(
             model,
             frame1,
-            read_image(image2),
+            read_dataset_image(image2),
             num_updates,
             top_padding="none" if is_kitti else "half",
             start=first,

@@ -14,12 +14,15 @@ from semraft.data.files.masks import read_mask, write_mask
 from semraft.data.files.pictures import (
     holds_ids,
     read_colors,
+    read_dataset_image,
     read_ids,
     read_image,
     write_ids,
     write_image,
     write_palette,
 )
+from semraft.data.frames import frame_pairs
+from semraft.inference.conversions import to_image_pairs
 from semraft.sample import DamagedFile
 from tests.unit.data.fake_trees import png16
 
@@ -66,9 +69,22 @@ def test_grey_is_repeated_and_alpha_dropped(tmp_path: Path, image: np.ndarray) -
     np.testing.assert_array_equal(read_image(tmp_path / "alpha.png"), image)
 
 
-def test_a_16_bit_picture_is_refused(tmp_path: Path) -> None:
+def test_a_16_bit_picture_is_refused_only_in_a_dataset(tmp_path: Path) -> None:
+    path = png16(tmp_path / "a.png", 1000, 2000, 3000)
+    assert np.array_equal(read_image(path), read_image(path, bits=12))
     with pytest.raises(DamagedFile, match="has uint16 values"):
-        read_image(png16(tmp_path / "a.png", 1000, 2000, 3000))
+        read_dataset_image(path)
+
+
+@pytest.mark.parametrize(("low", "high"), [(0, 2**16), (0, 2**12), (7000, 7400)])
+def test_python_scales_the_16_bit_files_of_a_pair_as_a_command_does(low, high, tmp_path, rng):
+    paths = tmp_path / "0.png", tmp_path / "1.png"
+    for path, span in zip(paths, ((high - low) // 5, high - low), strict=True):
+        cv2.imwrite(str(path), rng.integers(low, low + span, (16, 24), np.uint16))
+    (expected,) = frame_pairs(tmp_path).pairs
+    ((image1, image2),) = to_image_pairs(*paths)
+    assert np.array_equal(image1, expected.image1)
+    assert np.array_equal(image2, expected.image2)
 
 
 def test_exif_orientation_does_not_turn_the_grid(tmp_path: Path) -> None:
