@@ -6,6 +6,7 @@ from semraft import data
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
 from semraft.data.checks.requirements import refuse_doubtful_table
+from semraft.data.checks.zeros import refuse_unknown_zeros
 from semraft.data.torch_data import Transform, with_transform
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
@@ -57,6 +58,7 @@ def open_dataset(
         )
     if label_table is None:
         refuse_doubtful_table(dataset)
+    refuse_unknown_zeros(dataset)
     if dataset.problems:
         first = dataset.problems[0]
         warn(

@@ -251,6 +251,7 @@ def pack(
     """
     from semraft.data import open_dataset
     from semraft.data.checks.requirements import refuse_doubtful_table
+    from semraft.data.checks.zeros import refuse_unknown_zeros
     from semraft.data.files.packed import pack as write
     from semraft.sample import FlowDataset
     from semraft.system.progress_bar import ProgressBar
@@ -261,6 +262,7 @@ def pack(
         )
         if label_table is None:
             refuse_doubtful_table(flow_dataset)
+        refuse_unknown_zeros(flow_dataset)
         return flow_dataset
 
     bar = partial(ProgressBar, unit="pair")

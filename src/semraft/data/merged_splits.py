@@ -23,6 +23,8 @@ def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
     added = (dataclasses.replace(pair, id=name) for pair, name in zip(others, own_ids, strict=True))
     changes: dict[str, Any] = {"problems": (*train.problems, *val.problems)}
     changes["stills"] = train.stills and val.stills
+    unstated = (name for name, own_id in own_ids.items() if own_id in val._unstated_zeros)
+    changes["_unstated_zeros"] = train._unstated_zeros.union(unstated)
     for name in ("read", "read_window", "origin"):
         functions = getattr(train, name), getattr(val, name)
         # Unlike a closure, a partial can be pickled.

@@ -14,6 +14,7 @@ from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.data import MADE, find_split, is_built_in, kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
+from semraft.data.checks.zeros import refuse_unknown_zeros
 from semraft.data.datasets.turned_images import warn_of_stored_grid
 from semraft.data.input_files import input_files
 from semraft.data.merged_splits import merge_splits
@@ -124,6 +125,7 @@ def score(
         refuse_problems(dataset, damaged, missing)
         if label_table is None:
             refuse_doubtful_table(dataset)
+        refuse_unknown_zeros(dataset)
     else:
         dataset = dataset_name
         if missing == "refuse":

@@ -230,6 +230,8 @@ class FlowDataset:
     as they are, and None if the crops must not be mirrored."""
     _listed: tuple[Pair, ...] = dataclasses.field(default=(), compare=False, repr=False)
     """If some pairs lack a file, all pairs with the files that they should have (see `data.incomplete`)."""
+    _unstated_zeros: frozenset[str] = dataclasses.field(default=frozenset(), compare=False, repr=False)
+    """The ids of a user's pairs whose table does not state what a flow of zero means."""
 
     def __len__(self) -> int:
         return len(self.pairs)

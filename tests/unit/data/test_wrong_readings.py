@@ -347,7 +347,7 @@ PLANTED = {
     ),
     "flow of other scenes": Planted("flying-chairs", drives_exchanged, "flow not aligned"),
     "flow of one pair alone": Planted("flying-chairs", one_flow_negated, "misfit .*signs flipped"),
-    "unknown flow called valid": Planted("sintel", each_flow(zero_on_the_left), "exactly 0, but the frames"),
+    "unknown flow called valid": Planted("sintel", each_flow(zero_on_the_left), "column zeros"),
     "backward flow for forward": Planted(
         "virtual-kitti", copied("backwardFlow/*/*.png", "forwardFlow/*/*.png"), "frames swapped"
     ),

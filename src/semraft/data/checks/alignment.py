@@ -151,6 +151,18 @@ def misfit(sums: Sums) -> str:
     return alignment.reason if estimated < PAIR_BETTER_RATIO * alignment.photometric_flow else ""
 
 
+def describe_unknown_zeros(sums: Sums) -> str:
+    """Return a message if many zeros stand for unknown flow, given the sums of `zeros.measure_zeros`."""
+    zeros_frac = sums.get("unknown_zeros", 0) / max(sums.get("tested", 0), 1)
+    if zeros_frac <= MIN_ZEROS_FRAC:
+        return ""
+    return (
+        f"{zeros_frac:.0%} of the valid pixels have a flow of exactly 0, which seems to stand for unknown "
+        "flow: run `semraft data describe` on the folder, or enter `unknown` or `valid` in the column zeros "
+        "of pairs.csv"
+    )
+
+
 def _reading_is_better(alternative: Errors, as_read: Errors) -> bool:
     """Return whether another interpretation of the flow explains the frames clearly better."""
     if alternative[TEXTURE] < TEXTURE_DECIDES_RATIO * as_read[TEXTURE]:
@@ -158,7 +170,7 @@ def _reading_is_better(alternative: Errors, as_read: Errors) -> bool:
     return bool((alternative < as_read * (CLEARLY_BETTER_RATIO, TEXTURE_CONFIRMS_RATIO)).all())
 
 
-def _estimate_is_better(estimated: Errors, as_read: Errors) -> bool:
+def estimate_is_better(estimated: Errors, as_read: Errors) -> bool:
     """Return whether estimated motion explains the frames clearly better, in both color and texture."""
     return bool((estimated < as_read * (ESTIMATE_BETTER_RATIO, ESTIMATE_CONFIRMS_RATIO)).all())
 
@@ -174,11 +186,11 @@ def _static_verdict(sums: Sums, moving_frac: float) -> tuple[Verdict, str]:
     still = f"{moving_frac:.2%} of the valid pixels move"
     kinds = ("zero", "of_size", "estimated")
     zero, of_size, estimated = (sums[f"still_{kind}"] / sums["visible"] for kind in kinds)
-    if _estimate_is_better(of_size, zero):
+    if estimate_is_better(of_size, zero):
         return "not aligned", (
             f"{still}; better: in parts of the frame's width and height {_compare(of_size, zero)}"
         )
-    if _estimate_is_better(estimated, zero):
+    if estimate_is_better(estimated, zero):
         return "not aligned", (
             f"{still}, but the frames do: better: {ESTIMATED} {_compare(estimated, zero)}: validity is "
             "inverted, or the flow was lost or scaled down"
@@ -196,7 +208,7 @@ def _verdict(
     better = {name: e for name, e in readings.items() if name != ESTIMATED and _reading_is_better(e, as_read)}
     best = min(better.values(), key=lambda error: float(error.prod()), default=as_read)
     unexplained = not better or (estimated < ESTIMATE_EXPLAINS_RATIO * best).all()
-    if unexplained and _estimate_is_better(estimated, as_read):
+    if unexplained and estimate_is_better(estimated, as_read):
         return "not aligned", (
             f"better: {ESTIMATED} {_compare(estimated, as_read)}: the flow belongs to other frames or to "
             "another camera, or the frames were cropped or resized"
@@ -206,12 +218,8 @@ def _verdict(
         return "not aligned", f"better: {' or '.join(names)} {_compare(best, as_read)}"
     if in_frame_frac < MIN_IN_FRAME_FRAC:
         return "not aligned", f"{1 - in_frame_frac:.0%} of the flow leaves the frame"
-    zeros_frac = sums.get("zeros", 0) / sums["visible"]
-    if zeros_frac > MIN_ZEROS_FRAC and _estimate_is_better(sums["estimated_zeros"], sums["error_zeros"]):
-        return "not aligned", (
-            f"{zeros_frac:.0%} of the valid pixels have a flow of exactly 0, but the frames move there: "
-            "unknown flow is marked as valid"
-        )
+    if zeros := describe_unknown_zeros(sums):
+        return "not aligned", zeros
     # Zero flow by itself would be too easy to beat, because interpolation smooths noise along any flow.
     # Flipped flow is smoothed just as much.
     baseline = np.minimum(readings[ZERO_FLOW], readings[FLIPPED])

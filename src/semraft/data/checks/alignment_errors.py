@@ -97,9 +97,6 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
         estimate = _estimate_motion(sample.image1, sample.image2)
         errors[ESTIMATED] = error_of(estimate)
         sums["still_estimated"] = error_of(estimate, visible)
-        zeros = visible & ~sample.flow.any(-1)
-        sums |= {"zeros": int(zeros.sum()), "error_zeros": _sum(zero_error, zeros)}
-        sums["estimated_zeros"] = error_of(estimate, zeros)
     else:
         errors[ESTIMATED], sums["still_estimated"] = errors[AS_READ], sums["still_zero"]
     if sample.occluded1 is not None:
@@ -107,6 +104,15 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
         sums |= {"covered": int(covered.sum()), "error_covered": _sum(flow_error, covered)}
     readings = {f"reading {name}": error for name, error in errors.items()}
     return sums | readings | _label_differences(sample, seen, adjacent)
+
+
+def measure_motion(sample: FlowSample, mask: Mask) -> tuple[Errors, Errors]:
+    """Sum the errors of some pixels along motion that is estimated from the frames, and with zero flow."""
+    frame1, frame2 = _features(sample.image1), _features(sample.image2)
+    warped, inside = _warp(frame2, _estimate_motion(sample.image1, sample.image2), cv2.INTER_LINEAR)
+    zero_error = cv2.absdiff(frame1, frame2)
+    estimated = _sum(cv2.absdiff(frame1, warped), mask & inside) + _sum(zero_error, mask & ~inside)
+    return estimated, _sum(zero_error, mask)
 
 
 def _gray_without_rain(image: Image) -> UInt8[np.ndarray, "H W"]:

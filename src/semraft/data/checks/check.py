@@ -17,6 +17,7 @@ from semraft.data.checks import alignment, alignment_errors
 from semraft.data.checks.alignment import Alignment
 from semraft.data.checks.alignment_errors import Sums
 from semraft.data.checks.ignored_pixels import count_labeled, ignored_warning
+from semraft.data.checks.zeros import measure_zeros
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.identity import Identities
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
@@ -253,6 +254,7 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
                     beside[place] = _with_own_labels(dataset[other], dataset)
         png_flow = "flow" in pair.files and ".png" in pair.files["flow"].suffixes
         sums |= alignment_errors.measure(_with_own_labels(sample, dataset), png_flow, beside)
+        sums |= measure_zeros(sample)
     magnitude_max_px, frames = float(magnitude.max(initial=0)), b""
     if magnitude_max_px >= 1 and "image1" in pair.files:
         frames = b"".join(

@@ -111,7 +111,10 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
         dataset = replace(dataset, classes=native_classes(table), label_table=as_public(table))
     if isinstance(table, OwnTable):
         dataset = replace(dataset, earlier_readings=functools.partial(_earlier_readings, table, stated))
-    return replace(dataset, provides=fields, reading=_reading(table, stated))
+    unstated = frozenset(
+        name for name, row in chosen.items() if "flow" in row.paths and not row.storage.zeros
+    )
+    return replace(dataset, provides=fields, reading=_reading(table, stated), _unstated_zeros=unstated)
 
 
 def _reading(table: AnyTable | None, stated: dict[str, list[str]]) -> str:
@@ -167,7 +170,9 @@ def _read(
         # If a row also lists its flow file as a mask, the mask in that file has that role instead.
         is_validity = files["flow"] not in (files.get("invalid"), files.get("occluded1"))
         use_mask = is_validity or validity_key(files["flow"]) != "mask"
-        arrays["flow"], arrays["valid"] = storage.units.read(files["flow"], part, use_mask)
+        arrays["flow"], arrays["valid"] = storage.units.read(
+            files["flow"], part, use_mask, drop_zeros=storage.zeros == "unknown"
+        )
     for role in files.keys() & {"valid", "invalid"}:
         arrays["valid"] &= read_mask_file(files[role], part, role) == (role == "valid")
         arrays["flow"][~arrays["valid"]] = 0

@@ -3,7 +3,7 @@
 import os
 from collections import Counter
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from semraft.config.per_dataset import PAIR_TABLES
 from semraft.data.files.channels import Channels, parse_channels
@@ -21,11 +21,15 @@ FILES = {
 """The role of the file in each column that holds a path."""
 OF_PAIRS = ("image2", "flow", "valid", "invalid", "labels2", "instances2", "occlusion")
 """The columns that the row of a still image leaves empty."""
-COLUMNS = (*FILES, "encoding", "scale_u", "scale_v", "sparse", "instance_channels", "bits", "scene", "split")
+_OF_FLOW = ("encoding", "scale_u", "scale_v", "sparse", "zeros")
+COLUMNS = (*FILES, *_OF_FLOW, "instance_channels", "bits", "scene", "split")
 SPLITS = {"train": "train", "training": "train", "val": "val", "validation": "val", "valid": "val"}
 SPLITS |= {"test": "test", "testing": "test"}
 """Maps the spellings of a split, in a cell or as a folder name, to the split."""
 _ENCODINGS = {keyword(name): name for name in FLOW_ENCODINGS}
+type Zeros = Literal["unknown", "valid"]
+"""The meaning of a flow of exactly zero."""
+_ZEROS: dict[str, Zeros] = {"unknown": "unknown", "invalid": "unknown", "valid": "valid"}
 
 
 class Storage(NamedTuple):
@@ -36,6 +40,7 @@ class Storage(NamedTuple):
     instance_channels: Channels
     bits: int | None
     """Number of bits that 16-bit frames use."""
+    zeros: Zeros | None = None
 
     def stated(self) -> list[str]:
         """Return the settings that the table specifies. They are part of the dataset's fingerprint."""
@@ -45,6 +50,7 @@ class Storage(NamedTuple):
             self.units.scale != (1, 1) and f"scale {self.units.scale}",
             " ".join(self.instance_channels),
             self.bits and f"{self.bits} bits",
+            self.zeros == "unknown" and "unknown zeros",  # Valid zeros are read as they are by default.
         )
         return [text for text in settings if text]
 
@@ -134,4 +140,7 @@ def _read_storage(row: Row) -> Storage:
     except ValueError as error:
         raise row.fault(f"instance_channels is {text!r}: {error}") from error
     units = FlowUnits(row.choice("encoding", _ENCODINGS), (scale_u or 1.0, scale_v or 1.0))
-    return Storage(units, row.flag("sparse"), channels, None if bits is None else int(bits))
+    zeros, sparse = row.choice("zeros", _ZEROS), row.flag("sparse")
+    if zeros == "unknown" and sparse is None:
+        sparse = True
+    return Storage(units, sparse, channels, None if bits is None else int(bits), zeros)

@@ -1,7 +1,7 @@
 """The wording of what was found in a folder, and of the files that are not used."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from semraft.data.describe.description import Guess
@@ -9,6 +9,7 @@ from semraft.data.describe.excluded_scenes import find_borrowed
 from semraft.data.describe.held_out import LEFT_OUT
 from semraft.data.describe.label_set import LabelSet, note_on
 from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, Pairs
+from semraft.data.describe.probes import Validity
 from semraft.data.describe.roles import Roles
 from semraft.data.describe.series import Series
 from semraft.data.describe.stated import Stated
@@ -39,7 +40,7 @@ def guesses_of_stills(count: int, why: str, stated: Stated) -> Iterator[Guess]:
 
 
 def guesses_of_pairs(
-    pairs: Pairs, fit: Fit | None, scene_of: dict[str, str], sparse: bool, stated: Stated
+    pairs: Pairs, fit: Fit | None, scene_of: dict[str, str], validities: Iterable[Validity], stated: Stated
 ) -> Iterator[Guess]:
     """Describe the pairs, their flow and their scenes."""
     if not pairs:
@@ -55,7 +56,7 @@ def guesses_of_pairs(
         fits = fit.error <= MAX_ERROR_RATIO * fit.zero_error
         why = f"the photometric error is {fit.error:.1f} with the flow and {fit.zero_error:.1f} without it"
         yield Guess("pairs", f"{summary}{fit.how}{camera}", "sure" if fits else "guess", why)
-        yield _guess_of_flow(fit, fits, sparse, stated)
+        yield _guess_of_flow(fit, fits, validities, stated)
     if scenes < len(scene_of):
         summary = f"{len(scene_of)} sequences form {scenes} scene{'s' if scenes > 1 else ''}"
         yield Guess(
@@ -63,13 +64,14 @@ def guesses_of_pairs(
         )
 
 
-def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
+def _guess_of_flow(fit: Fit, fits: bool, validities: Iterable[Validity], stated: Stated) -> Guess:
     kind = fit.family.kind
     units = fit.units
     summary = f"{len(fit.family.files)} in {fit.family.name}"
     summary += f" in the encoding {units.encoding}" if units.encoding else ""
     summary += f", scaled by {units.scale}" if units.scale != (1, 1) else ""
-    summary += f", {'sparse' if sparse else 'dense'}, {fit.valid_frac:.0%} valid"
+    kinds = (f"{'sparse' if is_sparse else 'dense'}, {frac:.0%} valid" for frac, is_sparse in validities)
+    summary += f", {' or '.join(dict.fromkeys(kinds))}"
     why = kind.why + ("; their array `mask` marks occluded pixels" if kind.holds_occlusion else "")
     sure: Sure = "sure"
     if not fits:

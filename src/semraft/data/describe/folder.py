@@ -25,7 +25,7 @@ from semraft.data.describe.probes import (
     choose_crop,
     describe_size_mismatch,
     find_low_contrast,
-    is_sparse,
+    measure_validities,
     sample_frames,
 )
 from semraft.data.describe.roles import Roles, assign_roles
@@ -35,6 +35,7 @@ from semraft.data.describe.series import Series, classify
 from semraft.data.describe.splits import is_split_list, stated_splits
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.describe.stills import is_video, separate_stills
+from semraft.data.describe.zeros import guesses_of_zeros, judge_zeros
 from semraft.data.file_names import files_in, group_name
 from semraft.data.files.pictures import used_bits
 
@@ -113,7 +114,8 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     _require_stated_roles(stated, roles, fit, labels)
     scene_of = group_scenes(folder, pairs, fit)
     split_of = assign_splits(folder, [pair for pair, _ in pairs], scene_of, splits)
-    sparse = fit is not None and is_sparse(folder, fit)
+    zeros = judge_zeros(folder, pairs, fit, roles, bits or 16) if fit else {}
+    validities = measure_validities(folder, pairs, fit, zeros) if fit else {}
     unused = describe_unusable(series) + describe_left_out(pairs, split_of)
     unused += [
         f"{family.name}: {sizes.get(family) or reason}"
@@ -129,14 +131,15 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     return Description(
         folder=folder,
         files=len(paths),
-        rows=list(table_rows(pairs, fit, roles, labels, scene_of, split_of, sparse, bits)),
+        rows=list(table_rows(pairs, fit, roles, labels, scene_of, split_of, validities, zeros, bits)),
         classes=labels.classes if labels else None,
         labels=labels,
         guesses=[
             guess_of_frames(series, bits, stated),
             *find_low_contrast(folder, deep_frames),
             *guesses_of_stills(len(pairs) - len(moving), why_stills, stated),
-            *guesses_of_pairs(moving, fit, scene_of, sparse, stated),
+            *guesses_of_pairs(moving, fit, scene_of, validities.values(), stated),
+            *guesses_of_zeros(moving, zeros),
             *guesses_of_labels(labels, paired),
             *guesses_of_roles(roles),
             *guesses_of_matches(pairs, labels, roles, excluded),

@@ -19,6 +19,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.data.checks.zeros import find_many_zeros
 from semraft.data.describe.excluded_scenes import ExcludedScenes
 from semraft.data.describe.kinds import Kind
 from semraft.data.describe.other_scenes import role_words, within_scenes
@@ -264,6 +265,9 @@ def _errors(
     valid: Mask,
 ) -> tuple[float, float]:
     """Return the photometric error with the flow and with zero flow. Flow out of the image counts as zero."""
+    # Zeros may stand for unknown flow, and many of them would make all interpretations look alike.
+    if (zeros := find_many_zeros(flow, valid)) is not None and (valid & ~zeros).any():
+        valid = valid & ~zeros
     x, y = match_positions(flow)
     fetched = np.where(in_frame(x, y)[..., None], cv2.remap(image2, x, y, cv2.INTER_LINEAR), image2)
     error, zero_error = (float(cv2.absdiff(image1, other)[valid].mean()) for other in (fetched, image2))

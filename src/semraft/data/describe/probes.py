@@ -1,13 +1,17 @@
 """Properties of frames and flow that are measured on a small sample of the files."""
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.checks.zeros import dense_fraction
+from semraft.data.datasets.pair_table import Zeros
 from semraft.data.describe.description import Guess
-from semraft.data.describe.pairing import Family, Fit
+from semraft.data.describe.pairing import Family, Fit, Pairs
 from semraft.data.describe.series import LOOKED_AT
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import narrow_range, read_full_depth
@@ -18,6 +22,14 @@ FRAMES_LOOKED_AT = 8
 MIN_DENSE_FRAC = 0.75
 """Flow is sparse if less than this fraction of the valid pixels has valid right and lower neighbors."""
 MAX_CROP = (288, 960)
+
+
+class Validity(NamedTuple):
+    """The valid pixels of some flow files."""
+
+    valid_frac: float
+    is_sparse: bool
+    """Whether they are scattered, like a lidar's points."""
 
 
 def choose_crop(folder: Path, frames: Sequence[Path], has_stills: bool, upright: bool) -> tuple[int, int]:
@@ -53,12 +65,24 @@ def find_low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
             yield Guess("contrast", f"{frames[0]} holds values from {narrow[0]} to {narrow[1]}", "sure", why)
 
 
-def is_sparse(folder: Path, fit: Fit) -> bool:
-    """Return whether the valid pixels of the flow are scattered, like a lidar's points."""
-    dense = []
-    for path in spread(sorted(fit.family.files), LOOKED_AT):
-        with suppress(DamagedFile, OSError):
-            _, valid = fit.units.read(folder / path, use_mask=not fit.family.kind.holds_occlusion)
-            inner = valid[:-1, :-1]
-            dense.append((inner & valid[1:, :-1] & valid[:-1, 1:]).sum() / max(1, inner.sum()))
-    return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
+def measure_validities(
+    folder: Path, pairs: Pairs, fit: Fit, zeros: Mapping[str, Zeros]
+) -> dict[Zeros | None, Validity]:
+    """Measure the valid pixels of a sample of the flow files, separately for each meaning of their zeros."""
+    flows: dict[Zeros | None, list[Path]] = defaultdict(list)
+    for pair, path in pairs:
+        if path:
+            flows[zeros.get(pair.scene)].append(folder / path)
+    validities = {}
+    for meaning, paths in flows.items():
+        fractions = []
+        for path in spread(sorted(paths), LOOKED_AT):
+            with suppress(DamagedFile, OSError):
+                _, valid = fit.units.read(
+                    path, None, not fit.family.kind.holds_occlusion, meaning == "unknown"
+                )
+                fractions.append((valid.mean(), dense_fraction(valid)))
+        if fractions:
+            valid_frac, dense_frac = np.mean(fractions, axis=0).tolist()
+            validities[meaning] = Validity(valid_frac, is_sparse=dense_frac < MIN_DENSE_FRAC)
+    return validities

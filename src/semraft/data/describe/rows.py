@@ -1,13 +1,14 @@
 """The rows of the table of pairs for a described folder."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from semraft.data.datasets.pair_table import OF_PAIRS
+from semraft.data.datasets.pair_table import OF_PAIRS, Zeros
 from semraft.data.describe.held_out import LEFT_OUT
 from semraft.data.describe.label_set import LabelSet
 from semraft.data.describe.pairing import Fit, Pairs
+from semraft.data.describe.probes import Validity
 from semraft.data.describe.roles import Roles
 from semraft.data.describe.stated import Role
 from semraft.data.labels.converted import converted_path
@@ -21,7 +22,8 @@ def table_rows(
     labels: LabelSet | None,
     scene_of: dict[str, str],
     splits: Sequence[str],
-    sparse: bool,
+    validities: Mapping[Zeros | None, Validity],
+    zeros: Mapping[str, Zeros],
     bits: int | None,
 ) -> Iterator[dict[str, str]]:
     """Yield the filled cells of each pair that has a split."""
@@ -34,6 +36,8 @@ def table_rows(
     for (pair, flow), split in zip(pairs, splits, strict=True):
         if split == LEFT_OUT:
             continue
+        meaning = zeros.get(pair.scene)
+        is_sparse = meaning in validities and validities[meaning].is_sparse
         cells = {
             "image1": pair.image1,
             "image2": pair.image2,
@@ -48,7 +52,8 @@ def table_rows(
             "encoding": fit and fit.units.encoding,
             "scale_u": scale_u,
             "scale_v": scale_v,
-            "sparse": sparse and "yes",
+            "sparse": "yes" if is_sparse else meaning == "unknown" and "no",
+            "zeros": meaning,
             "instance_channels": " ".join(roles.instance_channels),
             "bits": bits,
             "scene": scene_of[pair.scene],

@@ -20,6 +20,15 @@ RELATIVE_ENCODINGS = tuple(name for name in FLOW_ENCODINGS if name not in PNG_EN
 """Encodings whose unit depends on the image size."""
 
 
+def find_zeros(flow: Flow, size: tuple[int, ...]) -> Mask:
+    """Return the pixels whose flow is zero, or as close to it as Virtual KITTI's encoding gets at a size.
+
+    That encoding cannot store zero, which lies halfway between two of its values.
+    """
+    limit_v, limit_u = (1.5 * (side - 1) / 65535 for side in size)
+    return np.asarray((np.abs(flow[..., 0]) <= limit_u) & (np.abs(flow[..., 1]) <= limit_v))
+
+
 class FlowUnits(NamedTuple):
     """The conversion of a flow file's values to pixels, with u to the right and v down."""
 
@@ -36,10 +45,19 @@ class FlowUnits(NamedTuple):
             return f"the encoding dsec requires a PNG file, but the flow file is {path}"
         return ""
 
-    def read(self, path: Path, part: FramePart | None = None, use_mask: bool = True) -> tuple[Flow, Mask]:
-        """Read a flow file as `read_flow` does, and convert the flow to pixels."""
+    def read(
+        self, path: Path, part: FramePart | None = None, use_mask: bool = True, drop_zeros: bool = False
+    ) -> tuple[Flow, Mask]:
+        """Read a flow file as `read_flow` does, and convert the flow to pixels.
+
+        With `drop_zeros`, a pixel whose flow is zero is not valid.
+        """
         flow, valid = read_flow(path, PNG_ENCODINGS.get(self.encoding), part, use_mask=use_mask)
         height, width = part.frame if part else valid.shape
+        if drop_zeros:
+            is_inexact = self.encoding == "virtual-kitti"
+            valid &= ~find_zeros(flow, (height, width) if is_inexact else (1, 1))
+            flow[~valid] = 0
         pixels_per_unit: dict[FlowEncoding | None, tuple[float, float]] = {
             "dsec": (0.5, 0.5),  # DSEC has 128 steps per pixel, and KITTI has 64.
             "carla": (width / 2, -height / 2),

@@ -55,6 +55,8 @@ class PackedSplit(TypedDict):
     dataset: str
     sparse: bool
     reading: NotRequired[str]
+    unstated_zeros: NotRequired[list[str]]
+    """Releases up to 0.23.0 did not store it, and their tables never stated what zeros mean."""
     classes: NotRequired[StoredClasses]
     provides: list[str]
     problems: list[tuple[str, str, Literal["missing", "empty", "damaged", "size", "misfit"], str]]
@@ -131,6 +133,7 @@ def pack(
             "dataset": dataset.name,
             "sparse": dataset.sparse,
             "reading": dataset.reading,
+            "unstated_zeros": sorted(dataset._unstated_zeros),
             "classes": dataset.classes,
             "provides": sorted(dataset.provides),
             "problems": [[bad.pair_id, str(bad.path), bad.kind, bad.detail] for bad in problems],
@@ -185,6 +188,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
             origins[row["id"]] = Origin(row["sizes"], row["image1_sha256"], row.get("checksums"))
     sparse = frozenset(row["id"] for row in entry["pairs"] if row.get("sparse", entry["sparse"]))
     reads = partial(read_packed_part, name, sparse, frozenset(entry["provides"]))
+    unstated_zeros = entry.get("unstated_zeros", origins if name == "files" else ())
     return FlowDataset(
         name=name,
         split=split,
@@ -196,6 +200,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
         problems=tuple(problems),
         read_window=reads,
         origin=partial(_origin, origins),
+        _unstated_zeros=frozenset(unstated_zeros),
         stills=bool(pairs) and all(pair.is_still for pair in pairs),
         classes=tuple(
             NamedClass(name, (red, green, blue), common)

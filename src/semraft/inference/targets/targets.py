@@ -39,7 +39,7 @@ MIN_CONFIDENT_FRAC = 0.3
 """A pair with fewer confident pixels shows too little to be trusted anywhere."""
 MIN_MOTION_PX = 1.0
 """A pair hardly moves if three quarters of its confident pixels move less than this."""
-_COLUMNS = ("image1", "image2", "flow", "valid", "labels1", "labels2", "encoding", "scene", "split")
+_COLUMNS = ("image1", "image2", "flow", "valid", "labels1", "labels2", "encoding", "zeros", "scene", "split")
 _OUTCOMES = {
     "unreliable": "have no reliable flow",
     "standing": "show a stationary camera",
@@ -117,7 +117,7 @@ def write_tables(root: Path, folders: Sequence[Path]) -> None:
         # A neighbor of the held-out pairs is left out, because it shares a frame with them.
         if is_held_out or held_frames.isdisjoint(target.files[:2]):
             split = "val" if is_held_out else "train"
-            rows.append([*target.files, "kitti", f"{target.scene}/{split}", split])
+            rows.append([*target.files, "kitti", "valid", f"{target.scene}/{split}", split])
     # The label losses skip ignored pixels, so the background needs a class.
     things = (SourceClass(*CLASSES[at], at) for at in THINGS)
     background = SourceClass(IGNORE_LABEL, "background", (0, 0, 0), BACKGROUND)

@@ -107,6 +107,7 @@ def test_occlusion_in_the_flow_files_is_recognized_after_a_stationary_start(tmp_
     np.savez(tmp_path / "0.npz", flow=np.zeros_like(FLOW), mask=np.zeros_like(LEAVING))
     np.savez(tmp_path / "1.npz", flow=FLOW, mask=LEAVING)
     (tmp_path / "2.npz").write_bytes(b"corrupt")
+    (tmp_path / "frames/0.png").write_bytes((tmp_path / "frames/1.png").read_bytes())
     assert first_sample(tmp_path).valid.all()
 
 

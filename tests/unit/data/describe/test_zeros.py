@@ -1,0 +1,114 @@
+"""Zeros that stand for unknown flow are neither trained on nor scored, and true zeros stay valid."""
+
+import json
+
+import cv2
+import numpy as np
+import pytest
+
+import semraft
+from semraft.cli.main import run
+from semraft.config import DataConfig
+from semraft.training.run_data import training_data
+from tests.unit.data.describe.tables import describe, write
+
+SIZE = 72, 96
+MOTION = np.array([3, 0], np.float32)
+
+
+def write_scene(folder, kind, suffix=".flo", encoding=None, seed=0):
+    """Write three frames with their flow, and return the pixels that must be valid."""
+    rng = np.random.default_rng(seed)
+    texture = cv2.resize(
+        rng.integers(0, 256, (24, 40, 3), np.uint8), (120, 72), interpolation=cv2.INTER_CUBIC
+    )
+    rows = np.indices(SIZE)[0]
+    moving = rng.random(SIZE) < 0.06 if kind == "lidar" else rows >= 48
+    (folder / "flow").mkdir(parents=True)
+    (folder / "frames").mkdir()
+    for number in range(3):
+        frame = np.roll(texture, 3 * number, 1)[:, :96]
+        if kind == "fixed":
+            frame = np.where(moving[..., None], frame, texture[:, :96])
+        cv2.imwrite(str(folder / f"frames/{number}.png"), frame)
+        if number < 2:
+            semraft.write_flow(
+                folder / f"flow/{number}{suffix}", MOTION * moving[..., None], encoding=encoding
+            )
+    return moving | (kind == "fixed")
+
+
+def write_table(root, *zeros):
+    header = ["image1", "image2", "flow", *(["zeros"] if zeros else [])]
+    write(
+        root / "pairs.csv", ",".join(header), ",".join(["frames/0.png", "frames/1.png", "flow/0.flo", *zeros])
+    )
+
+
+def pack(root, out):
+    return run(["data", "pack", str(root), "--dataset", "files", "--split", "train", "--out", str(out)])
+
+
+@pytest.mark.parametrize(
+    ("suffix", "encoding"),
+    [(".flo", None), (".npy", None), (".pfm", None), (".png", "kitti"), (".png", "virtual-kitti")],
+)
+def test_each_scene_gets_the_meaning_of_its_zeros(suffix, encoding, tmp_path, capsys):
+    kinds = ("lidar", "holes", "fixed")
+    known = {
+        kind: write_scene(tmp_path / "train" / kind, kind, suffix, encoding, seed)
+        for seed, kind in enumerate(kinds)
+    }
+    rows = describe(tmp_path)
+    assert {(row["image1"].split("/")[1], row["zeros"]) for row in rows} == {
+        ("lidar", "unknown"),
+        ("holes", "unknown"),
+        ("fixed", "valid"),
+    }
+    assert "guess" not in capsys.readouterr().out
+    for sample in semraft.open_dataset("files", tmp_path):
+        assert np.array_equal(sample.valid, known[sample.id.split("/")[1]])
+        assert not sample.flow[~sample.valid].any()
+
+
+@pytest.mark.parametrize("kind", ["lidar", "holes"])
+def test_a_table_without_the_record_is_refused_until_it_has_one(kind, tmp_path, capsys):
+    known = write_scene(tmp_path, kind)
+    write_table(tmp_path)
+    with pytest.raises(ValueError, match="column zeros"):
+        training_data(DataConfig(train="files", root=str(tmp_path)))
+    with pytest.raises(ValueError, match="column zeros"):
+        semraft.evaluate(semraft.raft_tiny(), "files", root=tmp_path, split="train")
+    with pytest.raises(ValueError, match="column zeros"):
+        semraft.open_dataset("files", tmp_path)
+    assert pack(tmp_path, tmp_path / "pack") == 2
+    assert run(["data", "check", str(tmp_path), "--dataset", "files"]) == 1
+    assert "column zeros" in capsys.readouterr().out
+    write_table(tmp_path, "Unknown")
+    assert pack(tmp_path, tmp_path / "pack") == 0
+    for root in (tmp_path, tmp_path / "pack"):
+        sample = semraft.open_dataset("files", root)[0]
+        assert sample.sparse
+        assert np.array_equal(sample.valid, known)
+
+
+def test_true_zeros_need_no_record_and_a_record_keeps_their_fingerprint(tmp_path):
+    write_scene(tmp_path, "fixed")
+    write_table(tmp_path)
+    without = semraft.open_dataset("files", tmp_path)
+    assert without[0].valid.all()
+    write_table(tmp_path, "valid")
+    assert semraft.open_dataset("files", tmp_path).reading == without.reading
+
+
+def test_a_pack_keeps_the_record_and_one_of_an_earlier_release_is_tested(tmp_path):
+    write_scene(tmp_path / "own", "lidar")
+    write_table(tmp_path / "own", "valid")
+    assert pack(tmp_path / "own", tmp_path / "pack") == 0
+    assert semraft.open_dataset("files", tmp_path / "pack")[0].valid.all()
+    path = tmp_path / "pack/manifest.json"
+    manifest = json.loads(path.read_text("utf-8"))
+    del manifest["splits"]["train"]["unstated_zeros"]
+    path.write_text(json.dumps(manifest), "utf-8")
+    with pytest.raises(ValueError, match="pack the data again"):
+        semraft.open_dataset("files", tmp_path / "pack")
