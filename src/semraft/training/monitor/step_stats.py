@@ -18,7 +18,7 @@ LINES = 1000
 
 def line_every(config: RunConfig) -> int:
     """Return the number of steps that one line of pulse.jsonl aggregates."""
-    return max(1, config.optim.steps // LINES)
+    return max(1, (config.optim.steps - config.start_step) // LINES)
 
 
 def pulse_of(row: Row, step: int, config: RunConfig) -> Statistics:
