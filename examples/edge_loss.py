@@ -1,4 +1,4 @@
-"""A new loss, compared with the baseline over three seeds: `semraft study run edge_loss.py`."""
+"""A new loss, and its study."""
 
 import semraft
 from semraft.config import changed, with_terms

@@ -83,5 +83,11 @@ def test_two_processes_train_one_network_on_different_batches(tmp_path, monkeypa
 
 def test_the_page_on_plugins_shows_the_tested_examples():
     shown = files_of(DOCS / "extend.md")
-    assert shown.keys() == {"edge_loss.py", "focal_loss.py", "my_drive.py", "small_network.py"}
+    assert shown.keys() == {
+        "edge_loss.py",
+        "focal_loss.py",
+        "my_drive.py",
+        "small_network.py",
+        "viper_edge.py",
+    }
     assert shown == {name: (ROOT / "examples" / name).read_text("utf-8") for name in shown}

@@ -20,7 +20,7 @@ from semraft.storage.output_folder import EARLIER, name_unused_subfolder
 from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
-from semraft.studies.join import join_folder
+from semraft.studies.join import find_folders_with_base, join_folder
 from semraft.studies.stored_study import started_variants
 from semraft.studies.study import Study, load_study
 from semraft.studies.variant_settings import configure_study, skip_loss_warmup
@@ -117,12 +117,16 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
     study = join_folder(study, folder, Path(options.study).name, only, options.seeds)
+    for other in [] if options.out else find_folders_with_base(study, folder):
+        inform(f"{other} has runs of the same base, which `{shell_command('--out', other)}` would reuse")
     study = resolve_plugins(study)
     execution = _describe_execution(study, folder, options, overrides)
     if options.dry_run:
-        from semraft.studies.dry_run import print_dry_run
+        from semraft.studies.dry_run import describe_dry_run
 
-        return 0 if print_dry_run(study, folder, execution) else 1
+        for line in describe_dry_run(study, folder, execution):
+            print(line, flush=True)
+        return 0
     try:
         failed = run_study(study, folder, execution)
     except KeyboardInterrupt:

@@ -1,6 +1,7 @@
 """Estimate the time and the disk space that the unfinished runs of a study need on this machine."""
 
 import heapq
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -8,6 +9,7 @@ from statistics import fmean
 
 from semraft.config import RunConfig, changed
 from semraft.config.loss_warmup import MEASURED_STEPS
+from semraft.config.per_dataset import parse_mixture
 from semraft.config.run_span import count_moment_batches
 from semraft.results.diagnosis.rollback import GOES_BACK
 from semraft.runs.checkpoints import LAST
@@ -16,7 +18,8 @@ from semraft.studies.job import LAUNCHED, Job, is_done
 from semraft.studies.plan import find_initial_jobs
 from semraft.studies.preview import Stage
 from semraft.studies.trial import TrialRequest, run_trials
-from semraft.training.progress.run_costs import RunCosts
+from semraft.training.fixed_pairs import PAIRS
+from semraft.training.progress.run_costs import RunCosts, StepCosts
 from semraft.training.recovery import KEPT_PARTS, SOUND_KEPT
 
 
@@ -129,8 +132,29 @@ def estimate_run(config: RunConfig, job: Job, done_steps: int | None, costs: Run
         if config.when_worse in GOES_BACK:
             kept = 1 + min(steps // config.checkpoint_every, SOUND_KEPT + max(0, KEPT_PARTS - validations))
     seconds += steps * costs.steps.step_s + validations * validation_s
+    seconds += _estimate_rendering_s(config, steps, costs.steps)
     size = validations * validation_bytes + kept * validation.checkpoint_bytes
     return seconds, size + validation.saved_pairs_bytes
+
+
+def _estimate_rendering_s(config: RunConfig, steps: int, costs: StepCosts) -> float:
+    """Return the time by which rendering delays a run. Each loader process renders its own scenes."""
+    if not costs.render_s:
+        return 0.0
+    weights = dict(parse_mixture(config.data.train))
+    reads_per_step = config.optim.batch * weights["world"] / sum(weights.values())
+    scenes = min(config.data.world.scenes, config.data.train_pairs or config.data.world.scenes)
+    reads = steps * reads_per_step
+    fixed_pairs_s = min(PAIRS, reads) * costs.render_s
+    if not costs.workers:
+        return fixed_pairs_s + min(scenes, reads) * costs.render_s
+    # In each pass over the scenes, a worker gets a random part of them, and renders beside the steps.
+    total_s = fixed_pairs_s
+    for number in range(min(math.ceil(reads / scenes), 10 * costs.workers)):
+        new_frac = (1 - 1 / costs.workers) ** number
+        wait_s = new_frac * costs.render_s / costs.workers - costs.step_s / reads_per_step
+        total_s += min(scenes, reads - number * scenes) * max(0, wait_s)
+    return total_s
 
 
 def _list_validated_steps(config: RunConfig, first: int, last: int) -> Iterator[int]:

@@ -23,8 +23,12 @@ BUDGET_S = 45.0
 """The time after which no further variant is measured, counted from the start of the command."""
 
 
-def print_dry_run(study: Study, folder: Path, execution: Execution) -> bool:
-    """Print the plan of a command with its costs, and return whether no trial has failed on its machine."""
+def describe_dry_run(study: Study, folder: Path, execution: Execution) -> Iterator[str]:
+    """Yield the lines of a command's plan, and then measure its costs and yield these.
+
+    Raises:
+        ValueError: The command would be refused, or a variant fails on the machine that would train it.
+    """
     imports_s = time.process_time()  # The command has so far only computed.
     _, study, copies, variants, stop_after = resolve_request(study, folder, execution)
     outdated = find_affected_runs(study, folder, variants, execution.retrain)
@@ -37,10 +41,10 @@ def print_dry_run(study: Study, folder: Path, execution: Execution) -> bool:
     stages = find_stages(
         study, folder, variants, sum(extensions), stop_after, outdated if execution.retrain else ()
     )
-    print(*describe_plan(stages), sep="\n", flush=True)
+    yield from describe_plan(stages)
     stages = [stage for stage in stages if stage.pending]
     if not stages:
-        return True
+        return
     inform("measuring a few steps and validation pairs; the first use on a machine also compiles kernels")
     cache_bytecode()
     is_local = not (execution.launcher or execution.ray)
@@ -53,12 +57,12 @@ def print_dry_run(study: Study, folder: Path, execution: Execution) -> bool:
                 weights |= dict.fromkeys(stage.study.continuing, str(estimates[-1].checkpoint))
             budget_s = (BUDGET_S - min(checks_s, BUDGET_S / 3)) / len(stages)
             estimates.append(estimate_stage(stage, slots, weights, Path(scratch, str(number)), budget_s))
-    errors = {name: error for estimate in estimates for name, error in estimate.errors.items()}
-    if not errors:
-        print(*_describe_costs(stages, estimates, checks_s, folder, is_local), sep="\n")
-    for name, error in errors.items():
-        print(f"! there is no estimate, because {name} failed on this machine: {error}")
-    return not (errors and is_local)
+    for name, error in (failure for estimate in estimates for failure in estimate.errors.items()):
+        if is_local:
+            raise ValueError(f"variant {name}: {error}")
+        yield f"There is no estimate, because {name} cannot be trained on this machine: {error}"
+        return
+    yield from _describe_costs(stages, estimates, checks_s, folder, is_local)
 
 
 def _describe_costs(

@@ -5,6 +5,7 @@ question, and each variant keeps the reference that its own study has given it.
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -45,6 +46,23 @@ def join_folder(
         for name in sorted(select_variants(study, only))
     }
     return _join(replace(study, _requested=requested), folder, source, seeds or study.seeds)
+
+
+def find_folders_with_base(study: Study, folder: Path) -> list[Path]:
+    """Return the studies beside a new folder that have runs of a base with the same settings."""
+    if started_runs(folder):
+        return []
+    others = []
+    for other in sorted(file.parent for file in folder.parent.glob(f"*/{STUDY}")):
+        with suppress(OSError, ValueError, KeyError):
+            base = read_study(other)["base"]
+            stored = load_variants(other)[base]
+            is_same = stored.model.weights != START and not _has_other_protocol(
+                stored, study.variants[study.base]
+            )
+            if is_same and base in started_variants(other):
+                others.append(other)
+    return others
 
 
 def _join(study: Study, folder: Path, source: str, seeds: Sequence[int]) -> Study:

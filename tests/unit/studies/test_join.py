@@ -148,3 +148,9 @@ def test_a_file_that_extends_a_built_in_study_derives_the_same_settings_from_oth
     Path("mine.py").write_text(EXTENSION, "utf-8")
     assert run(["study", "run", "mine.py", "--out", str(FOLDER), *options]) == 0
     assert list(states(FOLDER)) == ["base-seed0", "v1-seed0", "v1-no-labels-seed0", "mine-seed0"]
+
+
+def test_a_new_default_folder_names_the_study_that_has_its_base(train, capsys):
+    train(FIRST, "--out", "studies/first")
+    train(SECOND, "--out", "", "--only", "mine")
+    assert f"--out {Path('studies/first')}" in capsys.readouterr().err

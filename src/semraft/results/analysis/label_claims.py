@@ -132,8 +132,9 @@ def _describe_untested(control: str | None) -> str:
 
 
 def _has_all_runs(test: JointComparison) -> bool:
-    """Return whether every planned run is compared, and none is broken or doubtful on this validation set."""
-    return not test["remark"] and all(len(kinds) == test["seeds"] for kinds in test["run_outcomes"].values())
+    """Return whether every seed of the smaller plan is compared, and no run is broken or doubtful here."""
+    planned = min(map(len, test["run_outcomes"].values()), default=test["seeds"])
+    return not test["remark"] and planned == test["seeds"]
 
 
 def _find_claim(test: JointComparison, others: Collection[JointComparison]) -> tuple[Claim, str]:

@@ -302,8 +302,11 @@ def compare(
         "before_break": breakdown.before,
         "run_outcomes": list(run_outcomes.values()),
     }
+    planned = {(outcome["variant"], outcome["seed"]) for outcome in run_outcomes.values()}
+    # Seeds often differ more than variants do, so a study cannot rank means over different seeds.
+    may_rank = against is None or all((name, seed) in planned for name, _ in planned for _, seed in planned)
     for split in splits:
-        if splits[split]["comparable"]:
+        if splits[split]["comparable"] and may_rank:
             rivals = (*numbers["initial"]["means"], *numbers["means"])
             mark_best([mean for mean in rivals if mean["split"] == split])
     summary: Summary = json_ready(numbers)

@@ -6,25 +6,26 @@ timed on a part, and scaled by the number of pixels.
 
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from statistics import fmean
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from numba.core import event
 
 from semraft import runtime
 from semraft.config import RunConfig, changed
-from semraft.data.loader import training_batches
+from semraft.data.loader import TrainingBatch, training_batches
 from semraft.distributed import joined_processes
 from semraft.evaluation.validate import validate, write_validation
 from semraft.models.kernel_choice import use_kernels
 from semraft.runs.checkpoints import LAST
 from semraft.runs.directory import PAIRS
 from semraft.runs.pair_scores import VALIDATIONS
+from semraft.sample import FlowDataset
 from semraft.training import fixed_pairs
 from semraft.training.device import training_device
 from semraft.training.faults.altered_training import alterations_of
@@ -49,6 +50,9 @@ SAVED_BYTES_PX = 14
 """The size of a saved pair before its compression: two images and two flows in float16."""
 PREFETCHED = 2
 """The number of batches that each worker of a DataLoader holds ready."""
+SCENES = 4
+"""The number of synthetic scenes that a trial trains on. A run renders each scene once, not in every step."""
+RENDERING_S = 1.0
 NEVER = 10**9
 """A number of steps that no trial reaches."""
 
@@ -61,6 +65,9 @@ class StepCosts:
     """The checks before the first step, and the time by which the first steps exceed later ones."""
     step_s: float
     """An ordinary step with its wait for the batch, and its part of the periodic statistics."""
+    render_s: float
+    """The time of rendering a scene of the dataset `world`, which `step_s` leaves out. It is 0 without it."""
+    workers: int
     waiting_frac: float
     loader_remedy: str
     """What helps if the loader limits the steps, and otherwise an empty string."""
@@ -132,6 +139,10 @@ def _open_trial(config: RunConfig, scratch: Path) -> Iterator[tuple[Session, Ste
     )
     open_batches, step = alterations_of(config) if config.altered else (training_batches, training_step)
 
+    def open_few_scenes(datasets: Sequence[FlowDataset], *arguments: Any) -> Generator[TrainingBatch]:
+        few = [replace(it, pairs=it.pairs[:SCENES]) if it.name == "world" else it for it in datasets]
+        return open_batches(few, *arguments)
+
     def skip_first_validation(state: TrainingState) -> None:
         state.step = 1
 
@@ -148,7 +159,7 @@ def _open_trial(config: RunConfig, scratch: Path) -> Iterator[tuple[Session, Ste
             device,
             processes,
             lambda: False,
-            open_batches,
+            open_few_scenes,
             None,
             has_own_loop=bool(config.altered),
             alter_start=skip_first_validation,
@@ -178,9 +189,13 @@ def _measure_steps(
     may_scale = device.type == "cpu" and session.fast_step.form == "eager"
     pairs = 1 if may_scale else 0
     run_steps(1, pairs)
-    warm_s = clock()
+    setup_s = clock() - began_s
+    render_s = _time_rendering(session, clock)
+    if render_s:  # Afterwards, every worker has all of these scenes in its memory.
+        for _ in range(math.ceil(2 * SCENES / config.optim.batch) * max(session.workers, 1)):
+            next(batches)
     step_s, waiting_s = run_steps(1, pairs)
-    start_s = warm_s - began_s - step_s
+    start_s = setup_s - step_s
     if may_scale:
         step_s = waiting_s + config.optim.batch * (step_s - waiting_s)
     is_scaled = may_scale and 3 * step_s > budget_s
@@ -202,10 +217,24 @@ def _measure_steps(
     return StepCosts(
         start_s=start_s,
         step_s=step_s,
+        render_s=render_s,
+        workers=session.workers,
         waiting_frac=waiting_s / step_s,
         loader_remedy=loading_remedy(session.fixed_pairs.datasets, session.workers, device) * is_limited,
         is_scaled=is_scaled and config.optim.batch > 1,
     )
+
+
+def _time_rendering(session: Session, clock: Clock) -> float:
+    """Return the mean time of a few scenes, or 0 if the run does not train on the dataset `world`."""
+    times_s: list[float] = []
+    for dataset in session.fixed_pairs.datasets:
+        for pair in dataset.pairs[:MAX_PAIRS] if dataset.name == "world" else ():
+            if sum(times_s) < RENDERING_S:
+                started_s = clock()
+                dataset.read(pair)
+                times_s.append(clock() - started_s)
+    return fmean(times_s or [0])
 
 
 def _measure_validation(

@@ -1,8 +1,11 @@
 """The answer follows from each curve, and one gate stands before every claim on labels."""
 
+import json
+
 import pytest
 
 from tests.property.raw_studies import CONTROL, summarize
+from tests.unit.results.summaries import summarize_study
 
 LEARNING = (3, 2.4, 2.2, 2.1, 2)
 BETTER = (3, 2.2, 1.9, 1.7, 1.6)
@@ -34,6 +37,18 @@ def test_a_claim_needs_every_run(tmp_path, v1, claim, last_control, has_claim):
     summary = summarize(tmp_path, {"base": 4 * [run(LEARNING)], "v1": 4 * [run(v1)], CONTROL: controls})
     assert claims_of(summary) == {"kitti": claim if has_claim else "undecided"}
     assert ("so the labels" in summary["verdict"]["headline"]) == has_claim
+
+
+def test_variants_with_fewer_seeds_than_the_base_get_a_claim_but_no_best_mean(tmp_path):
+    runs = {"base": 4 * [run(LEARNING)], "v1": 4 * [run(BETTER)], CONTROL: 4 * [run(LEARNING)]}
+    runs["v1"][3] = runs[CONTROL][3] = None
+    summarize(tmp_path, runs)
+    file = tmp_path / "study.json"
+    fewer = {"variant_seeds": dict.fromkeys(("v1", CONTROL), (0, 1, 2))}
+    file.write_text(json.dumps(json.loads(file.read_bytes()) | fewer), "utf-8")
+    _, summary = summarize_study(tmp_path)
+    assert (claims_of(summary), summary["missing"]) == ({"kitti": "better"}, [])
+    assert not any(mean["best_in"] for mean in summary["means"])
 
 
 def test_a_run_that_stays_worse_has_not_recovered(tmp_path):
