@@ -12,7 +12,6 @@ from torch import Tensor
 
 from semraft.config import LossConfig, TermConfig
 from semraft.losses.masks import occluded_pixels, region
-from semraft.losses.reduction import Flows
 from semraft.ops.class_lists import COMMON_LIST, has_other_ids
 from semraft.ops.labels import segment_ids, separate_own_classes
 from semraft.sample import FlowBatch, Prediction, required
@@ -31,18 +30,26 @@ SEGMENTS = (*PLACE, "boundary")
 @accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermInputs:
-    """The inputs of a term in one step. The optional fields that the term declares are present."""
+    """The inputs of a term in one step. The optional fields that the term declares are present.
+
+    Attributes:
+        prediction: The network's outputs. Those in the term's `heads` are present.
+        batch: The images, the ground truth and the labels. The fields in the term's `needs` are present.
+        term: The definition of the term.
+        config: The weight and the options that the run gives the term.
+        trusted: The pixels (B, H, W) whose ground truth is valid, finite and shorter than
+            `--loss.max-flow-px`.
+        flows: A list with the flow (B, 2, H, W) of each iteration in pixels, on every device.
+        loss: The settings of the run's flow loss.
+    """
 
     prediction: Prediction
     batch: FlowBatch
     term: "Term"
     config: TermConfig
     trusted: Bool[Tensor, "B H W"]
-    """The pixels whose ground truth is valid, finite and shorter than `--loss.max-flow-px`."""
-    flows: Flows
-    """The predicted flow of each iteration: a list on a CPU, and a stack shared by all terms on a GPU."""
+    flows: list[Float[Tensor, "B 2 H W"]]
     loss: LossConfig = LossConfig()  # noqa: RUF009  # It is frozen.
-    """The settings of the run's flow loss."""
 
     @property
     def mask(self) -> str:
@@ -98,39 +105,49 @@ class TermInputs:
 @accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Term:
-    """An auxiliary loss term that `--loss.terms` can add to the flow loss."""
+    """An auxiliary loss term that `--loss.terms` can add to the flow loss.
+
+    Attributes:
+        values: A function of `TermInputs` that returns one value per iteration, or a single value. Its
+            keyword-only parameters are the options of the term, and need defaults.
+        scalar: The name of the term in metrics. For a plugin's term the default is NAME_loss.
+        about: A sentence that `semraft losses` prints.
+        source: The publication or study that defines the term.
+        needs: The optional batch fields that the term reads, such as "labels1". Options can add further
+            fields.
+        heads: The optional prediction fields that the term reads, such as "occlusion". Options can add
+            others.
+        place: The shared options that the term supports: PLACE, SEGMENTS or a subset of them.
+        mask: The occlusion method that `mask=auto` selects.
+        refused_masks: The values of the option `mask` that the term rejects.
+        acts_on: The network output that the term reads. Only terms on the flow are also evaluated on ground
+            truth.
+        has_fixed_mask: Whether the pixels that the term counts never depend on the network's output, except
+            through the options `mask` and `labels`. Micro-batches then need no additional forward pass to
+            count them.
+        supervises: Whether the term gives its heads a target, which a constant output cannot meet. By default
+            it does, unless it reads the classes of both frames and no labels, as a consistency loss does.
+        skips_unlabeled_frame2: Whether the term reads `segmentation2` only if the batch has `labels2`, which
+            can save a pass.
+        weights_flow_loss: Whether the term is the run's own flow loss with other weights. Its weight then
+            suits every flow loss, and with `labels=none` it still gets the labels, from which its control
+            takes the number of pixels.
+    """
 
     values: Callable[..., Float[Tensor, " N"]]
-    """A function of `TermInputs` that returns one value per iteration, or a single value. Its keyword-only
-    parameters are the options of the term, and need defaults."""
     scalar: str = ""
-    """The name of the term in metrics. For a plugin's term the default is NAME_loss."""
     about: str = ""
     source: str = ""
-    """The publication or study that defines the term."""
     needs: tuple[str, ...] = ()
-    """The optional batch fields that the term reads, such as "labels1". Options can add further fields."""
     heads: tuple[str, ...] = ()
-    """The optional prediction fields that the term reads, such as "occlusion". Options can add others."""
     place: tuple[str, ...] = ()
-    """The shared options that the term supports: PLACE, SEGMENTS or a subset of them."""
     mask: str = "none"
-    """The occlusion method that `mask=auto` selects."""
     refused_masks: tuple[str, ...] = ()
-    """The values of the option `mask` that the term rejects."""
     acts_on: Literal["flow", "features", "heads", "further pass"] = "flow"
-    """The network output that the term reads. Only terms on the flow are also evaluated on ground truth."""
     has_fixed_mask: bool = False
-    """Whether the pixels that the term counts never depend on the network's output, except through the
-    options `mask` and `labels`. Micro-batches then need no additional forward pass to count them."""
     supervises: bool | None = None
-    """Whether the term gives its heads a target, which a constant output cannot meet. By default it does,
-    unless it reads the classes of both frames and no labels, as a consistency loss does."""
     skips_unlabeled_frame2: bool = False
-    """Whether the term reads `segmentation2` only if the batch has `labels2`, which can save a pass."""
     weights_flow_loss: bool = False
-    """Whether the term is the run's own flow loss with other weights. Its weight then suits every flow loss,
-    and with `labels=none` it still gets the labels, from which its control takes the number of pixels."""
 
     @property
     def options(self) -> tuple[str, ...]:

@@ -21,7 +21,6 @@ from semraft.losses.reduction import (
     distance_from,
     refinement_means,
     refinement_sum,
-    stack_unless_cpu,
 )
 from semraft.losses.terms import TERMS
 from semraft.ops.class_lists import common_lookup, has_other_ids
@@ -115,7 +114,6 @@ def objective(
         with_flow_loss: If False, compute only the terms, as a run with frozen flow does.
     """
     trusted = batch.trusted(config.max_flow_px)
-    flows = stack_unless_cpu(prediction.flows)
     total = batch.flow.new_zeros(())
     values = {}
     if with_flow_loss:
@@ -126,7 +124,7 @@ def objective(
                 mixtures = required(prediction.mixtures)
                 values["flow_loss"] = region(mixture_values)(prediction.flows, mixtures, *target)
             else:
-                values["flow_loss"] = region(sequence_values)(flows, *target)
+                values["flow_loss"] = region(sequence_values)(prediction.flows, *target)
             total = refinement_sum(values["flow_loss"], config.gamma)
     for term_config in config.terms:
         term = TERMS[term_config.name]
@@ -134,7 +132,7 @@ def objective(
         # A term with a `share` needs a gradient while its weight is still unknown, to measure that weight.
         has_gradient = torch.is_grad_enabled() and (weight is not None or term_config.share is not None)
         with record_function(term_config.name), torch.set_grad_enabled(has_gradient):
-            values[term.scalar] = term_values(term_config, prediction, batch, trusted, flows, config)
+            values[term.scalar] = term_values(term_config, prediction, batch, trusted, config)
             if weight is not None:
                 total = total + weighted(weight, refinement_sum(values[term.scalar], config.gamma))
     return Objective(total=total, values=values)
@@ -150,11 +148,10 @@ def term_values(
     prediction: Prediction,
     batch: FlowBatch,
     trusted: Bool[Tensor, "B H W"],
-    flows: Flows | None = None,
     loss: LossConfig | None = None,
 ) -> Float[Tensor, " N"]:
     """Compute the unweighted values of a term, one per iteration or a single one. See `term_inputs`."""
-    inputs = term_inputs(config, prediction, batch, trusted, flows, loss)
+    inputs = term_inputs(config, prediction, batch, trusted, loss)
     options = option_values(inputs.term, config) if config.options else {}
     compute = inputs.term.values
     return (region(compute) if is_built_in(compute) else compute)(inputs, **options)
@@ -165,13 +162,11 @@ def term_inputs(
     prediction: Prediction,
     batch: FlowBatch,
     trusted: Bool[Tensor, "B H W"],
-    flows: Flows | None = None,
     loss: LossConfig | None = None,
 ) -> TermInputs:
     """Collect the inputs of a term, with the labels that the option `labels` selects.
 
     Args:
-        flows: The result of `stack_unless_cpu(prediction.flows)`, if it has already been computed.
         loss: The settings of the run's flow loss. Default: those of `LossConfig()`.
     """
     term = TERMS[config.name]
@@ -193,6 +188,6 @@ def term_inputs(
         config=config,
         term=term,
         trusted=trusted,
-        flows=stack_unless_cpu(prediction.flows) if flows is None else flows,
+        flows=list(prediction.flows),
         loss=loss or LossConfig(),
     )

@@ -1,8 +1,8 @@
 """Reductions shared by all losses: the masked mean at each iteration, and the weighted sum over iterations.
 
-On a CPU the flows are a list and are reduced one at a time, so that intermediate tensors stay in the cache
-and are freed before the next flow. On a GPU the flows are stacked, which needs a twelfth of the kernel
-launches for 12 iterations. `stack_unless_cpu` chooses between the two.
+On a CPU a list of flows is reduced one flow at a time, so that intermediate tensors stay in the cache and are
+freed before the next flow. On a GPU it is stacked, which needs a twelfth of the kernel launches for 12
+iterations. `iterate_flows` chooses between the two.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -25,16 +25,14 @@ type PixelLoss = Callable[[Float[Tensor, "t B 2 H W"]], PixelValues]
 """A function from the flows of some iterations, in float32 or float64, to their unreduced loss."""
 
 
-def stack_unless_cpu(flows: Sequence[Float[Tensor, "B 2 H W"]]) -> Flows:
-    """Return the flows unchanged on a CPU, and stack them on any other device."""
-    return flows if flows[0].device.type == "cpu" else torch.stack(list(flows))
-
-
 def iterate_flows(flows: Flows) -> Iterator[Float[Tensor, "t B 2 H W"]]:
-    """Yield a stack of flows as a whole and a list one flow at a time, converted to at least float32."""
-    if isinstance(flows, Tensor) and flows.ndim == 4:  # This is a single flow, not a stack.
-        flows = [flows]
-    together = [flows] if isinstance(flows, Tensor) else (flow[None] for flow in flows)
+    """Yield the flows in at least float32: a list on a CPU one flow at a time, and others all at once."""
+    if isinstance(flows, Tensor):
+        together = [flows[None] if flows.ndim == 4 else flows]  # Four axes are a single flow.
+    elif len(flows) > 1 and flows[0].device.type != "cpu":
+        together = [torch.stack(list(flows))]
+    else:
+        together = [flow[None] for flow in flows]
     return (at_least_float32(some) for some in together)
 
 

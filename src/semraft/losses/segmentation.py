@@ -138,7 +138,7 @@ def _temporal_consistency(
     along: Literal["prediction", "truth"] = "prediction",
 ) -> Loss:
     logits1, logits2 = required(inputs.prediction.segmentation1), required(inputs.prediction.segmentation2)
-    flows = inputs.flows
+    flows: Flows = inputs.flows
     mask = inputs.acting
     if along == "truth":
         flows = inputs.batch.flow

@@ -18,7 +18,6 @@ from semraft.losses.reduction import (
     iterate_flows,
     over_refinements,
     refinement_sum,
-    stack_unless_cpu,
 )
 from semraft.ops.crops import view_flow, view_mask
 from semraft.sample import required
@@ -76,13 +75,13 @@ def transform_consistency(
 
 def _zero_forcing(inputs: TermInputs) -> Loss:
     still = required(inputs.prediction.still)
-    return zero_forcing(stack_unless_cpu(still.flows), still.occlusion, gamma=None)
+    return zero_forcing(still.flows, still.occlusion, gamma=None)
 
 
 def _transform_consistency(inputs: TermInputs) -> Loss:
     view, flows = required(inputs.prediction.viewed)
     target = view_flow(at_least_float32(inputs.prediction.flow.detach()), view)
-    return transform_consistency(stack_unless_cpu(flows), target, view_mask(inputs.acting, view), gamma=None)
+    return transform_consistency(flows, target, view_mask(inputs.acting, view), gamma=None)
 
 
 ZERO_FORCING = Term(

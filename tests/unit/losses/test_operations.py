@@ -1,6 +1,8 @@
 """The ways in which the losses save operations, and the number of their collective operations."""
 
-from dataclasses import replace
+import pydoc
+import re
+from dataclasses import fields, replace
 
 import pytest
 import torch
@@ -8,8 +10,9 @@ import torch.distributed
 from torch import Tensor
 
 from semraft.config import LossConfig, TermConfig
-from semraft.losses.objective import objective, term_values
-from semraft.losses.reduction import Flows
+from semraft.losses.auxiliary_term import Term, TermInputs, option_values
+from semraft.losses.objective import objective, term_inputs
+from semraft.losses.reduction import Flows, iterate_flows
 from tests.property.loss_inputs import UPDATES, VARIANTS, make, value
 
 
@@ -20,8 +23,11 @@ def test_sequential_and_batched_iterations_give_the_same_loss(term: TermConfig) 
     trusted = batch.valid
     batch = replace(batch, flow=torch.where(trusted[:, None], batch.flow, torch.nan))
 
+    inputs = term_inputs(term, prediction, batch, trusted)
+
     def judged(flows: Flows) -> tuple[Tensor, tuple[Tensor | None, ...]]:
-        values = term_values(term, prediction, batch, trusted, flows)
+        object.__setattr__(inputs, "flows", flows)  # A stack takes the path of a GPU.
+        values = inputs.term.values(inputs, **option_values(inputs.term, term))
         assert values.isfinite().all()
         weights = torch.arange(1, 1 + len(values))
         gradients = torch.autograd.grad((weights * values).sum(), prediction.flows, allow_unused=True)
@@ -34,6 +40,20 @@ def test_sequential_and_batched_iterations_give_the_same_loss(term: TermConfig) 
         if found is not None and expected is not None:
             torch.testing.assert_close(found, expected, rtol=1e-7, atol=1e-12)
             assert found.isfinite().all()
+
+
+@pytest.mark.parametrize(("device", "calls"), [("cpu", UPDATES), ("meta", 1)])
+def test_a_term_gets_a_list_on_every_device_and_only_a_cpu_reduces_it_in_turn(device, calls):
+    prediction, batch = make(7)
+    prediction.flows = [flow.to(device) for flow in prediction.flows]
+    flows = term_inputs(TermConfig(name="smoothness"), prediction, batch, batch.valid).flows
+    assert isinstance(flows, list)
+    assert len(list(iterate_flows(flows))) == calls
+
+
+@pytest.mark.parametrize("kind", [Term, TermInputs])
+def test_help_describes_every_field(kind):
+    assert re.findall(r"(?m)^    (\w+): ", pydoc.getdoc(kind)) == [field.name for field in fields(kind)]
 
 
 @pytest.fixture

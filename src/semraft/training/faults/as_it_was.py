@@ -14,7 +14,7 @@ from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
 from semraft.losses.flow_loss import supervised_pixels
 from semraft.losses.objective import Objective, objective, term_inputs, weighted
-from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum, stack_unless_cpu
+from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum
 from semraft.losses.terms import TERMS
 from semraft.ops.classes import CLASSES
 from semraft.ops.kernels.regions import region
@@ -66,9 +66,7 @@ def broadcast_flow_values(
     """
     supervised = supervised_pixels(batch, config)
     distance = distance_from(batch.flow, supervised)
-    of_all = torch.cat(
-        [distance(flows).sum(dim=1) for flows in iterate_flows(stack_unless_cpu(prediction.flows))]
-    )
+    of_all = torch.cat([distance(flows).sum(dim=1) for flows in iterate_flows(prediction.flows)])
     masks = supervised.sum(dim=0)
     return (of_all * masks).sum(dim=(1, 2)) / masks.sum().clamp(min=1)
 
