@@ -46,3 +46,33 @@ def accepted_parameters(function):
             for name in keywords.__annotations__:
                 parameters[name] = inspect.Parameter(name, parameter.KEYWORD_ONLY, default=None)
     return parameters
+
+
+def parameters_of(name):
+    """List the parameters of `module.name` or `module.Class:method` in their order.
+
+    Optional ones end with `=`, and keyword-only ones follow a `*`.
+    """
+    path, _, member = name.partition(":")
+    value = getattr(value_of(path), member) if member else value_of(path)
+    is_callable = inspect.isfunction(value) or inspect.isclass(value)
+    if not is_callable or not value.__module__.startswith("semraft"):
+        return []
+    if inspect.isclass(value) and issubclass(value, BaseException | dict):
+        return []
+    positional = []
+    by_keyword = []
+    for key, parameter in accepted_parameters(value).items():
+        if key[0] != "_" and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+            group = by_keyword if parameter.kind is parameter.KEYWORD_ONLY else positional
+            group.append(key if parameter.default is parameter.empty else f"{key}=")
+    return [*positional, "*", *by_keyword] if by_keyword else positional
+
+
+def broken_parameters(promised, present):
+    """List the parameters with which a call that fits `promised` does not fit `present`."""
+    positional = promised[: promised.index("*")] if "*" in promised else promised
+    moved = [name for at, name in enumerate(positional) if present[at : at + 1] not in ([name], [f"{name}="])]
+    lost = [name for name in promised if name != "*" and not {name, f"{name}="} & set(present)]
+    required = [name for name in present if name[-1] not in "*=" and name not in promised]
+    return sorted({*moved, *lost, *required})

@@ -69,10 +69,11 @@ class ModelConfig:
     """
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Whether batch norm statistics are updated. `auto` freezes them if the network is pretrained. A frozen
-    encoder always keeps its statistics."""
+    layer always keeps its statistics."""
     freeze: tuple[str, ...] = ()
-    """The parts whose weights are not trained: RAFT's encoders `features` and `context`, any layer by its
-    name in `named_modules`, or with `flow` everything except the heads. This saves time and memory."""
+    """The parts whose weights and statistics stay fixed: RAFT's encoders `features` and `context`, any layer
+    by its name in `named_modules`, such as `decoder`, or with `flow` everything except the heads. This saves
+    time and memory."""
     correlation: CorrelationKind = "auto"
     """Store the all-pairs correlation volume, or compute correlations on demand, which needs less memory for
     large frames."""
