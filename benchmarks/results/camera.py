@@ -45,6 +45,7 @@ from semraft.data.files.pictures import read_image
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.road import road_homography
 from semraft.inference.estimator.camera.state import Step
+from semraft.inference.estimator.camera.stationary import Landmarks
 from semraft.inference.estimator.hints import RoadMotion
 from semraft.inference.stream.options import StreamOptions
 from semraft.sample import Image
@@ -90,9 +91,7 @@ STEPS = {
     "heading from lane lines": {
         "semraft.inference.estimator.camera.heading.find_lane_direction": lambda *_: None
     },
-    "landmarks": {
-        "semraft.inference.estimator.camera.measurements.count_still_landmarks": lambda *_: (0, 0, False)
-    },
+    "landmarks": {"semraft.inference.estimator.camera.measurements.count_landmarks": lambda *_: Landmarks()},
     "fixed parts": {
         "semraft.inference.estimator.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before
     },

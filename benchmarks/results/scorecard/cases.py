@@ -209,10 +209,10 @@ def score_planes(frames: Frames, name: str) -> Measures:
 
 
 def score_speed(frames: Frames, name: str) -> Measures:
-    """Score a turn against its poses, and a stop in a traffic jam."""
+    """Score a turn against its poses, and a stop in a traffic jam after the half second that it needs."""
     if name == "stop":
-        images = camera.read_folder(frames.data / "jam/frames")[54:60]
-        pairs = frames.stream(images, camera.KITTI_RATE, fast=True)
+        images = camera.read_folder(frames.data / "jam/frames")[54:65]
+        pairs = frames.stream(images, camera.KITTI_RATE, fast=True)[5:]
         return {"not stopped, pairs": sum(pair.speed_m_s != 0 for pair in pairs)}
     clip = camera.read_turn(frames.data)
     stated = {"intrinsics": clip.intrinsics, "camera_height": clip.height_m}

@@ -41,7 +41,9 @@ class JobOptions(StreamOptions):
     known_speed: tuple[float, float] | None = None
     """A time of the first input in seconds, and the speed at that time in km/h."""
     unscaled_camera: dict[str, Any] | None = None
-    """The options that `camera` has replaced by the result of the known speed, if other cameras need them."""
+    """The options that `camera` has replaced by the result of the known speed."""
+    is_one_camera: bool = True
+    """Whether that result holds for all inputs."""
     is_for_training: bool = False
     """Whether a network will learn from the flow, which needs no meters."""
 
@@ -77,9 +79,11 @@ class JobOptions(StreamOptions):
 
     def for_other_camera(self) -> JobOptions:
         """Return the options for footage that may come from another camera than the known speed's."""
-        if self.unscaled_camera is None:
-            return self
-        return replace(self, known_speed=None, unscaled_camera=None, **self.unscaled_camera)
+        return self if self.is_one_camera else replace(self.as_stated(), known_speed=None, is_one_camera=True)
+
+    def as_stated(self) -> JobOptions:
+        """Return the options with the camera that the user has stated, before a known speed scaled it."""
+        return replace(self, unscaled_camera=None, **(self.unscaled_camera or {}))
 
     def choose_formats(self, pairs: int, is_drive: bool = False) -> tuple[str, ...]:
         """Return the formats to write for an input with this many pairs."""

@@ -188,7 +188,7 @@ def run_jobs(
     advise(recordings, options, options.resolve_flow(network, is_video=True))
     options = calibrate_by_known_speed(recordings[0].paths, recordings[0].name, options)
     scaled = [recording.name for recording in recordings if recording.is_first_camera]
-    if options.unscaled_camera is not None and len(scaled) < len(recordings):
+    if not options.is_one_camera and len(scaled) < len(recordings):
         inform(describe_other_cameras(join_some(scaled, 3)))
     method = Method(network, identify_network(network), options, settings)
     if against is not None:

@@ -1,4 +1,4 @@
-"""The loss of confidence where the images contradict a flow.
+"""The loss of confidence where the images contradict a flow, or are too blank to show it.
 
 The flow itself stays, because the better match is often a reflection's.
 """
@@ -9,17 +9,19 @@ import cv2
 import numpy as np
 
 from semraft.inference.estimator.scene.correspondence.matching import (
+    Positions,
     close_gaps,
     dilate,
     length,
     local_mean,
     sample,
 )
+from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model, to_pixels
 from semraft.ops.bounds import in_frame
 from semraft.ops.classical_flow import search_briefly
 from semraft.sample import Image, Mask
 from semraft.sample.geometry.derived import to_gray
-from semraft.sample.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
+from semraft.sample.geometry.sizes import reduced_size, resize_flow, resize_mask, scaling, shrink
 from semraft.sample.geometry.types import Scene
 
 MIN_CONFIDENCE = 0.6
@@ -34,10 +36,13 @@ MIN_DISTANCE_PX = 1.0
 """A nearer rival is the same motion."""
 GAP_PX = 21
 """Narrower gaps between contradicted pixels are the blank parts of the same thing."""
+BLANK_SIDE_PX = 9
+BLANK_LEVELS = 6
+"""A window of that side is blank if its gray levels have a smaller range."""
 
 
 def lower_confidence(scene: Scene, image1: Image, image2: Image, fixed: Mask | None = None) -> Scene:
-    """Set the confidence to 0 where zero flow or DIS matches the images clearly better than the flow does.
+    """Set the confidence to 0 where zero flow or DIS matches clearly better, and on blank unexplained pixels.
 
     `fixed` marks the pixels that the user has declared as fixed, which keep their confidence.
     """
@@ -55,7 +60,24 @@ def lower_confidence(scene: Scene, image1: Image, image2: Image, fixed: Mask | N
     error = measure_error(own) * in_frame(*own)
     limit = np.minimum(MAX_RATIO * error, error - MIN_GAIN)
     wins = [(measure_error(rival) < limit) & (length(rival - own) > MIN_DISTANCE_PX) for rival in rivals]
-    is_refuted = resize_mask(dilate(close_gaps(np.logical_or(*wins), GAP_PX), 3), scene.moving.shape)
+    is_blank = cv2.morphologyEx(gray1, cv2.MORPH_GRADIENT, np.ones((BLANK_SIDE_PX,) * 2)) < BLANK_LEVELS
+    is_guessed = is_blank & ~_is_road_or_sky(scene, pixels, own)
+    is_refuted = resize_mask(
+        dilate(close_gaps(np.logical_or(*wins), GAP_PX), 3) | is_guessed, scene.moving.shape
+    )
     if fixed is not None:
         is_refuted = is_refuted & ~resize_mask(fixed, is_refuted.shape)
     return replace(scene, confidence=scene.confidence * ~is_refuted)
+
+
+def _is_road_or_sky(scene: Scene, pixels: Positions, targets: Positions) -> Mask:
+    """Mark all below the horizon if there is a road, and above it what only follows the rotation."""
+    size = pixels.shape[1:]
+    if scene.camera is None:
+        return np.zeros(size, bool)
+    camera = scene.camera.warped(scaling(scene.moving.shape, size))
+    focus = camera.focus_of_expansion
+    horizon = focus[1] if focus is not None and 0 < focus[1] < size[0] else size[0] / 2
+    model = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, pixels)
+    is_sky = length(to_pixels(model.at_infinity) - targets) < MIN_DISTANCE_PX
+    return np.where(pixels[1] > horizon, scene.has_road, is_sky)

@@ -158,8 +158,9 @@ def follow_camera(
         is_consecutive = observer.is_warm or rectified.name == observer.next_name
         with _precomputing(pair, rectified, levels, camera):
             motion = follower.observe(*images, is_consecutive, rectified.duration_s)
-        if pair.is_stamped or not motion.is_repeated:
-            camera = follower.state
+        camera = follower.state
+        if camera is not None and not pair.is_stamped:
+            camera = replace(camera, repeats=replace(camera.repeats, frozen_s=0.0))
         motion = motion._replace(travel=replace(motion.travel, scale_std=pinhole.camera.scale_std))
     follows = observer.leads_to(rectified.name) and not motion.is_cut
     return Observation(

@@ -230,18 +230,18 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
 def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimate:
     """Keep only the depths and the confidence that the images support, and return to the frames' pixels."""
     scene, own_flow, sources = corrected
-    if sources is not None:
-        # The drive knows the camera's motion better than one pair does, and gives the depth its scale.
-        travel = views.seen.motion.travel.resized(views.rectified.size, scene.moving.shape)
-        scene = adopt_travel(scene, travel, sources.fixed)
-        scene = keep_measured_depth(scene, sources)
-        # A vehicle's shadow has its flow and no depth, but is no part of it.
-        outline_objects(scene.moving, sources.objects, sources.readings)
-        scene.moving[sources.fixed] = False
     if views.seen.pair.needs_large_flow:
         scene = lower_confidence(
             scene, views.working.image1, views.working.image2, views.seen.pinhole.hints.fixed
         )
+    if sources is not None:
+        # The drive knows the camera's motion better than one pair does, and gives the depth its scale.
+        travel = views.seen.motion.travel.resized(views.rectified.size, scene.moving.shape)
+        scene = adopt_travel(scene, travel)
+        scene = keep_measured_depth(scene, sources)
+        # A vehicle's shadow has its flow and no depth, but is no part of it.
+        outline_objects(scene.moving, sources.objects, sources.readings)
+        scene.moving[sources.fixed] = False
     backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None
     return views.restore(input_flow, scene, backward)
 

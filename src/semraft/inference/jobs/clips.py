@@ -247,6 +247,7 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
     """Return the name of each video if the inputs are several videos or a folder of them, and else nothing.
 
     A video is named by its path below the common folder, with its extension only where that is needed.
+    Videos that are passed one by one keep only their last folder, if that tells them apart.
     """
     if len(inputs) == 1 and inputs[0].is_dir():
         videos = videos_below(inputs[0])
@@ -259,8 +260,10 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
         return {}
     places = {absolute_path(path): path for path in videos}
     folders = [absolute_path(inputs[0])] if len(inputs) == 1 else [path.parent for path in places]
-    names = zip(places.values(), below_common_folder(list(places), folders), strict=True)
-    stems = {path: name.with_suffix("").as_posix() for path, name in names}
+    names = below_common_folder(list(places), folders)
+    if len(inputs) > 1 and len(set(short := [Path(*name.parts[-2:]) for name in names])) == len(names):
+        names = short
+    stems = {path: name.with_suffix("").as_posix() for path, name in zip(places.values(), names, strict=True)}
     counts = Counter(stems.values())
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 

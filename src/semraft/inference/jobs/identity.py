@@ -138,7 +138,8 @@ def _identify_objects(source: ObjectSource, clip: Clip, options: JobOptions) -> 
 def identify_job(network: FlowNetwork, options: JobOptions, description: Description) -> Identity:
     """Return the identity of a job's files apart from their frames, which each file names itself."""
     values = description["settings"]
-    stated = _state_options(options) | {"known_speed": options.known_speed, "every": options.cut.every}
+    stated = _state_options(options.as_stated())
+    stated |= {"known_speed": options.known_speed, "every": options.cut.every}
     resolved = {name: values[name] for name in ("num_updates", "precision", "start", "finish", "track")}
     inputs = {text: [values[name]] for name, text in DIGESTED.items() if values.get(name)}
     return Identity(

@@ -38,7 +38,7 @@ def calibrate_by_known_speed(paths: tuple[Path, ...], name: str, options: JobOpt
     if not is_one_camera and len(clip.sequences) > 1:
         inform(describe_other_cameras(f"the first sequence of {clip.name}"))
     scaled: dict[str, Any] = dict.fromkeys(stated) | {"camera": camera}
-    return replace(options, unscaled_camera=None if is_one_camera else stated, **scaled)
+    return replace(options, unscaled_camera=stated, is_one_camera=bool(is_one_camera), **scaled)
 
 
 def describe_other_cameras(scaled: str) -> str:

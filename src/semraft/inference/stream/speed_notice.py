@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 
-from semraft.inference.estimator.camera.mounting import REMEDIES
 from semraft.inference.estimator.camera.road import MIN_FORWARD_COSINE
 from semraft.inference.estimator.camera.state import Step
 from semraft.inference.estimator.imaging.levels import Levels
@@ -34,7 +33,7 @@ class SpeedNotice:
     has_reported_resampling: bool = False
 
     def observe(self, name: str, step: Step, levels: Levels) -> None:
-        """Count a pair, and warn of resampling, or if the mounting, noise or compression prevents a speed."""
+        """Count a pair, and warn of resampling, or if noise or compression prevents a speed."""
         if step.is_resampled and not self.has_reported_resampling:
             self.has_reported_resampling = True
             warn(f"from pair {name} on, {RESAMPLED}")
@@ -46,12 +45,10 @@ class SpeedNotice:
         is_roadless = faces_road and step.hints.road is None
         self.roadless_pairs = self.roadless_pairs + is_roadless if self.unknown_pairs else 0
         is_compressed = levels.copied_texture > MIN_COPIED_TEXTURE
-        cause = None if step.fault is None else REMEDIES[step.fault]
-        # Noise scatters the corners as a loose or shaking camera does.
-        if levels.noisiness and step.fault in (None, "loose", "shaking"):
-            if step.fault or self.unknown_pairs > LEARNING_PAIRS:
-                cause = f"{NOISY}. Also, {COMPRESSED}" if is_compressed else NOISY
-        elif cause is None and is_compressed and self.roadless_pairs > LEARNING_PAIRS:
+        cause = None
+        if levels.noisiness and self.unknown_pairs > LEARNING_PAIRS:
+            cause = f"{NOISY}. Also, {COMPRESSED}" if is_compressed else NOISY
+        elif is_compressed and self.roadless_pairs > LEARNING_PAIRS:
             cause = COMPRESSED
         if cause is not None:
             self.is_given = True

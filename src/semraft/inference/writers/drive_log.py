@@ -1,6 +1,6 @@
 """What a job records for the page of a drive: one row for each pair, and the closest encounters."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -13,6 +13,7 @@ ROW = np.dtype(
         ("right_m", "<f4"),  # The step over the ground, in the axes of the pair's first frame.
         ("ahead_m", "<f4"),
         ("turn_rad", "<f4"),  # To the right.
+        ("confident_frac", "<f4"),  # NaN for a repeated frame.
         ("cause", "u1"),  # The index in `CAUSES`.
         ("motion", "u1"),  # The index in `MOTIONS`.
         ("is_timed", "?"),
@@ -32,12 +33,12 @@ CAUSES = {
     "unknown": "the camera's motion cannot be determined",
     "no road": "no road is found",
     "no scale": "the road's motion cannot be measured",
-    "mounting": "the camera is not mounted as expected",
     "missing": "frames are missing",
     "unscaled": "the camera's lens and height are not known well enough",
     "uncertain": "the measured speed is too uncertain",
 }
 """Why a pair has no speed."""
+MIN_MOVING_FRAC = 2 / 3
 
 
 @dataclass(frozen=True)
@@ -59,8 +60,38 @@ class Encounter:
     area_px: int
     picture: bytes
     """A JPEG file of the frame with the object's box."""
+    is_last_distance: bool = False
+    """Whether this view has no distance, so that `distance_m` is the last one that was measured."""
 
     @property
     def farness(self) -> float:
         """The key that sorts the closest first."""
-        return self.distance_m or self.ground_m
+        distance_m = self.distance_m or self.ground_m
+        return min(distance_m, self.ground_m) if self.is_last_distance else distance_m
+
+
+@dataclass(frozen=True)
+class Sighting:
+    """What the views of a labeled object have shown so far."""
+
+    last_row: int = 0
+    views: int = 0
+    moving_views: int = 0
+    was_ahead: bool = False
+    distance_m: float | None = None
+    """The last distance that was measured."""
+    largest: Encounter | None = None
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether the object moves in clearly most of its views."""
+        return self.moving_views >= MIN_MOVING_FRAC * self.views
+
+    def to_encounter(self) -> Encounter | None:
+        """Return the object if it moves or was ahead. Parked cars would hide all other encounters."""
+        if self.largest is None or not (self.is_moving or self.was_ahead):
+            return None
+        view = replace(self.largest, is_moving=self.is_moving)
+        if view.distance_m is None and self.distance_m is not None:
+            return replace(view, distance_m=self.distance_m, is_last_distance=True)
+        return view

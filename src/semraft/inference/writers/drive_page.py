@@ -68,6 +68,7 @@ def write_drive_page(
     stretches = _find_stretches(rows, times)
     summary = _summarize(name, rows, times, stretches, encounters)
     longest = sorted(stretches, key=lambda stretch: stretch.start - stretch.stop)[:MAX_STRETCHES]
+    is_measured = np.isin(rows["cause"], [_CAUSE[cause] for cause in ("measured", "unscaled", "uncertain")])
     values = {
         "title": summary.name,
         "summary": summary,
@@ -90,7 +91,8 @@ def write_drive_page(
         and (float(times[facts.overlay[0]]), base64.b64encode(facts.overlay[1]).decode()),
         "camera": [printable(line) for line in facts.camera],
         "notes": [printable(line) for line in facts.notes],
-        "scale_warning": facts.scale_warning,
+        # A scale would not help a clip without a road, unless some of its pairs have a speed.
+        "scale_warning": facts.scale_warning if is_measured.any() or not summary.lacks_road else "",
         "known_speed": facts.known_speed,
         "turn_std": facts.turn_std,
         "objects": printable(facts.objects),
@@ -218,6 +220,7 @@ def _summarize(
         mean_m_s = np.average(rows["speed_m_s"][has_speed], weights=rows["duration"][has_speed])
         mean_km_h = KM_H_PER_M_S * float(mean_m_s)
         top_km_h = KM_H_PER_M_S * _top_speed_m_s(rows)
+    confident = rows["confident_frac"][np.isfinite(rows["confident_frac"])]
     return DriveSummary(
         name=printable(name),
         pairs=len(rows),
@@ -230,4 +233,6 @@ def _summarize(
         ),
         closest_m=encounters[0].distance_m if encounters else None,
         speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
+        confident_frac=round(float(confident.mean()), 4) if confident.size else None,
+        lacks_road=bool(np.isin(rows["cause"], [_CAUSE["no road"], _CAUSE["unknown"]]).mean() > 0.5),
     )

@@ -1,7 +1,8 @@
 """Record each pair of a drive for its page, in constant memory."""
 
 import math
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from pathlib import Path
 
@@ -9,10 +10,9 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePairs
-from semraft.inference.estimator.camera.mounting import REMEDIES, Fault
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.lens.calibration.stated import describe_missing_distances, describe_unknown_scale
-from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter
+from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter, Sighting
 from semraft.inference.writers.drive_page import PageFacts, write_drive_page
 from semraft.inference.writers.flow_picture import draw_flow
 from semraft.inference.writers.tables import PairFacts
@@ -26,6 +26,8 @@ from semraft.storage.pages.page import printable
 LOG = "log"
 """The file of the rows in a job's workspace."""
 MAX_ENCOUNTERS = 12
+MAX_UNSEEN_ROWS = 30
+"""An object that is absent for longer has left."""
 MAX_CAMERAS = 20
 PICTURE_SIDE_PX = 720
 MIN_BRIGHTNESS = 0.35
@@ -39,7 +41,9 @@ class Logbook:
 
     rows: int = 0
     encounters: tuple[Encounter, ...] = ()
-    """The closest so far, from the nearest."""
+    """The closest of the objects that have left, from the nearest."""
+    sightings: dict[int, Sighting] = field(default_factory=dict)
+    """The other objects, by their ids."""
     cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The first different descriptions of the camera, each after the name of its first pair."""
     scale_warning: str = ""
@@ -48,7 +52,6 @@ class Logbook:
     """The largest relative standard deviation that a lens adds to the turns."""
     overlay: tuple[int, bytes] | None = None
     """The row of a pair with a scene, and a JPEG file of its overlay."""
-    faults: tuple[Fault, ...] = ()
 
 
 def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, guesses: list[str]) -> bytes:
@@ -69,6 +72,7 @@ def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, 
     row["speed_m_s"] = travel.speed_m_s if cause == "measured" else math.nan
     row["speed_std_m_s"] = travel.speed_std_m_s or 0
     row["right_m"], row["ahead_m"], row["turn_rad"] = _step_over_ground(facts, before, after)
+    row["confident_frac"] = facts.confident_frac  # None becomes NaN.
     row["cause"] = list(CAUSES).index(cause)
     row["motion"] = MOTIONS.index(facts.status) if facts.status in MOTIONS else 0
     row["is_bridged"] = "bridged" in guesses
@@ -106,36 +110,40 @@ def write_page(
         for first, lines in book.cameras
         for line in lines
     ]
-    notes = [f"Some pairs have no speed, because {REMEDIES[fault]}." for fault in book.faults]
-    if frame_pairs.left_out:
-        notes.append(f"Parts of the input were left out, such as {frame_pairs.left_out[0]}")
+    notes = [f"Parts of the input were left out, such as {part}" for part in frame_pairs.left_out[:1]]
     rows = np.fromfile(log, ROW, book.rows)
     facts = PageFacts(camera, notes, objects, book.scale_warning, known_speed, book.turn_std, book.overlay)
-    write_drive_page(path, name, rows, book.encounters, facts)
+    write_drive_page(path, name, rows, list_closest(book.encounters, book.sightings.values()), facts)
 
 
 def log_pair(book: Logbook, facts: PairFacts, fastest_px: float) -> Logbook:
     """Return the logbook after a pair. `fastest_px` is the flow that has the full color in the overlay."""
-    if facts.step.fault is not None and facts.step.fault not in book.faults:
-        book = replace(book, faults=(*book.faults, facts.step.fault))
     if facts.step.is_repeated:
         return replace(book, rows=book.rows + 1)
     # Drawing again whenever the drive has doubled costs little, and ends with a pair of its second half.
     has_scene = facts.status in MOTIONS
     if has_scene and (book.overlay is None or book.rows > 2 * book.overlay[0]):
         book = replace(book, overlay=(book.rows, _draw_overlay(facts, fastest_px)))
-    encounters = book.encounters
+    sightings = dict(book.sightings)
     for motion in facts.objects:
-        if motion.is_labeled and _is_met(motion, facts):
-            encounters = _add_encounter(encounters, motion, book.rows, facts)
-    return replace(book, rows=book.rows + 1, encounters=encounters)
+        if motion.is_labeled:
+            sightings[int(motion.id)] = _add_view(book, motion, facts)
+    left = [number for number, seen in sightings.items() if book.rows - seen.last_row > MAX_UNSEEN_ROWS]
+    encounters = list_closest(book.encounters, [sightings.pop(number) for number in left])
+    return replace(book, rows=book.rows + 1, encounters=encounters, sightings=sightings)
+
+
+def list_closest(encounters: Iterable[Encounter], sightings: Iterable[Sighting]) -> tuple[Encounter, ...]:
+    """Add the objects that are encounters, and return the closest ones from the nearest on."""
+    met = [*encounters, *filter(None, map(Sighting.to_encounter, sightings))]
+    return tuple(sorted(met, key=attrgetter("farness"))[:MAX_ENCOUNTERS])
 
 
 def _cause(facts: PairFacts) -> str:
-    """Return the key of `CAUSES` for a pair."""
+    """Return the key of `CAUSES` for a pair. The lens is blamed only for a distance that was measured."""
     if facts.step.is_repeated:
         return "repeated"
-    if not facts.has_scale:
+    if not facts.has_scale and facts.step.travel.distance_m is not None:
         return "unscaled"
     if facts.is_too_uncertain:
         return "uncertain"
@@ -143,9 +151,7 @@ def _cause(facts: PairFacts) -> str:
         return "measured"
     if not facts.pair.duration_s:
         return "untimed"
-    if facts.step.fault is not None:
-        return "mounting"
-    if facts.status in CAUSES:
+    if facts.step.is_cut or facts.scene.is_rejected or facts.step.travel.may_stand:
         return facts.status
     return "no scale" if facts.scene.has_road else "no road"
 
@@ -166,27 +172,27 @@ def _step_over_ground(facts: PairFacts, before: Waypoint, after: Waypoint) -> tu
     return float(right @ step[:3, 3]), float(np.cross(right, down) @ step[:3, 3]), float(down @ turn)
 
 
-def _is_met(motion: ObjectMotion, facts: PairFacts) -> bool:
-    """Return whether an object moves or is straight ahead. Parked cars would hide all other encounters."""
+def _add_view(book: Logbook, motion: ObjectMotion, facts: PairFacts) -> Sighting:
+    """Count a view of an object, and keep it if it is its largest and may be among the closest encounters."""
     focus = None if facts.camera is None else facts.camera.focus_of_expansion
     ahead_px = facts.pair.image1.shape[1] / 2 if focus is None else focus[0]
-    return bool(motion.is_moving or motion.box[0] <= ahead_px < motion.box[2])
-
-
-def _add_encounter(
-    encounters: tuple[Encounter, ...], motion: ObjectMotion, row: int, facts: PairFacts
-) -> tuple[Encounter, ...]:
-    """Return the closest encounters, with this view of an object if it is its largest, and among them."""
-    new = _describe(motion, row, facts)
-    others = [old for old in encounters if old.object_id != new.object_id]
+    is_ahead = bool(motion.box[0] <= ahead_px < motion.box[2])
+    before = book.sightings.get(motion.id, Sighting())
+    new, old = _describe(motion, book.rows, facts), before.largest
+    seen = Sighting(
+        last_row=book.rows,
+        views=before.views + 1,
+        moving_views=before.moving_views + bool(motion.is_moving),
+        was_ahead=before.was_ahead or is_ahead,
+        distance_m=new.distance_m or before.distance_m,
+        largest=old,
+    )
     # An object still approaches along the camera's axis while only a strip of it is left in the frame.
-    views = [old for old in encounters if old.object_id == new.object_id]
-    if any((old.area_px, new.farness) >= (new.area_px, old.farness) for old in views):
-        return encounters
-    if any(old.farness <= new.farness for old in others[MAX_ENCOUNTERS - 1 :]):
-        return encounters
-    new = replace(new, picture=_draw_box(facts.pair.image1, motion.box))
-    return tuple(sorted([*others, new], key=attrgetter("farness"))[:MAX_ENCOUNTERS])
+    is_largest = old is None or (new.area_px, old.farness) > (old.area_px, new.farness)
+    is_close = all(new.farness < other.farness for other in book.encounters[MAX_ENCOUNTERS - 1 :])
+    if not (is_largest and is_close and (is_ahead or seen.is_moving)):
+        return seen
+    return replace(seen, largest=replace(new, picture=_draw_box(facts.pair.image1, motion.box)))
 
 
 def _describe(motion: ObjectMotion, row: int, facts: PairFacts) -> Encounter:

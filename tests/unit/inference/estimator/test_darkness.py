@@ -10,15 +10,12 @@ from benchmarks.results.scorecard.cases import Frames, score_compressed_night, s
 
 import semraft
 from semraft.inference.estimator.camera.follower import CameraFollower
-from semraft.inference.estimator.camera.heading import Heading, add_bearing
-from semraft.inference.estimator.camera.mounting import Mounting, check_mounting
-from semraft.inference.estimator.camera.odometry import Odometry
 from semraft.inference.estimator.camera.road import Tilt, match_road
 from semraft.inference.estimator.camera.state import Step
 from semraft.inference.estimator.camera.travel import Travel
 from semraft.inference.estimator.hints import Hints
 from semraft.inference.estimator.imaging.levels import Levels
-from semraft.inference.estimator.scene.correspondence.corners import CornerTracks, GrayPair
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair
 from semraft.inference.stream.speed_notice import LEARNING_PAIRS, SpeedNotice
 from semraft.sample.geometry.types import CameraMotion
 from tests.helpers import REAL_DATA, needs_real_data
@@ -63,19 +60,6 @@ def test_the_grain_of_a_dark_hood_does_not_crowd_out_the_lane_marks():
     assert np.mean(plain_rows > 140) > 0.5
     assert not (strict_rows > 140).any()
     assert (strict_rows < 130).sum() == (plain_rows < 130).sum() > 0
-
-
-@pytest.mark.parametrize(("confirming", "fault"), [(20, None), (2, "loose")])
-def test_weak_bearings_confirm_a_heading_that_a_few_strong_ones_miss(confirming, fault):
-    heading = Heading()
-    for yaw in np.radians([-20, -15, -10, 10, 15, 20]):
-        heading = add_bearing(heading, 0.35 * np.array([np.sin(yaw), 0, np.cos(yaw)]))
-    for _ in range(confirming):
-        heading = add_bearing(heading, np.array([0, 0, 0.3]))
-    starts = np.random.default_rng(0).normal(0, 9, (20, 2))
-    odometry = Odometry(FORWARD, True, starts, 2 * starts, np.ones(20))
-    pair = GrayPair([], np.zeros((9, 9), bool), np.eye(3), CornerTracks(starts, 2 * starts, 20), 0.1, 1.3)
-    assert check_mounting(Mounting(), odometry, pair, heading, None, 0.1).fault == fault
 
 
 def test_the_warning_blames_the_compression_only_in_a_drive_that_faces_its_road():

@@ -13,7 +13,7 @@ import semraft
 from semraft.data.frames import Cut
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.heading import find_lane_direction
-from semraft.inference.estimator.camera.measurements import MIN_LANDMARKS
+from semraft.inference.estimator.camera.stationary import MIN_LANDMARKS
 from semraft.inference.estimator.confidence import lower_confidence
 from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
@@ -50,13 +50,13 @@ def test_one_pair_with_barely_enough_landmarks_stops_no_car_in_the_rain(monkeypa
     frames, rate = read_video(REAL_DATA / "dashcams/rain.mp4", 55, 60)
     counts = iter([3, MIN_LANDMARKS, 3, 3])
     monkeypatch.setattr(
-        "semraft.inference.estimator.camera.measurements.count_still_landmarks",
-        lambda *_: (next(counts), 0, False),
+        "semraft.inference.estimator.camera.measurements.count_landmarks",
+        lambda *_: (next(counts), 0, True),
     )
     monkeypatch.setattr("semraft.inference.estimator.camera.state.find_likely_road", lambda *_: None)
     follower = CameraFollower()
     for images in pairwise(frames):
-        assert follower.observe(*images, True, 1 / rate).travel.distance_m is None
+        assert not follower.observe(*images, True, 1 / rate).hints.is_stationary
 
 
 @needs_real_data

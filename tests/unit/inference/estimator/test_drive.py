@@ -249,7 +249,7 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
         moving=0 * truth.moving > 0,
     )
     travel = Travel(camera=truth.camera, distance_m=distance_m)
-    adopted, road = adopt_travel(scene, travel, np.zeros_like(scene.moving)), pair.sample.labels1 == 0
+    adopted, road = adopt_travel(scene, travel), pair.sample.labels1 == 0
     assert adopted.camera is truth.camera
     assert (
         np.nanmedian(np.abs(metric_depth(adopted, travel.distance_m) * pair.inverse_depth - 1)[road]) < 0.03
@@ -257,12 +257,19 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
     np.testing.assert_array_equal(adopted.confidence, scene.confidence)
 
 
-def test_without_a_speed_a_still_scene_is_unknown_and_its_road_is_uncertain():
-    scene = replace(true_scene(film("turning")[0][2]), status="standing", inverse_depth=None)
-    assert adopt_travel(scene, Travel(distance_m=0.0), np.zeros_like(scene.moving)).status == "standing"
-    adopted = adopt_travel(scene, Travel(), np.zeros_like(scene.moving))
-    assert adopted.status == "unknown"
-    assert adopted.confidence[-20:][~scene.moving[-20:]].max() < 0.3 < adopted.confidence[:20].max()
+@pytest.mark.parametrize(
+    ("status", "travel", "adopted"),
+    [
+        ("standing", Travel(distance_m=0.0), "standing"),
+        ("standing", Travel(), "unknown"),
+        ("driving", Travel(), "driving"),
+        ("driving", Travel(may_stand=True), "unknown"),
+    ],
+)
+def test_the_drive_decides_the_status_and_leaves_the_confidence(status, travel, adopted):
+    scene = replace(true_scene(film("turning")[0][2]), status=status, inverse_depth=None)
+    assert adopt_travel(scene, travel).status == adopted
+    np.testing.assert_array_equal(adopt_travel(scene, travel).confidence, scene.confidence)
 
 
 def test_a_region_is_moving_only_if_it_also_moved_in_the_preceding_pair():

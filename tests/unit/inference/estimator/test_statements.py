@@ -9,7 +9,7 @@ import pytest
 from semraft.inference.estimator.camera.agreement import adopt_travel
 from semraft.inference.estimator.confidence import lower_confidence
 from semraft.inference.estimator.tracking.motions import confirm_motions
-from semraft.inference.writers.tables import TABLES
+from semraft.inference.writers.tables import TABLES, MeanSpeed
 from tests.unit.inference.jobs.pair_facts import car, facts_of
 
 
@@ -25,7 +25,18 @@ def test_a_contradicted_flow_stays_and_loses_its_confidence(rng):
     )
     assert (scene.flow == (0, 5)).all()
     assert scene.confidence[36:60, 26:54].mean() < 0.05
-    assert scene.confidence[:80, 75:].all()
+    assert scene.confidence[:80, 75:130].all()
+
+
+@pytest.mark.parametrize(
+    ("flow_px", "has_road", "sky", "ground"), [(0, True, 1, 1), (6, True, 0, 1), (0, False, 1, 0)]
+)
+def test_a_blank_pixel_is_confident_only_as_sky_or_road(flow_px, has_road, sky, ground):
+    image = np.zeros((40, 60, 3), np.uint8)
+    scene = facts_of().scene
+    scene = replace(scene, flow=scene.flow + flow_px, confidence=scene.confidence + 1, has_road=has_road)
+    confidence = lower_confidence(scene, image, image).confidence
+    assert (confidence[:18].mean(), confidence[22:].mean()) == (sky, ground)
 
 
 def test_the_table_has_the_confident_fraction():
@@ -36,9 +47,14 @@ def test_the_table_has_the_confident_fraction():
     assert dict(zip(table.columns.split(), row, strict=True))["confident_frac"] == 0.25
 
 
+def test_the_mean_speed_counts_the_time_of_the_repeats_before_a_pair():
+    facts = facts_of(duration_s=0.3)
+    assert MeanSpeed().plus(facts._replace(pair=replace(facts.pair, duration_s=0.1))).duration_s == 0.3
+
+
 def test_a_stop_that_the_matches_refute_has_no_status_and_no_speed():
     facts = facts_of(distance_m=0.0)
-    scene = adopt_travel(facts.scene, facts.step.travel, facts.scene.moving)
+    scene = adopt_travel(facts.scene, facts.step.travel)
     assert (scene.status, facts._replace(scene=scene).travel.speed_m_s) == ("unknown", None)
 
 

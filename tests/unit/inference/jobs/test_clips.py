@@ -47,6 +47,17 @@ def test_similar_images_on_a_card_do_not_displace_its_videos(tmp_path, names):
     assert list(find_videos([tmp_path])) == videos
 
 
+@pytest.mark.parametrize(
+    ("second", "names"), [("c/rear/b", ["front/a", "rear/b"]), ("c/front/a", ["b/front/a", "c/front/a"])]
+)
+def test_named_videos_keep_only_the_folders_that_tell_them_apart(tmp_path, second, names):
+    videos = [tmp_path / f"{name}.mp4" for name in ("b/front/a", second)]
+    for video in videos:
+        video.parent.mkdir(parents=True)
+        video.touch()
+    assert list(find_videos(videos).values()) == names
+
+
 def test_photos_beside_videos_are_not_frames(tmp_path):
     for number in range(3):
         write_image(tmp_path / f"IMG_{number}.jpg", frame(0, scene=number))

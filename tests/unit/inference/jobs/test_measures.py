@@ -34,7 +34,7 @@ from tests.documented import accepted_parameters
 from tests.unit.inference.jobs.drives import drive_frames, turning_pairs, write_folder
 from tests.unit.inference.jobs.pair_facts import FLOW, IMAGE, facts_of
 
-DERIVED = {"compares", "device", "read_files", "unscaled_camera", "is_for_training"}
+DERIVED = {"compares", "device", "read_files", "unscaled_camera", "is_one_camera", "is_for_training"}
 
 
 def row_of(facts):

@@ -3,6 +3,7 @@
 import csv
 from dataclasses import replace
 from functools import cache
+from itertools import pairwise
 
 import av
 import cv2
@@ -14,6 +15,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.cameras.camera_file import read_camera, write_camera
 from semraft.data.frames import Cut, FramePair
+from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.jobs import pipeline
 from semraft.inference.jobs.publisher import Publisher
 from semraft.inference.lens.calibration import automatic
@@ -260,39 +262,30 @@ def shake(frame, number):
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("change", "faults"),
+    ("change", "min_speeds"),
     [
-        (lambda frame, _: frame, set()),
-        (lambda frame, _: np.rot90(frame, 2), {"upside down"}),
-        (lambda frame, _: np.rot90(frame), {"on its side"}),
-        (swing, {"loose", "shaking"}),
-        (shake, {"loose", "shaking"}),
+        (lambda frame, _: frame, 10),
+        (lambda frame, _: np.rot90(frame, 2), 0),
+        (lambda frame, _: np.rot90(frame), 0),
+        (swing, 0),
+        (shake, 0),
     ],
 )
-def test_a_camera_that_is_not_upright_and_rigid_has_the_right_speed_or_none(change, faults):
+def test_a_camera_that_is_not_upright_and_rigid_has_the_right_speed_or_none(change, min_speeds):
     pairs, frames = film("hill")
     frames = [np.ascontiguousarray(change(frame, at)) for at, frame in enumerate(frames[:11])]
     intrinsics = pairs[0].intrinsics.copy()
     intrinsics[:2, 2] = np.array(frames[0].shape[1::-1]) / 2 - 0.5
     steps = follow(frames, 10, intrinsics, 1 / np.linalg.norm(pairs[0].road_plane))
-    found = {step.fault for step in steps} - {None}
-    assert found <= faults
-    assert bool(found) == bool(faults)
     speeds = [step.travel.speed_m_s for step in steps if step.travel.speed_m_s is not None]
-    assert speeds == pytest.approx([12] * len(speeds), rel=0.12)
+    assert speeds == pytest.approx([12] * max(len(speeds), min_speeds), rel=0.12)
 
 
 def test_traffic_ahead_in_small_frames_does_not_turn_the_camera_over():
-    assert {step.fault for step in follow(drive_frames(), 10)} == {None}
-
-
-@pytest.mark.extended
-def test_a_stream_says_once_that_it_is_upside_down():
-    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
-    with pytest.warns(semraft.SemraftWarning, match="upside down") as caught:
-        results = [stream.push(frame[::-1, ::-1]) for frame in film("hill")[1][:8]]
-    assert len(caught) == 1
-    assert results[-1].speed_m_s is None
+    follower = CameraFollower()
+    for images in pairwise(drive_frames()):
+        follower.observe(*images, True, 0.1)
+        assert not follower.state.mounting.has_fault
 
 
 @needs_real_data

@@ -199,6 +199,8 @@ def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(
     printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", out, re.MULTILINE)[1])
     assert printed_km_h == pytest.approx(np.mean(measured_km_h), abs=0.51)
     assert read_camera(tmp_path / "in_camera.yaml").has_scale
+    assert predict(frames, tmp_path, "--frames 4 8") == 2
+    assert "another value of --known-speed" in capsys.readouterr().err
 
 
 @needs_real_data

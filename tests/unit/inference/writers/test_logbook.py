@@ -32,8 +32,12 @@ def log(objects_by_pair):
     return book
 
 
+def closest(book):
+    return logbook.list_closest(book.encounters, book.sightings.values())
+
+
 def encounters_of(objects_by_pair):
-    return [(one.object_id, one.row, one.distance_m) for one in log(objects_by_pair).encounters]
+    return [(one.object_id, one.row, one.distance_m) for one in closest(log(objects_by_pair))]
 
 
 def test_an_encounter_is_a_labeled_object_that_moves_or_is_ahead():
@@ -41,6 +45,34 @@ def test_an_encounter_is_a_labeled_object_that_moves_or_is_ahead():
     passing = [[car(1, distance), car(2, 1.0, is_moving=False), region] for distance in (9.0, 5.0, 6.0)]
     ahead = car(5, 3.0, is_moving=False, left=-5)  # The test's focus of expansion is at x = 0.
     assert encounters_of([*passing, [ahead]]) == [(5, 3, 3.0), (1, 1, 5.0)]
+
+
+@pytest.mark.parametrize("later_pairs", [0, 40])
+@pytest.mark.parametrize(("moving", "views", "count"), [(1, 24, 0), (9, 15, 0), (12, 15, 1)])
+def test_an_encounter_beside_the_path_moves_in_clearly_most_views(moving, views, count, later_pairs):
+    pairs = [[car(1, 5.0, is_moving=view < moving or None)] for view in range(views)]
+    assert len(encounters_of(pairs + later_pairs * [[]])) == count
+
+
+def test_a_vehicle_at_the_border_has_its_last_measured_distance():
+    assert encounters_of([[car(1, 9.0)], [car(1, 8.4, side=12)], [car(1, None, side=20)]]) == [(1, 2, 8.4)]
+
+
+@pytest.mark.parametrize("has_road", [True, False])
+def test_a_clip_without_a_road_says_so_and_does_not_blame_the_lens(tmp_path, has_road):
+    camera = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
+    camera = replace(camera, height_certainty=ASSUMED_HEIGHT)
+    facts = facts_of(distance_m=2.0 if has_road else None)._replace(lens=camera)
+    confidence = np.float32(np.indices((40, 60))[1] < 45)
+    facts = facts._replace(scene=replace(facts.scene, has_road=has_road, confidence=confidence))
+    book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts, 10.0)
+    (tmp_path / "log").write_bytes(logbook.format_row(facts, 1, Waypoint(), Waypoint(), []))
+    path = tmp_path / "a_report.html"
+    logbook.write_page(path, "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
+    page, index = Page(path.read_text("utf-8")).text, Page(Pages(tmp_path).current()).text
+    assert ("known_speed" in page) == ("not known well enough" in page) == has_road
+    assert ("75 %" in page) == ("75 %" in index) == has_road
+    assert ("No road was found" in page) == ("no road" in index) != has_road
 
 
 def test_objects_at_one_time_are_separate_encounters():
@@ -94,7 +126,7 @@ def test_a_large_vehicle_without_a_distance_is_closer_than_a_small_one_that_appr
     approaching = replace(car(2, distance_m, side=6), time_to_collision_s=0.9)
     pairs = [[car(1, None, left=30, side=side), approaching] for side in (20, 22, 24, 26, 30, 28)]
     assert encounters_of([*pairs, [car(1, distance_m, side=12)]]) == [
-        (1, 4, None),
+        (1, 4, distance_m),
         (2, 0, distance_m),
     ]
 
@@ -107,7 +139,7 @@ def test_a_truck_keeps_the_distance_of_its_largest_view():
 def test_the_picture_of_a_dark_encounter_is_brightened():
     facts = facts_of(objects=[car(1, 5.0)])
     facts.pair.image1[:] = 35
-    (encounter,) = logbook.log_pair(logbook.Logbook(), facts, 10.0).encounters
+    (encounter,) = closest(logbook.log_pair(logbook.Logbook(), facts, 10.0))
     assert np.median(cv2.imdecode(np.frombuffer(encounter.picture, np.uint8), cv2.IMREAD_COLOR)) > 80
 
 

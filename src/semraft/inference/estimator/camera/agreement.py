@@ -5,24 +5,18 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.inference.estimator.camera.travel import Travel
-from semraft.inference.estimator.scene.correspondence.matching import Map, Region
+from semraft.inference.estimator.scene.correspondence.matching import Map
 from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_model
-from semraft.sample import required
 from semraft.sample.geometry.types import CameraMotion, Scene
 
-UNKNOWN_SPEED_CONFIDENCE = 0.3
-"""The factor on the road's confidence while the speed is unknown."""
 SAMPLES_PER_SIDE = 40
 
 
-def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
-    """Replace a scene's camera motion with the drive's, and lower its confidence if the speed is unknown.
-
-    `fixed` marks the pixels that are fixed to the camera, which keep their confidence.
-    """
+def adopt_travel(scene: Scene, travel: Travel) -> Scene:
+    """Replace a scene's camera motion with the drive's. If they disagree on a stop, the status is unknown."""
     if scene.camera is None:
         return scene
-    if (scene.status == "standing") != (travel.distance_m == 0):
+    if travel.may_stand or (scene.status == "standing") != (travel.distance_m == 0):
         reason = "the evidence does not decide whether the camera is stationary"
         scene = replace(scene, status="unknown", reason=reason, inverse_depth=None)
     elif scene.status == "standing" and travel.camera is not None:
@@ -30,13 +24,6 @@ def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
     elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():
         inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
         scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
-    if travel.distance_m is None:
-        height = len(scene.moving)
-        focus = required(scene.camera).focus_of_expansion
-        horizon = focus[1] if focus is not None and 0 < focus[1] < height else height / 2
-        is_uncertain = (np.arange(height)[:, None] > horizon) & ~scene.moving & ~fixed
-        confidence = np.where(is_uncertain, scene.confidence * UNKNOWN_SPEED_CONFIDENCE, scene.confidence)
-        scene = replace(scene, confidence=confidence)
     return scene
 
 

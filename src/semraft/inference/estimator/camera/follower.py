@@ -14,6 +14,7 @@ from semraft.inference.estimator.camera.cadence import Cadence
 from semraft.inference.estimator.camera.credibility import Credibility
 from semraft.inference.estimator.camera.fixed_parts import FixedParts
 from semraft.inference.estimator.camera.repeats import ASSUMED_STEP_S, SAME_LEVELS, Repeats, measure_change
+from semraft.inference.estimator.camera.rest import Rest
 from semraft.inference.estimator.camera.state import (
     DriveState,
     Step,
@@ -153,7 +154,8 @@ class CameraFollower:
         if self.state.cadence.is_resampled:  # A new filter would miss the first uneven steps again.
             belief = self.state.belief
             cadence = self.state.cadence.rewind(len(tracked_pairs))
-        backward_state = replace(self.state, belief=belief, odometry=None, cadence=cadence)
+        rest = Rest(self.state.rest.is_resting)
+        backward_state = replace(self.state, belief=belief, odometry=None, cadence=cadence, rest=rest)
         for pair, frozen_s in reversed(tracked_pairs):
             backward_state = replace(backward_state, repeats=Repeats(frozen_s=frozen_s))
             backward_state, _ = find_road(*update_speed(backward_state, pair, is_backward=True))
@@ -161,7 +163,9 @@ class CameraFollower:
         change = measure_change(*tracked_pairs[0][0].grays) if tracked_pairs else 0.0
         repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
         cadence = backward_state.cadence.rewind(len(tracked_pairs))
-        self.state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence)
+        rest = Rest(backward_state.rest.is_resting)
+        start_state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence)
+        self.state = replace(start_state, rest=rest, starting_s=0.0)
 
     def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:
         """Learn from pairs until the speed is known. Return each with the time of the repeats before it."""
@@ -259,7 +263,6 @@ def _reset_after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
         )
         is_same_camera = old_dy @ new_dy / (np.linalg.norm(old_dy) * np.linalg.norm(new_dy) + 1) > 0.5
     credibility = Credibility(0 if is_cut else state.credibility.support)
-    reset_state = replace(
-        state, belief=speed.Belief(), repeats=Repeats(), odometry=None, credibility=credibility
-    )
+    reset_state = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None, rest=Rest())
+    reset_state = replace(reset_state, credibility=credibility, starting_s=0.0)
     return reset_state if is_same_camera else _initial_state(gray.shape)

@@ -10,7 +10,10 @@ from semraft.inference.estimator.camera.exposure import Exposure
 from semraft.inference.estimator.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry
 from semraft.inference.estimator.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
 from semraft.inference.estimator.camera.stationary import (
-    count_still_landmarks,
+    KEPT_LANDMARKS,
+    MIN_LANDMARKS,
+    Landmarks,
+    count_landmarks,
     fit_rotation,
     has_driven,
     has_motionless_scenery,
@@ -19,10 +22,6 @@ from semraft.inference.estimator.scene.correspondence.corners import GrayPair, V
 from semraft.inference.estimator.scene.correspondence.matching import Map
 from semraft.sample.geometry.types import CameraMotion
 
-MIN_LANDMARKS = 6
-"""The number of regions with motionless landmarks that indicates a stationary camera."""
-KEPT_LANDMARKS = 4
-"""The same threshold for a camera that was already slow."""
 MAX_NOISE_TRACKS = 32
 """This many tracks of noise may fit a drive by chance."""
 MEAN_FRAMES = 20
@@ -43,8 +42,7 @@ class Measurements(NamedTuple):
     """The log-likelihood of each of `LEVELS`, whose three terms the module `speed` describes."""
     may_be_traffic: bool
     """Whether nothing but the road could show a drive. Traffic imitates that, so the road is not matched."""
-    contradicts_stop: bool
-    """Whether nearly all landmarks move."""
+    landmarks: Landmarks
 
 
 def measure_pair(
@@ -61,10 +59,10 @@ def measure_pair(
     still = moving = 0
     if odometry is None or prior.may_reverse:
         rotation, residuals_px = fit_rotation(pair)
-        still, moving, is_uncertain = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
+        still, moving, prove_stop = count_landmarks(pair, rotation, residuals_px, prior.heading)
         if pair.is_blocked:  # The hidden landmarks are stationary too.
             still, moving = max(still, MIN_LANDMARKS), 0
-        elif is_uncertain and not was_slow:  # Such landmarks can confirm a stop, but prove none.
+        elif not (prove_stop or was_slow):  # Such landmarks can confirm a stop, but prove none.
             still = min(still, MIN_LANDMARKS - 1)
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
@@ -91,8 +89,9 @@ def measure_pair(
         may_be_drag = odometry is None and not has_landmarks
         evidence += _weigh_road(road, pair, lowest, may_be_drag)
     stationary = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
-    contradicts_stop = still < KEPT_LANDMARKS and moving >= max(MIN_LANDMARKS, 2 * still)
-    return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic, contradicts_stop)
+    return Measurements(
+        camera, stationary, odometry, road, evidence, may_be_traffic, Landmarks(still, moving)
+    )
 
 
 def _weigh_landmarks(still: int, moving: int, was_slow: bool) -> float:

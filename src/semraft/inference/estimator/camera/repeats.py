@@ -21,6 +21,7 @@ REPEAT_FRAC = 0.25
 """A lossy copy has at most this fraction of that change."""
 NOISE_PX = 0.3
 """Three quarters of the tracks of a lossy copy are shorter than this."""
+FADE_S = 0.3
 MEMORY_S = 4.0
 """The time over which the fraction of the padding frames is averaged."""
 
@@ -29,8 +30,8 @@ MEMORY_S = 4.0
 class Repeats:
     """The timing statistics of the pairs so far."""
 
-    change: float = 0.0
-    """The result of `measure_change` for the last pair that was not a repeat."""
+    change: float = 2 * MIN_CHANGE
+    """The result of `measure_change` for the last pair that was no repeat. A clip may begin with copies."""
     frozen_s: float = 0.0
     """The time of the repeats since then."""
     used_s: float = 0.0
@@ -45,7 +46,8 @@ class Repeats:
 
     def repeat(self, step_s: float) -> Repeats:
         """Count a repeat. The change fades, so that a scene that stops moving is not taken as frozen."""
-        return replace(self, change=0.7 * self.change, frozen_s=self.frozen_s + step_s)
+        change = self.change * float(np.exp(-step_s / FADE_S))
+        return replace(self, change=change, frozen_s=self.frozen_s + step_s)
 
     def advance(self, change: float, step_s: float, duration_s: float) -> Repeats:
         """Count a pair that is not a repeat, and whose motion took `duration_s`."""

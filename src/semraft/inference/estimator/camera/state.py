@@ -13,10 +13,11 @@ from semraft.inference.estimator.camera.fixed_parts import FixedParts, learn_fix
 from semraft.inference.estimator.camera.heading import Heading, observe_heading
 from semraft.inference.estimator.camera.likely_road import find_likely_road
 from semraft.inference.estimator.camera.measurements import Measurements, measure_pair
-from semraft.inference.estimator.camera.mounting import Fault, Mounting, check_mounting
+from semraft.inference.estimator.camera.mounting import Mounting, check_mounting
 from semraft.inference.estimator.camera.odometry import Odometry, Prior, distance_ratio
 from semraft.inference.estimator.camera.reflections import find_veiled_road
 from semraft.inference.estimator.camera.repeats import Repeats, is_repeat, measure_change
+from semraft.inference.estimator.camera.rest import REST_S, Rest, observe_rest
 from semraft.inference.estimator.camera.road import LEVELS, Tilt, ground_axes
 from semraft.inference.estimator.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
 from semraft.inference.estimator.camera.stationary import drop_crossing_traffic, may_be_fixed
@@ -45,8 +46,6 @@ class Step(NamedTuple):
     is_repeated: bool = False
     """Whether image 2 is a copy of image 1."""
     travel: Travel = Travel()
-    fault: Fault | None = None
-    """The mounting fault that prevents a speed estimate."""
     is_resampled: bool = False
     """Whether the pair's duration is based on a changed frame rate."""
     tracked: GrayPair | None = None
@@ -68,6 +67,9 @@ class DriveState:
     """The odometry of the last pair, whose depths are compared with the next pair's depths."""
     cadence: Cadence = field(default_factory=Cadence)
     credibility: Credibility = field(default_factory=Credibility)
+    rest: Rest = field(default_factory=Rest)
+    starting_s: float = 0.0
+    """The part of half a second that is left since the camera was last stationary."""
 
     @property
     def duration_s(self) -> float:
@@ -76,8 +78,13 @@ class DriveState:
 
     @property
     def is_stationary(self) -> bool:
-        """Whether the camera is known to be stationary."""
+        """Whether the speed's filter takes the camera for stationary, which suffices for the flow."""
         return self.belief.below(STATIONARY_M_S) > CERTAIN
+
+    @property
+    def is_standing(self) -> bool:
+        """Whether its scenery has also rested for half a second, so that the stop is reported."""
+        return self.is_stationary and self.rest.is_resting
 
     def speed_within(self, std_frac: float) -> speed.SpeedEstimate | None:
         """Return the speed of a moving camera, if it is known with this relative standard deviation."""
@@ -91,9 +98,19 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     """Update the state with a pair that is not a cut."""
     # A repeated frame only adds its time to the next pair.
     change = measure_change(*pair.grays)
-    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, state.is_stationary):
+    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, state.is_standing):
         return replace(state, repeats=state.repeats.repeat(pair.step_s)), Step(Hints(), is_repeated=True)
+    state, step = _update_motion(state, pair, change)
 
+    # Traffic can imitate a drive for a moment, so a start takes half a second, or a speed in a second pair.
+    has_started = not state.starting_s or (step.travel.distance_m and state.starting_s < REST_S)
+    if step.travel.distance_m != 0 and (state.is_stationary or not has_started):
+        step = step._replace(travel=Travel(duration_s=state.duration_s, may_stand=True))
+    left_s = 0.0 if has_started else max(state.starting_s - state.duration_s, 0.0)
+    return replace(state, starting_s=REST_S if state.is_stationary else left_s), step
+
+
+def _update_motion(state: DriveState, pair: GrayPair, change: float) -> tuple[DriveState, Step]:
     distance_m = _rough_distance_m(state, pair.step_s)
     if state.belief.below(SLOW_M_S) > CERTAIN:
         pair = drop_crossing_traffic(pair, state.heading.direction, distance_m)
@@ -111,21 +128,19 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     state = replace(state, repeats=repeats, credibility=state.credibility.with_support(pair, measured))
     is_slow = state.belief.below(SLOW_M_S) > 0.5
 
-    # A camera that is not upright and rigid, or that may be on a pole, gets no speed, and no road from it.
+    # A camera that is turned over or shakes, or that may be on a pole, gets no speed, and no road from it.
     if measured.odometry is not None:
         # The lower half of a turned camera is farther than the upper half, so it seems to be a reflection.
         shown = level or (measured.road and measured.road.mirrored_level) or None
-        mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, shown, duration_s)
+        mounting = check_mounting(state.mounting, measured.odometry, pair, shown, duration_s)
         state = replace(state, mounting=mounting)
-    fault = state.mounting.fault
     if state.is_stationary:
-        is_uncertain = measured.contradicts_stop
+        is_uncertain = measured.landmarks.refute_stop
     else:
-        is_uncertain = (
-            bool(fault) or measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
-        )
+        is_fixed = measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
+        is_uncertain = is_fixed or state.mounting.has_fault
     if is_uncertain:
-        return state, Step(Hints(), travel=Travel(duration_s=state.duration_s), fault=fault)
+        return state, Step(Hints(), travel=Travel(duration_s=state.duration_s))
 
     # The speed gives the road's flow, which shows where the road ends and the hood begins.
     state, road = find_road(state, measured, level)
@@ -199,6 +214,10 @@ def update_speed(
 
     heading = state.heading.facing(measured.odometry)
     state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
+    ordered = pair._replace(grays=pair.grays[::-1]) if is_backward else pair
+    elapsed_s = pair.step_s + state.repeats.frozen_s
+    facts = heading.direction, state.is_stationary, state.credibility.has_support
+    state = replace(state, rest=observe_rest(state.rest, ordered, elapsed_s, *facts))
     known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
     if known is None:
         return replace(state, credibility=state.credibility.without_speed(pair.step_s)), measured, None
@@ -230,7 +249,7 @@ def _travel(state: DriveState, measured: Measurements) -> Travel:
     """Return the ego-motion of a pair, with None for the values that are unknown."""
     seconds = state.belief.duration_s
     duration_s = state.duration_s
-    if state.is_stationary:
+    if state.is_standing:
         std_m = STATIONARY_M_S / 2 * seconds
         return Travel(camera=measured.stationary, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
     known = state.speed_within(MAX_STD_FRAC)

@@ -5,6 +5,8 @@ text and frozen compression blocks are excluded by their small size, and reflect
 position. A truck ahead is narrow, and the horizon and lane lines look the same at any speed.
 """
 
+from typing import NamedTuple
+
 import cv2
 import numpy as np
 
@@ -24,6 +26,10 @@ from semraft.inference.estimator.scene.ego_motion.stationary import CLEAR_CORNER
 from semraft.sample.geometry.matrix import Matrix
 from semraft.sample.geometry.sizes import resize_mask
 
+MIN_LANDMARKS = 6
+"""The number of regions with motionless landmarks that indicates a stationary camera."""
+KEPT_LANDMARKS = 4
+"""The same threshold for a camera that was already slow."""
 SHRINK = 4
 """Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""
 MIN_GRADIENT = 2.5
@@ -45,6 +51,20 @@ MAX_DISTANT_REGIONS = 11
 """The distant lights of a drive are motionless in at most this many of the middle third's 20 regions."""
 MIN_CLEAR_FRAC = 0.25
 """The fraction of the corners that must be clear in a motionless scenery."""
+
+
+class Landmarks(NamedTuple):
+    """The numbers of regions of the upper image with motionless landmarks, and with moving ones."""
+
+    still: int = 0
+    moving: int = 0
+    prove_stop: bool = False
+    """Whether enough are motionless that are no truck ahead, and no hood of a camera that is upside down."""
+
+    @property
+    def refute_stop(self) -> bool:
+        """Whether nearly all landmarks move."""
+        return self.still < KEPT_LANDMARKS and self.moving >= MIN_LANDMARKS
 
 
 def fit_rotation(pair: GrayPair) -> tuple[Matrix, Values]:
@@ -106,14 +126,8 @@ def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) ->
     return blocked if is_across(odometry.heading, heading) else pair
 
 
-def count_still_landmarks(
-    pair: GrayPair, rotation: Matrix, residuals_px: Values, heading: Values
-) -> tuple[int, int, bool]:
-    """Count the regions of the upper image with motionless landmarks, and the regions with moving ones.
-
-    Also return whether the motionless ones may be a truck ahead, or the hood of a camera that is upside down.
-    `rotation` and `residuals_px` are the result of `fit_rotation`.
-    """
+def count_landmarks(pair: GrayPair, rotation: Matrix, residuals_px: Values, heading: Values) -> Landmarks:
+    """Count the landmarks of a pair. `rotation` and `residuals_px` are the result of `fit_rotation`."""
     gray = pair.grays[0]
     tracks = pair.tracks
     intrinsics = pair.intrinsics
@@ -143,4 +157,5 @@ def count_still_landmarks(
     is_aside = counts & (np.abs(along_x[row, column]) > MIN_ASIDE_FRAC * max(gray.shape))
     aside = np.isin(np.flatnonzero(upper > 0), regions[is_aside & is_still]).sum()
     is_uncertain = aside < MIN_ASIDE_REGIONS or (lower < 0).sum() > MOVING_RATIO * (lower > 0).sum()
-    return int((upper > 0).sum()), int((upper < 0).sum()), bool(is_uncertain)
+    still = int((upper > 0).sum())
+    return Landmarks(still, int((upper < 0).sum()), still >= MIN_LANDMARKS and not is_uncertain)

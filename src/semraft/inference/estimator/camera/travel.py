@@ -27,6 +27,8 @@ class Travel:
     """The time between the two exposures, including dropped frames that the timestamps do not show."""
     scale_std: float = 0.0
     """The relative standard deviation of the distance that is due to the lens and the height."""
+    may_stand: bool = False
+    """Whether a stop is unconfirmed or has only just ended, so that the pair cannot show a drive."""
 
     @property
     def speed_m_s(self) -> float | None:

@@ -56,7 +56,7 @@ def measure_cars(
     state = next(
         (state for state in states if state is not None and state.heading.std < MAX_HEADING_STD), None
     )
-    if state is None or state.mounting.fault is not None:
+    if state is None or state.mounting.has_fault:
         return []
     down = ground_axes(CameraMotion(np.eye(3), np.eye(3), -state.heading.direction), state.tilt)[:, 2]
     labeled = [index for index in chosen if footage.frame_of(index) not in source.skipped]
