@@ -192,7 +192,7 @@ def training_batches(
     cache_mb = WORLD_MEMORY_MB / (processes * max(workers, 1))
     datasets = [
         keep_in_memory(dataset, cache_mb, partial(draws.pair_ids, index))
-        if dataset.name == "world"
+        if dataset.name == "world" and dataset.read_window is None  # Stored scenes are read by window.
         else dataset
         for index, dataset in enumerate(datasets)
     ]

@@ -26,6 +26,9 @@ START = "start"
 """The subfolder of the study that is run first. As a value of `model.weights`, it stands for that study's
 checkpoint with the same seed."""
 
+SCENES = "scenes"
+"""The subfolder of a study with the rendered scenes that all of its runs read."""
+
 INPUTS = f"{JOBS}/study.inputs"
 """The file with a study's `StudyInputs`."""
 
@@ -92,6 +95,17 @@ def outermost_study(folder: Path) -> Path:
     while folder.name == START and (folder.parent / STUDY).is_file():
         folder = folder.parent
     return folder
+
+
+def scenes_of(study: Path) -> Path:
+    """Return the folder of a study's rendered scenes, which it shares with its start."""
+    return outermost_study(study) / SCENES
+
+
+def find_scenes(run: Path) -> Path | None:
+    """Return the scenes of the study that holds a run, which may also be an experiment on one of its runs."""
+    study = next((folder for folder in absolute_path(run).parents if (folder / STUDY).is_file()), None)
+    return study and scenes_of(study)
 
 
 def read_inputs(study: Path | None) -> StudyInputs:

@@ -19,7 +19,7 @@ from semraft.plugins.records import require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.schema import Environment, RequiredRoles
-from semraft.runs.study_layout import StudyInputs
+from semraft.runs.study_layout import StudyInputs, scenes_of
 from semraft.sample import FlowDataset
 from semraft.storage.records import read_json
 from semraft.studies.inputs import InputsChanged
@@ -74,7 +74,11 @@ def check_data(
         # Another study's variant may need a plugin that this one lacks. Its data is compared after the start.
         started = {job: record for job, record in started.items() if _has_parts(study.variants[job.variant])}
         opened = _open_variants(
-            study, [*started, *unfinished], required, needs_one=is_local and bool(unfinished)
+            study,
+            [*started, *unfinished],
+            required,
+            scenes_of(folder),
+            needs_one=is_local and bool(unfinished),
         )
         if not validated_on_training_pairs(release):
             opened = _separate_validation(study, opened, new)
@@ -112,21 +116,21 @@ def _has_parts(config: RunConfig) -> bool:
 
 
 def _open_variants(
-    study: Study, jobs: Sequence[Job], required: RequiredRoles, needs_one: bool
+    study: Study, jobs: Sequence[Job], required: RequiredRoles, scenes: Path, needs_one: bool
 ) -> dict[str, _Data]:
     """Open the data of the jobs' variants. Variants with the same settings share it."""
     keys = {job.variant: study.variants[job.variant].data for job in jobs}
-    opened = {config: _open(config, required) for config in dict.fromkeys(keys.values())}
+    opened = {config: _open(config, required, scenes) for config in dict.fromkeys(keys.values())}
     errors = [error for error in opened.values() if isinstance(error, Exception)]
     if needs_one and errors and len(errors) == len(opened):
         raise errors[0]
     return {variant: data for variant, key in keys.items() if isinstance(data := opened[key], _Data)}
 
 
-def _open(config: DataConfig, required: RequiredRoles) -> _Data | Exception:
+def _open(config: DataConfig, required: RequiredRoles, scenes: Path) -> _Data | Exception:
     try:
-        training, _ = run_data.training_data(config, required)
-        validation, left_out = run_data.validation_data(config, required)
+        training, _ = run_data.training_data(config, required, scenes)
+        validation, left_out = run_data.validation_data(config, required, scenes)
     except (ValueError, OSError) as error:
         return error
     return _Data(training=training, validation=validation, left_out=left_out)

@@ -94,13 +94,19 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         if not is_start:
             _require_present_code(study, folder, variants, execution)
         extensions, inputs = check_request(study, folder, variants, execution, copies, is_start)
+    from semraft.studies import scenes  # It imports torch.
+
+    # The outermost study also plans and renders for its start.
+    stages = [] if is_start else find_stages(study, folder, variants, sum(extensions), stop_after)
+    rendering = scenes.plan_rendering(stages)
+    scenes.require_disk_space(rendering, folder)
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
         record_pause(folder, stop_after)
         record_inputs(folder, inputs)
-        if not is_start:
-            stages = find_stages(study, folder, variants, sum(extensions), stop_after)
+        if stages:
             print(*describe_plan(stages), sep="\n", flush=True)
+        scenes.render_scenes(rendering)
         if requested_study.start and not variants.isdisjoint(study.continuing):
             start_execution = replace(execution, only=["*"], extend=None, stop_after=None)
             if failed := run_study(requested_study.start, folder / START, start_execution, True):

@@ -30,7 +30,7 @@ from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import ClassEntry, CodeEdits, RunData, warnings_of
-from semraft.runs.study_layout import study_of
+from semraft.runs.study_layout import find_scenes, study_of
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
 from semraft.storage.output_places import require_output_folder
@@ -173,8 +173,9 @@ def _prepare(
     """
     config = _checked_config(asked, run, resume, device, processes.is_main)
     required = roles_of_run(run, config, resume)
-    training, weights = run_data.checked_training_data(config, required)
-    validation, left_out = run_data.checked_validation_data(config, required)
+    scenes = find_scenes(run)
+    training, weights = run_data.checked_training_data(config, required, scenes)
+    validation, left_out = run_data.checked_validation_data(config, required, scenes)
     recorded: RunData = read_environment(run).get("data", {}) if resume else {}
     validation = separate_validation(run, config.data, training, validation, recorded)
     if recorded and config.data.root != load_config(run / directory.CONFIG).data.root:

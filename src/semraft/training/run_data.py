@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Literal
 
 from semraft.config import HEADS, DataConfig, RunConfig
@@ -24,6 +25,7 @@ from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.identity import Identities
 from semraft.data.incomplete import describe_incomplete
 from semraft.data.merged_splits import merge_splits
+from semraft.data.stored_scenes import with_stored_scenes
 from semraft.data.subsets import limit_pairs, validation_draw
 from semraft.evaluation.generated import has_generated_files
 from semraft.evaluation.validate import Validation
@@ -54,11 +56,13 @@ TAKEN_WHOLE = ("kitti", "kitti-2012")
 def training_data(
     config: DataConfig,
     required: RequiredRoles = ALL_ROLES,
+    scenes: Path | None = None,
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the datasets of the training mixture, and return them with their weights.
 
     Args:
         required: The optional roles for whose missing file a pair is left out.
+        scenes: The folder in which a study has stored its rendered scenes.
 
     Raises:
         ValueError: A name, weight or root is invalid, or an option names a dataset or condition that is
@@ -78,7 +82,7 @@ def training_data(
             )
     datasets = []
     for options in trained:
-        dataset = _opened(config, options, "train", required)
+        dataset = _opened(config, options, "train", required, scenes)
         if config.train_pairs is not None:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         datasets.append(
@@ -101,6 +105,7 @@ def _opened(
     options: DatasetOptions,
     part: Literal["train", "val"],
     required: RequiredRoles,
+    scenes: Path | None,
 ) -> FlowDataset:
     """Open the training or validation pairs of a dataset, according to `split` and `label_table`.
 
@@ -125,10 +130,11 @@ def _opened(
         if outer in (None, root) or kind_of(name) == "files" or not find_split(name, outer, split):
             raise
         warn(f"{root} does not hold {name} {split}, so it is read from {outer}")
-        return _opened(config, replace(options, root=outer), part, required)
+        return _opened(config, replace(options, root=outer), part, required, scenes)
     if split == "train" and config.train_split == "all":
         others = open_dataset(name, root, "val", config.world, config.shapes, table, required=roles)
         dataset = merge_splits(dataset, others)
+    dataset = with_stored_scenes(dataset, config.world, scenes)
     refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
@@ -141,9 +147,10 @@ def _opened(
 def checked_training_data(
     config: RunConfig,
     required: RequiredRoles | None = None,
+    scenes: Path | None = None,
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
-    training, weights = training_data(config.data, required or required_by(config))
+    training, weights = training_data(config.data, required or required_by(config), scenes)
     return check_training_data(config, training), weights
 
 
@@ -163,7 +170,9 @@ def check_training_data(config: RunConfig, training: list[FlowDataset]) -> list[
     return completed
 
 
-def validation_data(config: DataConfig, required: RequiredRoles = ALL_ROLES) -> tuple[Validation, list[str]]:
+def validation_data(
+    config: DataConfig, required: RequiredRoles = ALL_ROLES, scenes: Path | None = None
+) -> tuple[Validation, list[str]]:
     """Open the validation sets and select the pairs to score.
 
     A dataset without a root is left out, because not everyone who trains on VIPER also has KITTI. A root that
@@ -183,7 +192,7 @@ def validation_data(config: DataConfig, required: RequiredRoles = ALL_ROLES) -> 
         elif not options.has_root and not (name in SAME_FOLDER and find_split(name, options.root, "val")):
             left_out.append(f"{name}: no root given ({option('data.root', f'...,{name}=FOLDER')})")
             continue
-        dataset = _opened(config, options, "val", required)
+        dataset = _opened(config, options, "val", required, scenes)
         if name in TAKEN_WHOLE:
             draw = tuple(range(len(dataset)))
         else:
@@ -213,10 +222,10 @@ def require_same_roots(config: DataConfig, validation: Validation, recorded: Run
 
 
 def checked_validation_data(
-    config: RunConfig, required: RequiredRoles | None = None
+    config: RunConfig, required: RequiredRoles | None = None, scenes: Path | None = None
 ) -> tuple[Validation, list[str]]:
     """Open the validation data, and check that it has the labels that the network is conditioned on."""
-    validation, left_out = validation_data(config.data, required or required_by(config))
+    validation, left_out = validation_data(config.data, required or required_by(config), scenes)
     require_labels(config.model.conditioning, (dataset for dataset, _ in validation.values()))
     return validation, left_out
 

@@ -63,7 +63,7 @@ def pack_pair(dataset: FlowDataset, number: int, root: Path, out: Path, images: 
     copies_files = images == "files" and has_frame_files(pair) and dataset.origin is None
     height, width = sample.valid.shape
     files: Any = {}
-    for role, arrays in _arrays_by_role(pair, sample, copies_files).items():
+    for role, arrays in arrays_by_role(pair, sample, copies_files).items():
         if has_frame_files(pair):
             name = _source_name(pair, role, root)
         else:
@@ -94,7 +94,7 @@ def stored_files(entry: PackedPair) -> dict[str, tuple[str, int]]:
     return {role: (files[role][0], files[role][1]) for role in ROLES if role in files}
 
 
-def _arrays_by_role(pair: Pair, sample: FlowSample, copies_files: bool) -> dict[str, dict[str, Stored]]:
+def arrays_by_role(pair: Pair, sample: FlowSample, copies_files: bool) -> dict[str, dict[str, Stored]]:
     """Divide the fields of a sample among the files of its pair."""
     contents: dict[str, dict[str, Stored]] = {role: {} for role in (("image1",) if pair.is_still else ROLES)}
     for field in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS, *CLASS_FIELDS.values()):

@@ -37,3 +37,8 @@ def _read(world: WorldConfig, split: Split, pair: Pair) -> FlowSample:
     if world.clear_interval_s is not None and pair.id.startswith(f"{split}/clear-"):
         interval_s = world.clear_interval_s
     return scene(world.seed, number, world.size, split, interval_s=interval_s, photographs=world.photographs)
+
+
+def render(world: WorldConfig, pair: Pair) -> FlowSample:
+    """Render a pair of either split."""
+    return _read(world, "train" if pair.id.startswith("train/") else "val", pair)

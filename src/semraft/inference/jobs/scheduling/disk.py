@@ -2,7 +2,6 @@
 
 import math
 import os
-import shutil
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import chain
@@ -12,6 +11,7 @@ from typing import NamedTuple
 from semraft.config.formats import FORMATS
 from semraft.inference.job_options import JobOptions
 from semraft.storage.output_folder import RECORD, name_starts, written_before
+from semraft.system.disks import format_bytes, free_disk_bytes
 from semraft.system.notices import inform, option, warn
 
 OVERLAY_BYTES_PER_PIXEL = {".mp4": 0.05, ".webm": 0.05, ".avi": 0.2}
@@ -35,7 +35,7 @@ class Extent(NamedTuple):
 def has_space(extents: Sequence[Extent], options: JobOptions) -> bool:
     """Return whether the estimated files fit on their disks."""
     needs = _estimate_needs(extents, options)
-    return all(sizes.total() <= _free_bytes(place) for place, sizes in needs.items())
+    return all(sizes.total() <= free_disk_bytes(place) for place, sizes in needs.items())
 
 
 def require_space(extents: Sequence[Extent], options: JobOptions) -> None:
@@ -90,13 +90,8 @@ def _estimate_overlay(extent: Extent) -> int:
     return round(extent.pairs * extent.pixels * OVERLAY_BYTES_PER_PIXEL[extent.overlay.suffix.lower()])
 
 
-def _free_bytes(place: Path) -> float:
-    disk = shutil.disk_usage(place)
-    return disk.free if disk.total else math.inf  # Some network file systems report no size.
-
-
 def _check(place: Path, sizes: Counter[str]) -> None:
-    free = _free_bytes(place)
+    free = free_disk_bytes(place)
     total = sizes.total()
     if math.isinf(free):
         inform(f"writing about {format_bytes(total)}")
@@ -118,11 +113,3 @@ def _check(place: Path, sizes: Counter[str]) -> None:
 
 def _existing_parent(path: Path) -> Path:
     return next(folder for folder in (path, *path.absolute().parents) if folder.exists())
-
-
-def format_bytes(size: float) -> str:
-    """Write a size with a decimal unit."""
-    for power, unit in enumerate(("kB", "MB", "GB"), 1):
-        if size < 999.5 * 1000**power:
-            return f"{size / 1000**power:.3g} {unit}"
-    return f"{size / 1e12:.3g} TB"
