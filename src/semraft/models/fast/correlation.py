@@ -125,7 +125,7 @@ class _ReadOnce(torch.autograd.Function):
 
 
 class _ProductInTF32(torch.autograd.Function):
-    """A batch of matrix products on tensor cores. TF32 holds all bits of features from half precision."""
+    """A batch of matrix products on tensor cores. TF32 rounds no more coarsely than half precision."""
 
     @staticmethod
     def forward(ctx: Any, rows: Tensor, columns: Tensor) -> Tensor:
