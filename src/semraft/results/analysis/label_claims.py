@@ -127,7 +127,7 @@ def _describe_untested(control: str | None) -> str:
     return (
         f"without a test against its control {quoted(control)}"
         if control
-        else "without a control without labels"
+        else "without a control that uses none"
     )
 
 

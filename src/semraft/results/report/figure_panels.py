@@ -62,7 +62,7 @@ def choose_panels(
         raise ValueError(f"{option('curves')} selects {len(set(sources))} curves: choose up to {MAX_CHOSEN}")
     titles = {"train": "training batches"} | numbers["split_titles"]
     first_titles = {table.split: describe_set(table) for table in tables(numbers)}
-    panels = []
+    panels: list[Panel] = []
     for split, metric in dict.fromkeys(sources or _list_defaults(numbers, list(named.values()))):
         title = metric if split == OTHERS else first_titles.pop(split, titles.get(split, split))
         has_own_axis = any(run.has_own_axis(split) for run in runs)

@@ -99,7 +99,7 @@ def _lay_out(grid: Grid, column_pt: float) -> Iterator[list[Grid]]:
         _fits(_wrap(grid, STACKED[-1]), line_pt) if grid.groups else _fits(_wrap(grid, ROOMY[-1]), line_pt)
     )
     by_columns = [grid] if is_narrow else grid.split(line_pt + GAP_PT, _measure(_wrap(grid, HEADING_LENGTH)))
-    parts = []
+    parts: list[Grid] = []
     for part in by_columns:
         layouts = (*product([column_pt], ROOMY), *product([line_pt], (*ROOMY, *STACKED)))
         fitting = (length for width_pt, length in layouts if _fits(_wrap(part, length), width_pt))

@@ -91,7 +91,8 @@ def drawing(out: Path, width_in: float, height_in: float, layout: Any = "constra
 
     content = io.BytesIO()
     suffix = out.suffix.lower()
-    with rc_context(STYLE | dict.fromkeys(FONT_SIZES, 72 * font_size_in(width_in))):
+    style: dict[Any, Any] = STYLE | dict.fromkeys(FONT_SIZES, 72 * font_size_in(width_in))
+    with rc_context(style):
         figure = Figure(figsize=(width_in, height_in), layout=layout)
         yield figure
         figure.savefig(content, format=suffix[1:], dpi=300, metadata=METADATA.get(suffix))
