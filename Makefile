@@ -77,7 +77,7 @@ test-extended: setup
 
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev,ray]'
-	$(PYTEST) -m 'slow or not slow' --hypothesis-profile default --check-all-shapes
+	SEMRAFT_THOROUGH_TESTS=1 $(PYTEST) -m 'slow or not slow' --hypothesis-profile default
 
 # The scripts of docs/clusters.md on a real SLURM of two nodes, which are network namespaces. Needs root and
 # `apt-get install slurm-wlm iproute2`. The outer namespaces have no route out, and end the daemons with the tests.

@@ -19,6 +19,7 @@ from hypothesis import settings
 from tests import collection, shape_checks  # noqa: F401 (jaxtyping looks it up by name.)
 from tests.accelerators import hiding_accelerators
 from tests.progress import Progress
+from tests.tiers import IS_THOROUGH
 
 if TYPE_CHECKING:  # The workers of xdist would wait while their controller imports torch or semraft.
     import torch
@@ -44,7 +45,6 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
-    parser.addoption("--check-all-shapes", action="store_true", help="check shapes in the longer tests too")
     parser.addoption("--file-times", action="store_true", help="print each file's time after a parallel run")
 
 
@@ -65,7 +65,7 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Check shapes in the quick tests. The longer ones repeat the same calls, at a quarter of their time."""
     is_long = any(marker.name in ("extended", "slow") for marker in item.iter_markers())
-    jaxtyping.config.update("jaxtyping_disable", is_long and not item.config.getoption("check_all_shapes"))
+    jaxtyping.config.update("jaxtyping_disable", is_long and not IS_THOROUGH)
 
 
 def read_torch_settings() -> dict[str, object]:

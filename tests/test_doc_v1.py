@@ -2,7 +2,7 @@
 
 import pytest
 
-from semraft.cli import main, study_commands
+from semraft.cli import main
 from semraft.studies.built_in.original import VIPER
 from tests.manual import GUIDE, TOY, commands_of, mentioned_in
 
@@ -16,7 +16,9 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
         return terms and (terms, config.loss.normalize, config.altered)
 
     trained = []
-    monkeypatch.setattr(study_commands, "_run", lambda study, *_: trained.extend(study.variants.values()))
+    monkeypatch.setattr(
+        "semraft.studies.runner.run_study", lambda study, *_: trained.extend(study.variants.values())
+    )
     monkeypatch.setattr("semraft.training.loop.train", lambda config, *_: trained.append(config))
     original = [
         strength(VIPER.variants[name])

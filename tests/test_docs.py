@@ -211,7 +211,7 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     def idle(function: Callable[..., int | None]) -> Callable[..., int | None]:
         return wraps(function)(lambda *_, dataset="world", **__: DATASETS[dataset] and None)
 
-    def base_only(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
+    def base_only(study: Study, folder: Path, change: Callable[[RunConfig], object], *_: object) -> Study:
         change(study.variants[study.base])  # One is enough; some studies have thirty variants.
         return study
 
@@ -225,8 +225,8 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(train_command, "require_run", lambda run: tmp_path)
     monkeypatch.setattr(train_command, "load_config", lambda _: RECIPES["world-base"].config)
     monkeypatch.setattr(train_command, "read_base", lambda _: (RECIPES["world-base"].config, tmp_path))
-    monkeypatch.setattr(study_commands, "override", base_only)
-    monkeypatch.setattr(study_commands, "_run", lambda *_: {})
+    monkeypatch.setattr(study_commands, "configure_study", base_only)
+    monkeypatch.setattr("semraft.studies.runner.run_study", lambda *_: {})
 
 
 @pytest.mark.extended

@@ -23,6 +23,7 @@ from tests.contract.calls import Call, as_tuple
 from tests.contract.entries import ENTRIES
 from tests.contract.home import open_home
 from tests.contract.workspace import snapshot
+from tests.tiers import IS_THOROUGH
 from tests.unit.storage.edited_source import edit_source
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
@@ -33,6 +34,8 @@ CALLS = LINES + FUNCTIONS
 SYNCS_BEFORE_JOBS = 4
 TIERS = {"demo": pytest.mark.slow, "adapt()": pytest.mark.slow}
 """These calls are long, and CI checks the commands `study run` and `adapt`, which share their code."""
+TWINS = ("evaluate()", "predict()")
+"""Their commands call these functions, so CI checks only the laws that concern their own arguments."""
 
 
 @pytest.fixture(scope="module")
@@ -49,9 +52,10 @@ def expected(call, home):
     return reference.result
 
 
-def holds_for(calls):
+def holds_for(calls, slow=()):
+    tiers = TIERS | dict.fromkeys(slow, pytest.mark.slow)
     cases = [
-        pytest.param(call, id=str(call), marks=TIERS.get(str(call), pytest.mark.extended)) for call in calls
+        pytest.param(call, id=str(call), marks=tiers.get(str(call), pytest.mark.extended)) for call in calls
     ]
     return pytest.mark.parametrize("call", cases)
 
@@ -92,13 +96,18 @@ def test_no_output_file_replaces_an_input_or_a_record(call, home):
     home.restore()
     before = snapshot()
     protected = {*workspace.files_below(*inputs_of(call.entry)), *workspace.records()}
+    if not IS_THOROUGH:  # One file of each type in each folder stands for the others.
+        protected = {(path.parent, path.suffix): path for path in sorted(protected)}.values()
     for name, path in itertools.product(call.entry.files, sorted(protected)):
         is_users = path.parts[0] == "yard" and "dataset" not in call.entry.request  # It may be overwritten.
         assert call.send({name: path} | ({} if is_users else {"overwrite": True})).code == 2, (name, path)
     assert snapshot() == before
 
 
-@holds_for(call for call in CALLS if call.entry.folder and (call.entry.function_writes or not call.in_python))
+@holds_for(
+    (call for call in CALLS if call.entry.folder and (call.entry.function_writes or not call.in_python)),
+    slow=TWINS,
+)
 def test_no_output_folder_replaces_an_input_or_a_record(call, home):
     home.restore()
     before = snapshot()
@@ -160,7 +169,7 @@ def test_the_result_of_another_input_stays_until_it_is_overwritten(call, home, e
     assert replaced == fresh
 
 
-@holds_for(WRITERS)
+@holds_for(WRITERS, slow=(*TWINS, "export"))
 def test_no_result_is_lost_if_a_part_of_its_identity_changes(call, home, expected, monkeypatch, capfd):
     """Other code, weights or data need no option, unless a result is continued. Another request does."""
 
@@ -191,7 +200,7 @@ def test_no_result_is_lost_if_a_part_of_its_identity_changes(call, home, expecte
         assert is_empty or set(results) <= set(snapshot().values()), change
 
 
-@holds_for(call for call in WRITERS if call.entry.folder)
+@holds_for((call for call in WRITERS if call.entry.folder), slow=TWINS)
 def test_a_refused_replacement_leaves_the_earlier_output_in_place(call, home, expected):
     home.restore(call.command)
     workspace.write_other_inputs()
@@ -201,7 +210,7 @@ def test_a_refused_replacement_leaves_the_earlier_output_in_place(call, home, ex
         assert snapshot().items() ^ before.items() == set(), mistake
 
 
-@holds_for(call for call in CALLS if call.entry.changes)
+@holds_for((call for call in CALLS if call.entry.changes), slow=(*TWINS, "export"))
 def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected, capfd):
     for change in call.entry.changes:
         home.restore(call.command)

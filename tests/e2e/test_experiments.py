@@ -112,6 +112,7 @@ def test_an_early_failure_of_a_long_plan_resumes_after_an_interruption(
 
 def test_a_study_examines_one_failed_seed_of_each_variant(tmp_path, submitted):
     options = "--optim.steps 4 --validate-every 4 --loss.terms --num-updates 1 --validation-updates 1"
+    options += " --data.validation-pairs 1"
     for seed in (0, 1):
         sound = train(tmp_path / "runs" / f"base-seed{seed}", f"{options} --seed {seed}")
         failed = train(
@@ -148,6 +149,7 @@ def test_a_wrong_option_is_one_line(tmp_path, capsys, options):
     assert "--jobs" in line
 
 
+@pytest.mark.slow
 def test_a_strong_weight_decay_is_not_blamed_on_the_rate(tmp_path, capsys):
     options = "--optim.steps 8 --validate-every 8 --validate-start --optim.weight-decay 1500"
     run = train(tmp_path / "run", options)

@@ -49,7 +49,8 @@ def lines_of(file):
     return [json.loads(line) for line in file.read_text("utf-8").splitlines()]
 
 
-def test_a_heavy_term_fails_the_run_and_has_one_name_everywhere(tmp_path, capsys):
+def test_a_heavy_term_fails_the_run_and_has_one_name_everywhere(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(fixed_pairs, "PAIRS", 4)
     run = tmp_path / "run"
     heavy = "--loss.terms semantic-v1:200 --optim.learning-rate 1e-3 --optim.steps 60 --validate-every 20"
     command = ["train", "world-base", *OPTIONS, *heavy.split(), "--health-every", "4", "--out", str(run)]

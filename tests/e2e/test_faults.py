@@ -32,6 +32,7 @@ def verdict(run: Path) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.slow
 def test_a_fault_in_the_data_is_named_while_it_trains(tmp_path: Path) -> None:
     run = tmp_path / "run"
     options = [*SMALL, "--optim.steps", "60", "--altered", "label-resize@31", "--output", str(run)]

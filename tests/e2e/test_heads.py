@@ -110,3 +110,9 @@ def test_two_processes_train_only_the_decoder_as_one(tmp_path: Path) -> None:
     one, two = ([line["total_loss"] for line in lines(run) if line["split"] == "train"] for run in runs)
     assert len(one) == 2
     assert two == pytest.approx(one, rel=AS_ONE)
+
+
+def test_the_decoder_supplies_the_objects_of_an_evaluation(run: Path, tmp_path: Path) -> None:
+    world = ("--dataset", "world", "--size", "64", "96", "--pairs", "1", "--finish", "rigid")
+    semraft("evaluate", str(run), *world, "--objects", "decoder", "--json", str(tmp_path / "scores.json"))
+    assert "decoder" in json.loads((tmp_path / "scores.json").read_text("utf-8"))["objects"]

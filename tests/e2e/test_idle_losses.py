@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from semraft.cli import main, study_commands
+from semraft.cli import main
 from semraft.config.loss_warmup import describe_untested_terms
 from semraft.config.term import parse_term
 from semraft.results.analysis.runs import load_run
@@ -104,7 +104,9 @@ def test_a_term_is_untested_until_it_has_a_tenth_of_its_weight(steps, expected):
 
 def test_the_guides_toy_options_apply_every_loss(tmp_path, monkeypatch):
     configs = []
-    monkeypatch.setattr(study_commands, "_run", lambda study, *_: configs.extend(study.variants.values()))
+    monkeypatch.setattr(
+        "semraft.studies.runner.run_study", lambda study, *_: configs.extend(study.variants.values())
+    )
     assert main.run(["study", "run", "viper-next", "--out", str(tmp_path), *TOY]) == 0
     assert any(term.share for config in configs for term in config.loss.terms)
     assert not any(describe_untested_terms(config.loss.terms, config.optim.steps) for config in configs)

@@ -9,7 +9,6 @@ import pytest
 import torch
 
 import semraft
-from semraft.cli import study_commands
 from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
@@ -216,7 +215,7 @@ def test_a_recipe_follows_the_network_once_and_keeps_what_the_user_chose(options
 @pytest.mark.parametrize(("name", "iterations"), [("viper", {4}), ("viper-iterations", {6, 12, 18})])
 def test_one_option_moves_a_study_to_sea_raft(call, monkeypatch, name, iterations):
     studies = []
-    monkeypatch.setattr(study_commands, "_run", lambda study, *_: studies.append(study))
+    monkeypatch.setattr("semraft.studies.runner.run_study", lambda study, *_: studies.append(study))
     call(f"study run {name} --weights sea-raft-things")
     variants = studies[0].variants.values()
     assert {config.num_updates for config in variants} == iterations

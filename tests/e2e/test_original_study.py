@@ -36,8 +36,9 @@ ONLY = {
 }
 """The variants that run. The others repeat the losses of the study `viper` or of the demo's studies."""
 FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
-LATER = [words for words in COMMANDS if {"toy/sequence", "toy/mixture", "toy/iterations"} & set(words)]
-"""The less important studies, which only a slow test runs."""
+LATER_FOLDERS = ("toy/second-dataset", "toy/sequence", "toy/mixture", "toy/iterations", "toy/viper-next")
+LATER = [words for words in COMMANDS if any(word.startswith(LATER_FOLDERS) for word in words)]
+"""The less important studies, which only the slow tests run."""
 
 
 def archive_name(dataset, file):
@@ -113,6 +114,11 @@ def toy(tmp_path_factory):
     return folder / "toy"
 
 
+@pytest.fixture(scope="module")
+def later_studies(toy):
+    run_toy_commands(LATER, toy.parent)
+
+
 def read(path):
     return json.loads(path.read_text("utf-8"))
 
@@ -183,6 +189,8 @@ def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     assert not [warning for warning in record["warnings"] if "viper-train" in warning]
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("later_studies")
 def test_the_study_on_virtual_kitti_trains_on_every_scene(toy):
     (training,) = read(toy / "second-dataset" / "runs" / "v1-seed0" / "environment.json")["data"]["train"]
     assert (toy / "virtual-kitti" / "Scene02").is_dir()
@@ -190,8 +198,8 @@ def test_the_study_on_virtual_kitti_trains_on_every_scene(toy):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("later_studies")
 def test_the_later_studies_run_and_the_sequential_one_continues_from_its_viper_run(toy):
-    run_toy_commands(LATER, toy.parent)
     study = toy / "sequence"
     start = study / "start" / "runs" / "viper-base-seed0"
     assert read(start / "config.json")["model"]["weights"] == "tiny.pth"
@@ -201,6 +209,8 @@ def test_the_later_studies_run_and_the_sequential_one_continues_from_its_viper_r
     assert read(study / "summary.json")["initial"]["missing"] == []
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("later_studies")
 def test_the_next_steps_have_their_own_scores_and_plots(toy):
     summary = read(toy / "viper-next" / "summary.json")
     means = {mean["variant"]: mean["metrics"] for mean in summary["means"] if mean["split"] == "viper-val"}
@@ -212,6 +222,9 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
     compared = {(entry["variant"], entry["against"], entry["metric"]) for entry in summary["comparisons"]}
     assert ("temporal", "segmentation", "temporal_consistency_pct") in compared
     assert ("warp-backward", "warp-flow", "epe_boundary") in compared
+
+
+def test_the_pages_show_the_losses_of_each_iteration(toy):
     for page in ("report.html", "runs/v1-seed0/diagnosis.html"):
         text = (toy / "study" / page).read_text("utf-8")
         assert "flow_loss at each iteration" in text

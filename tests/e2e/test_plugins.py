@@ -255,6 +255,7 @@ def test_the_example_of_a_plain_module(call):
     assert torch.load("run/checkpoints/last.pt")["arch"] == arch
 
 
+@pytest.mark.slow
 def test_a_killed_run_resumes_bit_identically(call):
     command = f"{TRAIN} --optim.steps 8 --checkpoint-every 3"
     call(f"{command} --output whole")

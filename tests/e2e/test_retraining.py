@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from semraft.cli.main import run
+from tests.e2e.jobs import run_jobs_in_this_process
 from tests.unit.results.analysis.page import Page
 
 STUDY = """
@@ -28,6 +29,7 @@ def small(inputs):
 TERMS = {"rough": semraft.Term(values=rough), "small": semraft.Term(values=small)}
 data = {"world": {"size": (64, 96)}, "crop": (64, 96), "validation_pairs": 1, "workers": 0}
 base = changed(RECIPES["world-base"].config, optim={"steps": 2, "batch": 1}, data=data, log_every=1)
+base = changed(base, num_updates=1, validation_updates=1)
 variants = {"base": with_terms(base, "small:1"), "own": with_terms(base, "rough:1")}
 study = Study(name="own", about="A new loss", variants=variants, base="base", seeds=(0,))
 """
@@ -45,6 +47,7 @@ def read_logs(folder):
 @pytest.mark.extended
 def test_an_edit_withdraws_the_answer_until_its_variant_has_trained_again(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
+    run_jobs_in_this_process(monkeypatch)
     Path("own.py").write_text(STUDY, "utf-8")
     assert run(COMMAND) == 0
     answer, logs = read_summary()["verdict"]["headline"], read_logs("study")

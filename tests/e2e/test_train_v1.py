@@ -63,7 +63,7 @@ def test_v1_has_the_strength_of_the_recipe(rng, generator):
     torch.testing.assert_close(SCRIPT.V1_WEIGHT * SCRIPT.v1_loss(flows, batch), expected, rtol=1e-5, atol=0)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_same_batches_give_the_weights_of_the_recipe(toy, tmp_path):
     """Only RAFT large has batch norm. The relative error is 0.002, but 0.1 without the clipping."""
     initial = tmp_path / "initial.pth"

@@ -122,7 +122,9 @@ def frames(tmp_path_factory):
     return root
 
 
-@pytest.mark.parametrize("recipe", ["files-frames", "files-unsupervised"])
+@pytest.mark.parametrize(
+    "recipe", [pytest.param("files-frames", marks=pytest.mark.slow), "files-unsupervised"]
+)
 def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
     run = tmp_path / "run"
     options = ["--data.root", frames, *LABELS, "--optim.steps", 6, "--validate-every", 3, "--output", run]

@@ -80,6 +80,7 @@ def summary():
     return json.loads(Path("st/summary.json").read_text("utf-8"))
 
 
+@pytest.mark.slow
 def test_a_report_neither_drops_nor_averages_a_run_of_edited_equations(monkeypatch):
     before = train("before")
     edit_source(monkeypatch)

@@ -52,8 +52,7 @@ def test_every_iteration_in_float32(arch: str, frames: str) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.extended
-@ARCHS
+@pytest.mark.parametrize("arch", ["small", pytest.param("large", marks=pytest.mark.slow)])
 def test_every_iteration_and_gradient_in_float64(arch: str, in_float64: None) -> None:
     theirs, ours = make_pair(arch)
     image1, image2 = (image.double() for image in textures(128, 136))

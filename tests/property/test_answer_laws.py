@@ -36,6 +36,13 @@ SELECTIONS = [
     ("viper-next", "base,temporal"),
     ("viper-next", "segmentation,temporal"),
 ]
+IN_CI = [
+    ("viper", ""),
+    ("viper-overfit", ""),
+    ("viper-then-virtual-kitti", ""),
+    ("files", "*"),
+    ("viper-next", "segmentation,temporal"),
+]
 
 NAME = r'"([\w.+-]+)"'
 NAMES = r'((?:"[\w.+-]+"(?:, | and )?)+)'
@@ -233,7 +240,10 @@ def check_outcome(drawn, folder, rng):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize(("name", "only"), SELECTIONS)
+@pytest.mark.parametrize(
+    ("name", "only"),
+    [pytest.param(*one, marks=() if one in IN_CI else pytest.mark.slow) for one in SELECTIONS],
+)
 def test_the_answer_is_true_for_any_outcome(name, only, seed, tmp_path):
     study = STUDIES[name]
     variants = [one for one in study.variants if one not in study.optional]

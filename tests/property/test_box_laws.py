@@ -12,6 +12,7 @@ from semraft.data.objects.conversion import to_instances
 from semraft.sample import DamagedFile
 from tests.property import table_forms
 from tests.property.box_forms import FORMS, FRAMES, NAMES, centered, sized
+from tests.tiers import search_size
 from tests.unit.inference.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
 
 
@@ -78,7 +79,7 @@ COLUMN_SETS = {
 
 @pytest.mark.extended
 @pytest.mark.parametrize("titles", COLUMN_SETS)
-@settings(max_examples=10, deadline=None, derandomize=True)
+@settings(max_examples=search_size(4, 10), deadline=None, derandomize=True)
 @given(form=table_forms.FORMS, key=st.sampled_from(["frame", "filename", "photo"]))
 def test_every_form_of_a_table_gives_the_same_boxes(tmp_path_factory, titles, form, key):
     objects = random_objects(form["order"])

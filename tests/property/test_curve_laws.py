@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.property.raw_studies import CONTROL, INTERVAL, ZERO_FLOW_PX, summarize
+from tests.tiers import search_size
 
 pytestmark = pytest.mark.extended
 
@@ -110,7 +111,7 @@ def check_claims(answer, variants):
         )
 
 
-@settings(max_examples=120, deadline=None, derandomize=True)
+@settings(max_examples=search_size(20, 120), deadline=None, derandomize=True)
 @given(studies())
 def test_the_answer_agrees_with_the_raw_curves(variants):
     with tempfile.TemporaryDirectory() as folder:

@@ -9,13 +9,14 @@ from hypothesis import strategies as st
 
 from semraft.runs.course import Curve
 from semraft.runs.outcome import KINDS, Evidence, find_outcome
+from tests.tiers import search_size
 
 pytestmark = pytest.mark.extended
 
 ZERO_FLOW_PX = 7.0
 ERRORS = st.one_of(st.floats(0.05, 30), st.floats(1.8, 2.6), st.floats(5.5, 8))
 """Many errors lie close to each other, or to zero flow's."""
-thorough = settings(max_examples=400, deadline=None, derandomize=True)
+thorough = settings(max_examples=search_size(100, 400), deadline=None, derandomize=True)
 
 
 @st.composite

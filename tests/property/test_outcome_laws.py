@@ -4,7 +4,6 @@ For a longer search, set SEMRAFT_OUTCOME_SEEDS to a range such as `0:5000`, and 
 """
 
 import json
-import os
 import re
 import shutil
 from collections import Counter
@@ -36,11 +35,12 @@ from tests.property.drawn_courses import (
     write_study,
 )
 from tests.property.read_forms import Form, plain
+from tests.tiers import search_seeds
 from tests.unit.results.summaries import summarize_study
 
 pytestmark = pytest.mark.extended
 
-SEEDS = range(*map(int, os.environ.get("SEMRAFT_OUTCOME_SEEDS", "0:150").split(":")))
+SEEDS = search_seeds("SEMRAFT_OUTCOME_SEEDS", 30, 150)
 CREDIT = "labels help|comes from the labels"
 NEW_NAMES = {"base": "zero", "v1": "base", "v1-plain": "a.b", "census": "control", "both": "plain"}
 

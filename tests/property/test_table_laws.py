@@ -14,8 +14,9 @@ from semraft.sample import FlowDataset, Pair, SourceClass
 from semraft.storage.spreadsheet import format_csv
 from semraft.storage.table_rows import read_table
 from tests.property.table_forms import FORMS, TEXT, Keyword, save
+from tests.tiers import search_size
 
-quick = settings(max_examples=60, deadline=None, derandomize=True)
+quick = settings(max_examples=search_size(30, 60), deadline=None, derandomize=True)
 
 
 @pytest.fixture(scope="module")

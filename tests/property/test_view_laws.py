@@ -5,7 +5,6 @@ For a longer search, set SEMRAFT_VIEW_SEEDS to a range such as `0:1000`.
 
 import csv
 import json
-import os
 import re
 from dataclasses import replace
 
@@ -16,11 +15,12 @@ from semraft.results.analysis.summary import NothingToCompare
 from semraft.results.report.report import write_report
 from tests.property.drawn_courses import VALIDATIONS, DrawnStudy, draw_study, write_study
 from tests.property.read_forms import plain, text_of, unescape_latex
+from tests.tiers import search_seeds
 
 Figure = pytest.importorskip("matplotlib.figure").Figure
 pytestmark = pytest.mark.extended
 
-SEEDS = range(*map(int, os.environ.get("SEMRAFT_VIEW_SEEDS", "0:20").split(":")))
+SEEDS = search_seeds("SEMRAFT_VIEW_SEEDS", 5, 20)
 LABELS = {"epe": "EPE (px)", "epe_boundary": "EPE near class boundaries (px)"}
 
 

@@ -29,10 +29,15 @@ pytestmark = [
 ]
 
 
-def releases_with(kind):
+BETWEEN_OTHERS = ("0.20.0", "0.21.0")
+"""CI reads their files, but leaves the training and the prediction to the releases before and after them."""
+
+
+def releases_with(kind, slow=()):
     """Run a test in a copy of each fixture that holds one kind of files."""
     names = [name for name, expected in READINGS.items() if expected.get(kind)]
-    return pytest.mark.parametrize("expected", names, indirect=True)
+    cases = [pytest.param(name, marks=pytest.mark.slow if name in slow else ()) for name in names]
+    return pytest.mark.parametrize("expected", cases, indirect=True)
 
 
 @pytest.fixture
@@ -88,7 +93,7 @@ def test_datasets_have_the_same_samples_and_classes(expected):
         assert read["classes"] == stored["classes"] or not stored["classes"]
 
 
-@releases_with("runs")
+@releases_with("runs", slow=BETWEEN_OTHERS)
 def test_runs_are_reported_and_continue_with_the_same_losses(expected):
     """The losses agree only if the weights, the optimizer's state and the order of samples are restored."""
     for folder, stored in expected["runs"].items():
@@ -125,7 +130,7 @@ def test_studies_report_the_scores_of_their_finished_runs(expected):
                 assert_close(row, scores, 0)
 
 
-@releases_with("studies")
+@releases_with("studies", slow=BETWEEN_OTHERS)
 def test_studies_finish_and_repeat_no_run(expected, monkeypatch):
     run_jobs_in_this_process(monkeypatch)
     for folder, stored in expected["studies"].items():
@@ -146,7 +151,7 @@ def test_a_finished_job_is_not_overwritten(expected):
         assert "--restart" in done.stderr
 
 
-@releases_with("adaptations")
+@releases_with("adaptations", slow=BETWEEN_OTHERS)
 def test_an_adaptation_finishes_on_its_stored_targets(expected):
     torch.save(semraft.raft_small().state_dict(), "other.pt")
     for folder, command in expected["adaptations"].items():
@@ -160,7 +165,7 @@ def test_an_adaptation_finishes_on_its_stored_targets(expected):
         assert Path(folder, "checkpoints/last.pt").exists()
 
 
-@releases_with("labels")
+@releases_with("labels", slow=BETWEEN_OTHERS)
 def test_a_folder_of_labels_gives_its_objects(expected):
     for folder, frames in expected["labels"].items():
         run(f"predict {frames} --objects {folder} --out objects --formats objects --fast --workers 1")

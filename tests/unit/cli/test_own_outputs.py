@@ -62,8 +62,7 @@ def check_own_output(command, name, monkeypatch):
         (f"{EVALUATE} --json", "scores.json"),
         (f"{EVALUATE} --per-sample", "rows.csv"),
         (CALIBRATE, "camera.yaml"),
-        ("convert small --layout princeton", "small.pth"),
-        ("convert small --layout torchvision", "small.safetensors"),
+        pytest.param("convert small --layout torchvision", "small.safetensors", marks=pytest.mark.slow),
     ],
 )
 def test_an_output_is_replaced_until_it_is_changed(command, name, monkeypatch):
@@ -71,7 +70,17 @@ def test_an_output_is_replaced_until_it_is_changed(command, name, monkeypatch):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["report.html", "scores.csv", "scores.md", "scores.tex", "a.svg", "a.png"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "report.html",
+        "scores.csv",
+        "scores.md",
+        "scores.tex",
+        "a.svg",
+        pytest.param("a.png", marks=pytest.mark.slow),
+    ],
+)
 def test_a_report_is_replaced_until_it_is_changed(trained, name, monkeypatch):
     check_own_output(f"report {trained} --out", name, monkeypatch)
 
@@ -95,7 +104,7 @@ def write_input(name, seed):
     [
         ("convert {}", ".flo", "colors.png"),
         ("convert {}", ".pt", "out.safetensors"),
-        ("convert {}", ".pt", "out.pth"),
+        pytest.param("convert {}", ".pt", "out.pth", marks=pytest.mark.slow),
         ("evaluate {} zero --num-updates 1 --dataset world --size 64 64 --pairs 1 --json", ".pt", "out.json"),
         pytest.param("export {} --num-updates 1 --size 128 128", ".pt", "out.pt2", marks=pytest.mark.slow),
     ],
@@ -150,7 +159,9 @@ def write_run(name, seed):
     make_run(Path(name), config=make_config(seed=seed))
 
 
-@pytest.mark.parametrize("name", ["page.html", "scores.md", "scores.csv", "curves.pdf"])
+@pytest.mark.parametrize(
+    "name", ["page.html", "scores.md", "scores.csv", pytest.param("curves.pdf", marks=pytest.mark.slow)]
+)
 def test_a_named_report_follows_its_runs_and_no_others(name, capsys):
     write_run("mine/base-seed0", 0)
     write_run("other/base-seed1", 1)

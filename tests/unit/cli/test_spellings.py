@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from semraft.cli import main, study_commands
+from semraft.cli import main
 from semraft.config import to_json
 from semraft.config.recipes import RECIPES
 
@@ -30,7 +30,9 @@ def parse(monkeypatch, tmp_path):
     for name in main.COMMANDS.keys() - {"train", "study run"}:
         monkeypatch.setitem(main.COMMANDS, name, recorder(main.COMMANDS[name]))
     monkeypatch.setattr("semraft.training.loop.train", lambda config, run, *_: calls.append((config, run)))
-    monkeypatch.setattr(study_commands, "_run", lambda study, out, *_: calls.append((study.variants, out)))
+    monkeypatch.setattr(
+        "semraft.studies.runner.run_study", lambda study, out, *_: calls.append((study.variants, out))
+    )
     return parse
 
 

@@ -95,7 +95,7 @@ def test_a_wrong_augmentation_entry_is_rejected(entry: str) -> None:
         training_data(DataConfig(augment_by_dataset=(entry,)))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_both_stages_run_one_after_the_other(root: Path, tmp_path: Path) -> None:
     toy = ["--data.root", str(root), "--data.crop", "64", "64", "--data.small-frames", "enlarge"]
     toy += ["--optim.steps", "2", "--optim.batch", "2", "--num-updates", "1", "--validation-updates", "1"]

@@ -39,9 +39,9 @@ def batch_sizes(monkeypatch):
         pytest.param(
             ModelConfig(arch="large", heads=("segmentation", "warp-occlusion")),
             "zero",
-            marks=pytest.mark.extended,
+            marks=pytest.mark.slow,
         ),
-        pytest.param(ModelConfig(arch="sea-raft-s"), "zero", marks=pytest.mark.extended),
+        pytest.param(ModelConfig(arch="sea-raft-s"), "zero", marks=pytest.mark.slow),
     ],
 )
 def test_pairs_of_mixed_sizes_around_a_corrupt_one_score_as_they_do_alone(rng, batch_sizes, config, start):

@@ -108,7 +108,7 @@ def test_a_folder_gives_a_curve_in_the_order_of_its_steps(capsys):
     assert printed.index("/5000_") < printed.index("/50000_") < printed.index("/100000_")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.usefixtures("without_trial")
 def test_three_seeds_get_a_paired_test(capsys):
     for seed in range(3):

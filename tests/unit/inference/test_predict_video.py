@@ -53,7 +53,7 @@ def test_the_results_are_those_of_the_command_even_if_the_caller_changes_them(tm
 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
-@pytest.mark.parametrize("fast", [False, True])
+@pytest.mark.parametrize("fast", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_several_pairs_at_once_give_the_results_of_a_stream(tmp_path, monkeypatch, fast):
     monkeypatch.setattr(Steps, "warm_up", lambda *_: None)  # A stream cannot look ahead.
     frames = drive_frames(frames=9)

@@ -8,6 +8,7 @@ from semraft.config import ModelConfig
 from semraft.models.custom import as_network
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.weights import build_model
+from tests.helpers import combinations_of
 
 IMAGES = 255 * torch.rand(2, 2, 3, 64, 72, generator=torch.Generator().manual_seed(0))
 
@@ -18,8 +19,14 @@ def shapes_of(values):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("precision", [torch.float32, torch.bfloat16, torch.float16])
-@pytest.mark.parametrize("arch", ["tiny", "sea-raft-s"])
+@pytest.mark.parametrize(
+    ("arch", "precision"),
+    combinations_of(
+        ["tiny", "sea-raft-s"],
+        [torch.float32, torch.bfloat16, torch.float16],
+        short=[("tiny", torch.bfloat16), ("tiny", torch.float16), ("sea-raft-s", torch.float32)],
+    ),
+)
 @torch.no_grad()
 def test_a_hook_sees_the_arguments_and_the_result_of_the_equations(arch, precision):
     model = build_model(ModelConfig(arch=arch), 0).eval()

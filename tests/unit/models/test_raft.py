@@ -274,7 +274,7 @@ def test_recomputation_gives_the_same_gradients(arch: str, kind: CorrelationKind
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("arch", "dtype"),
-    combinations_of(RAFTS, (HALF, DOUBLE), short=[("large", DOUBLE), ("small", HALF), ("tiny", DOUBLE)]),
+    combinations_of(RAFTS, (HALF, DOUBLE), short=[("small", HALF), ("tiny", DOUBLE)]),
 )
 def test_recomputation_gives_the_same_gradients_in_other_types(arch: str, dtype: torch.dtype) -> None:
     """In bfloat16, a weight that both frames share is rounded either once or twice."""

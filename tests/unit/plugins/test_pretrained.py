@@ -193,7 +193,9 @@ def test_new_weights_decide_about_the_batch_norm_of_a_repeated_run(capsys):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("terms", [["segmentation:1"], []], ids=["trained head", "idle head"])
+@pytest.mark.parametrize(
+    "terms", [["segmentation:1"], pytest.param([], marks=pytest.mark.slow)], ids=["trained head", "idle head"]
+)
 def test_a_run_of_0_6_keeps_the_heads_of_a_plugins_raft_in_its_only_group(terms):
     optim = {"steps": 2, "batch": 1, "head_lr": 0.01}
     options = {"model": {"arch": "raft-with-head"}, "loss": {"terms": terms}, "optim": optim}

@@ -17,6 +17,7 @@ import semraft
 from semraft.plugins.loading import import_plugin
 from semraft.storage.user_code import changed_files
 from tests.patience import PATIENCE_S
+from tests.tiers import search_size
 from tests.unit.plugins.made import write
 
 pytestmark = pytest.mark.usefixtures("in_own_folder")
@@ -101,7 +102,7 @@ def in_layout(has_script):
 @pytest.mark.filterwarnings("ignore:.*is not imported")
 def test_random_layouts_give_the_files_of_plain_python(tmp_path, monkeypatch):
     files = set()
-    for seed in range(60):
+    for seed in range(search_size(20, 60)):
         rng = random.Random(seed)
         (tmp_path / str(seed)).mkdir()
         monkeypatch.chdir(tmp_path / str(seed))

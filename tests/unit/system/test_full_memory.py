@@ -58,7 +58,7 @@ def test_other_errors_pass(error):
 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
-@pytest.mark.parametrize("error", [CUDA, MPS], ids=["cuda", "mps"])
+@pytest.mark.parametrize("error", [CUDA, pytest.param(MPS, marks=pytest.mark.slow)], ids=["cuda", "mps"])
 @pytest.mark.parametrize(
     ("command", "failing", "remedy"),
     [

@@ -23,7 +23,7 @@ CASES = [
     pytest.param("small", ("segmentation", "occlusion"), "truth", marks=extended),
     pytest.param("large", ("decoder", "warp-occlusion"), "decoder", marks=extended),
     pytest.param("sea-raft-s", ("segmentation", "occlusion"), "decoder", marks=extended),
-    pytest.param("sea-raft-m", ("decoder-down", "warp-occlusion"), "truth", marks=extended),
+    pytest.param("sea-raft-m", ("decoder-down", "warp-occlusion"), "truth", marks=pytest.mark.slow),
 ]
 
 

@@ -111,15 +111,23 @@ def test_the_line_of_a_term_says_what_was_kept(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("scaled")
-def test_every_kind_of_weight_resumes_exactly_in_micro_batches(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("loss", "optim"),
+    [
+        ({}, {}),
+        pytest.param(
+            {"combine": "project", "share_cap": 0.5}, {"batch": 2, "micro_batch": 1}, marks=pytest.mark.slow
+        ),
+    ],
+    ids=["summed", "projected in micro-batches"],
+)
+def test_every_kind_of_weight_resumes_exactly(loss: dict, optim: dict, tmp_path: Path) -> None:
     terms = (
         "semantic-v1:1,modulation=uncertainty",
         "smoothness:1,schedule=flow-loss",
         "census:share=0.2,ramp=2",
     )
-    config = changed(
-        config_of(*terms, combine="project", share_cap=0.5), optim={"batch": 2, "micro_batch": 1}
-    )
+    config = changed(config_of(*terms, **loss), optim=optim)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
     loop.train(config, whole)
 

@@ -38,7 +38,7 @@ def take_step(config, pairs=2):
     return state.model
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
     """A constant class scores an mIoU below 5 %."""
     config = changed(ALONE, optim={"steps": 100}, data={"validation_pairs": 8}, validate_every=50)
@@ -150,7 +150,7 @@ def test_frozen_flow_rejects_losses_that_cannot_train_a_head(term, named, tmp_pa
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("family", ["resnet", "dinov2"])
+@pytest.mark.parametrize("family", [pytest.param("resnet", marks=pytest.mark.slow), "dinov2"])
 def test_a_run_with_a_backbone_resumes_exactly_without_its_folder(family, tmp_path):
     folder = tmp_path / "backbone"
     sizes = {

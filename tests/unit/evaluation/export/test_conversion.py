@@ -13,6 +13,7 @@ from semraft.config import ModelConfig
 from semraft.evaluation.export.conversion import convert_weights
 from semraft.models.layouts import revert
 from semraft.models.weights import build_model, load_state
+from tests.helpers import combinations_of
 from tests.parity.torchvision_shim import raft_small
 
 pytestmark = pytest.mark.extended
@@ -28,8 +29,14 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
-@pytest.mark.parametrize("layout", ["semraft", "princeton", "torchvision"])
-@pytest.mark.parametrize("ending", ["pth", "safetensors"])
+@pytest.mark.parametrize(
+    ("layout", "ending"),
+    combinations_of(
+        ["semraft", "princeton", "torchvision"],
+        ["pth", "safetensors"],
+        short=[("semraft", "safetensors"), ("princeton", "pth"), ("torchvision", "pth")],
+    ),
+)
 def test_layouts_and_formats(
     small: Path, tmp_path: Path, layout: str, ending: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -289,7 +289,7 @@ def test_an_unsuitable_option_is_named(
     assert not list(tmp_path.glob("a.*"))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")  # torch warns when it loads the graph.
 def test_a_graph_takes_a_batch_of_pairs(tmp_path: Path) -> None:
     model = build_model(ModelConfig(arch="tiny"), 1).eval()

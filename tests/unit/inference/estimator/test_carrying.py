@@ -156,7 +156,7 @@ def test_an_object_that_turns_back_between_solved_pairs_is_measured(predict, sid
         assert np.median(np.linalg.norm(inner - expected, axis=2)) < 0.5
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_job_depends_neither_on_its_workers_nor_on_a_resume(tmp_path, monkeypatch):
     video = write_clip(tmp_path / "a.mp4", frames_of(street()), options={"crf": "10"}, rate=30)
     carry = step.carry

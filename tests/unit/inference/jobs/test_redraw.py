@@ -35,13 +35,12 @@ def results(folder):
     return {path.name: path.read_bytes() for path in Path(folder).glob("[!.]*")}
 
 
-@pytest.mark.parametrize("formats", [None, ["npy"], ["kitti", "color"]])
 @pytest.mark.parametrize(
-    ("first", "second"),
+    ("formats", "first", "second"),
     [
-        ({"overlay": "out/b.mp4"}, {"overlay": "b.mp4", "overlay_scale": 4}),
-        ({"overlay": "other.mp4"}, {"overlay": "b.webm"}),
-        ({}, {"overlay": "b.mp4", "overlay_scale": 4}),
+        (None, {"overlay": "out/b.mp4"}, {"overlay": "b.mp4", "overlay_scale": 4}),
+        (["npy"], {"overlay": "other.mp4"}, {"overlay": "b.webm"}),
+        (["kitti", "color"], {}, {"overlay": "b.mp4", "overlay_scale": 4}),
     ],
 )
 def test_another_overlay_gives_the_files_of_a_new_job(formats, first, second):

@@ -9,6 +9,7 @@ import semraft
 from semraft.inference.jobs.publisher import Publisher
 from semraft.inference.jobs.resume import Workspace
 from semraft.storage.output_folder import EARLIER, RECORD
+from tests.helpers import combinations_of
 from tests.unit.inference.jobs.drives import drive_frames, write_folder
 from tests.unit.inference.jobs.jobs import contents
 
@@ -99,8 +100,14 @@ def assert_refused(predict, cause, **options):
     assert contents(Path()) == before
 
 
-@pytest.mark.parametrize("is_killed", [False, True])
-@pytest.mark.parametrize("change", [add_column, add_line, change_digit])
+@pytest.mark.parametrize(
+    ("change", "is_killed"),
+    combinations_of(
+        [add_column, add_line, change_digit],
+        [False, True],
+        short=[(add_column, False), (add_line, True), (change_digit, True)],
+    ),
+)
 def test_an_edited_table_stops_its_job_until_it_is_overwritten(predict, whole, change, is_killed):
     stop(predict, is_killed)
     edit(TABLE, change)

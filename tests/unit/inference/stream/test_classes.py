@@ -37,7 +37,6 @@ def test_scores_follow_an_expanding_flow_and_fade_where_the_colors_differ():
 
 
 @pytest.mark.extended
-@pytest.mark.extended
 @pytest.mark.parametrize("max_pixels", [classes.MAX_PIXELS, 5000])
 def test_the_average_halves_the_flicker_of_noisy_frames(max_pixels, rng, monkeypatch):
     def flicker(result):
@@ -71,7 +70,9 @@ def test_the_average_starts_again_at_a_cut_and_after_a_reset(monkeypatch):
 
 @pytest.mark.extended
 @pytest.mark.extended
-@pytest.mark.parametrize("options", [{}, {"objects": "decoder", "fast": True}])
+@pytest.mark.parametrize(
+    "options", [pytest.param({}, marks=pytest.mark.slow), {"objects": "decoder", "fast": True}]
+)
 def test_a_job_segments_each_frame_once_and_resumes_exactly(options, tmp_path, monkeypatch):
     def predict(name, workers):
         out = tmp_path / name

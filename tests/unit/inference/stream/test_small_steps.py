@@ -18,7 +18,7 @@ from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_large_video_is_refined_at_the_matched_size_and_keeps_its_flow(monkeypatch):
     frames = [cv2.resize(image, (1920, 1080)) for image in corridor("clean", 13).frames[:3]]
     refine = stages.refine_variationally

@@ -225,6 +225,7 @@ def test_health_lists_a_stopped_run_and_links_to_its_diagnosis(browser, tmp_path
             expect(page.locator("#health")).to_be_visible()
 
 
+@pytest.mark.slow
 def test_the_report_and_its_diagnosis_name_the_same_heavy_term(browser, tmp_path):
     command = (
         "train world-base --weights small --loss.terms semantic-v1:200 --optim.learning-rate 1e-3 "

@@ -110,7 +110,7 @@ def test_names_stay_text(tmp_path):
 
 @pytest.mark.extended
 @needs_latex
-@pytest.mark.parametrize("layout", ["twocolumn", "onecolumn"])
+@pytest.mark.parametrize("layout", ["twocolumn", pytest.param("onecolumn", marks=pytest.mark.slow)])
 def test_the_tables_fit_a_paper_without_packages(tmp_path, layout):
     written(odd_runs(tmp_path), tmp_path / "odd.tex")
     written(plant(tmp_path, 2.5, base=0, v1=-0.3, control=-0.1), tmp_path / "scores.tex")

@@ -40,7 +40,7 @@ def refine_all(flows, labeled=False):
     ]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_better_input_gives_a_better_result_and_none_is_harmed():
     results = []
     for kept in (1, 0.4, 0):

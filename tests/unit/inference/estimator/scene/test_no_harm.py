@@ -90,7 +90,9 @@ def score_regions(things, names=None, form=None, seed=0):
 
 
 @pytest.mark.parametrize("form", [to_masks, to_class_map, to_binary_mask, to_boxes, to_loose_boxes])
-@pytest.mark.parametrize("name", ["rows", "truck and trailer", "barrier and cyclist"])
+@pytest.mark.parametrize(
+    "name", ["rows", pytest.param("truck and trailer", marks=pytest.mark.slow), "barrier and cyclist"]
+)
 def test_labels_harm_no_region(name, form):
     things, names = zip(*build_street(name).items(), strict=True)
     # Beside a loose box, rounding moves the trailer's Fl between 3 and 16, so its usual value counts.
