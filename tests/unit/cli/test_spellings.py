@@ -29,7 +29,9 @@ def parse(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     for name in main.COMMANDS.keys() - {"train", "study run"}:
         monkeypatch.setitem(main.COMMANDS, name, recorder(main.COMMANDS[name]))
-    monkeypatch.setattr("semraft.training.loop.train", lambda config, run, *_: calls.append((config, run)))
+    monkeypatch.setattr(
+        "semraft.training.loop.train", lambda config, run, *_, **__: calls.append((config, run))
+    )
     monkeypatch.setattr(
         "semraft.studies.runner.run_study", lambda study, out, *_: calls.append((study.variants, out))
     )

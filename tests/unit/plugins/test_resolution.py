@@ -24,7 +24,7 @@ def trained(tmp_path, monkeypatch):
     stored = changed(RECIPES["world-base"].config, model={"arch": "random", "weights": "plain.pth"})
     Path("stored/config.json").write_text(to_json(stored), "utf-8")
     calls = []
-    monkeypatch.setattr("semraft.training.loop.train", lambda *arguments: calls.append(arguments[:4]))
+    monkeypatch.setattr("semraft.training.loop.train", lambda *arguments, **__: calls.append(arguments[:4]))
     monkeypatch.setattr("semraft.training.progress.score_lines.summary_lines", lambda *_: [])
     with use_plugins(networks):
         yield calls
