@@ -49,7 +49,7 @@ def write_start(folder, tags, steps, values, purge_step):
         if place in GROUPS:
             writers[""].add_scalars(place, {tag: value}, step)
         else:
-            writers[place].add_scalar(tag, value, step, new_style=value % 2 == 0)
+            writers[place].add_scalar(tag, value, step, new_style=1024 * value % 2 == 0)
     for writer in writers.values():
         writer.close()
     return logged
@@ -59,7 +59,7 @@ def write_start(folder, tags, steps, values, purge_step):
 @settings(max_examples=25, deadline=None, derandomize=True)
 @given(RUNS, st.sampled_from(LAYOUTS), st.booleans())
 def test_each_value_keeps_its_run_and_tag(runs, layout, purges):
-    values = count(1)
+    values = (number / 1024 for number in count(1))
     expected = {}
     with TemporaryDirectory() as root:
         for key, (tags, restarts) in runs.items():
@@ -67,7 +67,9 @@ def test_each_value_keeps_its_run_and_tag(runs, layout, purges):
             for start, first in enumerate([1, *restarts]):
                 folder = Path(root, layout.format(*key, start=start))
                 steps = range(100 * first, 100 * first + 400, 100)
-                logged = {(tag, step): value for (tag, step), value in logged.items() if step < steps[0]}
+                if purges:  # As in TensorBoard, a purge does not reach the folders of `add_scalars`.
+                    spared = () if "start" in layout else GROUPS
+                    logged = {it: logged[it] for it in logged if it[1] < steps[0] or it[0][0] in spared}
                 logged |= write_start(folder, tags, steps, values, steps[0] if purges else None)
             expected |= {value: (key, tag, step) for (tag, step), value in logged.items()}
         found = read_curves(find_curve_files(Path(root)))

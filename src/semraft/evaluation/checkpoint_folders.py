@@ -1,7 +1,7 @@
 """The checkpoints of other training code in some folders, as runs that `results` can compare."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -52,7 +52,9 @@ def read_checkpoints(names: Sequence[str], arch: str) -> list[CheckpointFile]:
     return checkpoints
 
 
-def find_series(checkpoints: Sequence[CheckpointFile], pattern: str = "") -> list[Series]:
+def find_series(
+    checkpoints: Sequence[CheckpointFile], pattern: str = "", roots: Collection[Path] = ()
+) -> list[Series]:
     """Group checkpoints into runs. The result is empty if their names show neither steps nor seeds."""
     paths = rename_places([checkpoint.file for checkpoint in checkpoints], pattern)
     groups = group_series([replace(checkpoint, file=paths[checkpoint.file]) for checkpoint in checkpoints])
@@ -73,7 +75,7 @@ def find_series(checkpoints: Sequence[CheckpointFile], pattern: str = "") -> lis
         # Each run has only its chosen checkpoint, and these are compared whatever their steps are.
         by_place = {place: {0: files[max(files)]} for place, files in by_place.items()}
     series = []
-    for run in name_runs({place: Part(files) for place, files in by_place.items()}):
+    for run in name_runs({place: Part(files) for place, files in by_place.items()}, roots=roots):
         files = {step: name for place in run.places for step, name in by_place[place].items()}
         beside = [copy.name for copy in copies if _find_owner(copy, by_place) in run.places]
         series.append(Series(run, dict(sorted(files.items())), beside))

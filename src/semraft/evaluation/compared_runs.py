@@ -208,7 +208,7 @@ def expand_folders(
     series: list[Series] = []
     if foreign:
         checkpoints = read_checkpoints(list(dict.fromkeys(foreign)), arch)
-        series = find_series(checkpoints, names)
+        series = find_series(checkpoints, names, folders.values())
         files |= {file: file for _, by_step, _ in series for file in by_step.values()}
         files |= {checkpoint.name: checkpoint.name for checkpoint in checkpoints}
     return files | {name: others[name] for name in others if name not in files}, Folders(

@@ -98,7 +98,7 @@ def _write_figure(
             kind = kinds[str(run.path)]
             evaluation = evaluations[str(run.path)]
             titles[variant] = f"{variant}{evaluation.finish_mark}, seed {run.seed}" + f" ({kind})" * (
-                kind != "sound"
+                kind not in ("sound", None)
             )
             shown[titles[variant]] = evaluation
         references = {

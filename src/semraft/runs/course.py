@@ -5,8 +5,11 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
-from semraft.runs.onset import Onset, fit_onset
-from semraft.runs.scores import EPE
+import numpy as np
+
+from semraft.runs.levels import Levels, Values, find_levels
+from semraft.runs.onset import Onset, fit_onsets
+from semraft.runs.scores import EPE, IMAGE_MEAN
 
 CLEAR_RISE = 0.1
 """The rise of an error that counts, as a fraction of its best level."""
@@ -20,8 +23,10 @@ MIN_RISE_PX = 0.1
 """The least absolute rise that counts, because the tiny error of a memorized pair wavers."""
 PERCENTAGES = {"1px": "1 px accuracy", "fl": "Fl"}
 """The titles of the scores whose error is a percentage of wrong pixels. For `1px`, it is 100 (1 - share)."""
-MIN_RISES_PCT = {"1px": 5.0, "fl": 1.0}
-"""Their least rises, in points."""
+SHARES = ("1px", "3px", "5px")
+"""The scores that are the fraction of the right pixels."""
+MIN_RISES_PCT = {"1px": 5.0, "3px": 3.0, "5px": 2.0, "fl": 1.0}
+"""The least rises of the percentages, in points."""
 NEAR_ZERO_FLOW = 0.9
 """From this fraction of zero flow's error on, an error is no better. A collapsed flow ends just below it."""
 
@@ -39,8 +44,23 @@ class Curve(NamedTuple):
 
     @property
     def min_rise(self) -> float:
-        """The least absolute rise that counts."""
-        return MIN_RISES_PCT.get(self.metric, MIN_RISE_PX)
+        """The least absolute rise that counts. A loss has no unit."""
+        return 0 if self.metric.endswith("loss") else MIN_RISES_PCT.get(self.metric, MIN_RISE_PX)
+
+    @property
+    def logs(self) -> Values:
+        """The logarithms of the errors. An offset keeps the changes of a tiny error from looking large."""
+        lowest = min(self.errors)
+        offset = self.min_rise if lowest + self.min_rise > 0 else 1 - lowest  # A loss may be negative.
+        return np.log(np.minimum(self.errors, 1e30) + offset)
+
+    @property
+    def levels(self) -> Levels:
+        """The first, the best and the last level. Only a rise by CLEAR_RISE counts."""
+        levels = find_levels(self.logs)
+        best, last = self.errors[levels.best], self.errors[levels.last]
+        is_clear = last - best > max(CLEAR_RISE * abs(best), self.min_rise)
+        return levels._replace(has_risen=levels.has_risen and is_clear)
 
     def raise_error(self, error: float, size: float) -> float:
         """Return the error above which another one has risen by the fraction `size`."""
@@ -53,6 +73,8 @@ class Rise(NamedTuple):
     onset: Onset
     is_lasting: bool = False
     """Whether the last two validations show it, and the error is not on its way back."""
+    is_significant: bool = True
+    """Whether the noise cannot explain it."""
 
 
 class Course(NamedTuple):
@@ -70,7 +92,7 @@ class Course(NamedTuple):
     is_grave: bool = False
     """Whether the rise is large enough to decide an outcome."""
     may_pass: bool = False
-    """Whether the error is falling again, or has only been measured once since the start."""
+    """Whether it or its set's main error is falling, or it was measured only once since the start."""
     raised_steps: Sequence[int] = ()
     """The steps at which the error was gravely above its best level so far."""
     spike_step: int | None = None
@@ -100,11 +122,18 @@ class Course(NamedTuple):
         return f"{PERCENTAGES[self.metric]} {text}" if self.metric in PERCENTAGES else text
 
 
-def format_score(metric: str, error: float) -> str:
-    """Format the score that an error stands for."""
-    if metric in PERCENTAGES:
-        return f"{100 - error if metric == '1px' else error:.1f} %"
-    return f"{error:.2f}"
+def to_error[Score: (float, Values)](metric: str, score: Score) -> Score:
+    """Convert a share of right pixels to the percentage of wrong ones. Any other score is an error."""
+    return 100 * (1 - score) if metric in SHARES else score
+
+
+def format_score(metric: str, error: float, with_unit: bool = False) -> str:
+    """Format the score that an error stands for. A percentage always has its unit."""
+    if metric in MIN_RISES_PCT:
+        return f"{100 - error if metric in SHARES else error:.1f} %"
+    if metric.endswith("loss"):
+        return f"{error:.3g}"
+    return f"{error:.2f}" + " px" * (with_unit and metric in (EPE, IMAGE_MEAN))
 
 
 def describe_start(error: str, step: int) -> str:
@@ -156,7 +185,7 @@ def _judge_percentage(course: Course, curve: Curve, settled_step: float) -> Cour
     if not _has_risen(curve, LARGE_RISE, LASTING_RISE, settled_step):
         return course
     risen = _add_rise(course._replace(is_grave=True), curve, settled_step)
-    return risen if risen.rise and risen.rise.onset.is_significant else course
+    return risen if risen.rise and risen.rise.is_significant else course
 
 
 def _add_rise(course: Course, curve: Curve, settled_step: float) -> Course:
@@ -164,13 +193,8 @@ def _add_rise(course: Course, curve: Curve, settled_step: float) -> Course:
     may_pass = course.lost_step is None and _may_pass(curve)
     limit = _find_limit(curve, 2, LASTING_RISE if course.is_grave else CLEAR_RISE, settled_step)
     is_lasting = errors[-2] > limit and errors[-1] >= (errors[-2] + limit) / 2 and not may_pass
-    return course._replace(rise=Rise(find_onset(curve), is_lasting), may_pass=may_pass)
-
-
-def find_onset(curve: Curve, rivals: int = 1) -> Onset:
-    """Date the rise of a curve, which is one of `rivals` risen curves of its run."""
-    # The fit takes logarithms, in which the changes of a tiny error would look large.
-    return fit_onset(curve.steps, [error + curve.min_rise for error in curve.errors], SUDDEN_RISE, rivals)
+    (onset,) = fit_onsets([(curve.steps, curve.logs)])
+    return course._replace(rise=Rise(onset, is_lasting, curve.levels.has_risen), may_pass=may_pass)
 
 
 def is_at_zero_flow(error: float, zero_flow: float) -> bool:

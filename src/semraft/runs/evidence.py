@@ -7,11 +7,11 @@ from typing import Any
 
 from semraft.config.json_files import read_settings
 from semraft.runs.checkpoints import BEST, checkpoints_of, kept_checkpoints
-from semraft.runs.course import PERCENTAGES, Curve
+from semraft.runs.course import PERCENTAGES, Curve, to_error
 from semraft.runs.directory import CONFIG, FIXED_PAIRS, METRICS, VERDICT
 from semraft.runs.outcome import BROKEN, TRAINING, Evidence, Halt, explain, find_outcome
 from semraft.runs.schema import TRAIN_SUFFIX, MetricsLine, StepLine, VerdictFile
-from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC, zero_flow_name
+from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.storage.records import read_json, read_lines
 from semraft.system.notices import join_some
 
@@ -140,17 +140,14 @@ def _list_curves(rows: Rows, initial_step: int) -> list[Curve]:
 
 
 def _read_percentage(rows: Rows, metric: str) -> Curve:
-    errors = {step: row[metric] for step, row in rows.items() if math.isfinite(row.get(metric, math.nan))}
-    if metric == "1px":
-        # Above 1, it is no fraction. Other code logs the percentage of either the right or the wrong pixels.
-        is_fraction = all(0 <= share <= 1 for share in errors.values())
-        errors = {step: 100 * (1 - share) for step, share in errors.items() if is_fraction}
+    scores = {step: row.get(metric, math.nan) for step, row in rows.items()}
+    errors = {step: to_error(metric, score) for step, score in scores.items() if math.isfinite(score)}
     return Curve(list(errors), list(errors.values()), metric=metric)
 
 
 def _read_main_error(rows: Rows) -> Curve:
     logged = {name for row in rows.values() for name in row}
-    metric = next((name for name in (PHOTOMETRIC, EPE) if name in logged), IMAGE_MEAN)
+    metric = PHOTOMETRIC if PHOTOMETRIC in logged else EPE
     errors = {}
     zero_flow = math.nan
     for step, row in rows.items():

@@ -14,8 +14,8 @@ from operator import attrgetter
 from statistics import median_low
 from typing import Literal, NamedTuple, get_args
 
-from semraft.runs.course import PERCENTAGES, Course, Curve, find_course, find_onset
-from semraft.runs.onset import Onset
+from semraft.runs.course import PERCENTAGES, SUDDEN_RISE, Course, Curve, find_course
+from semraft.runs.onset import Onset, fit_onsets
 
 Kind = Literal["sound", "recovered", "suspected", "unlearned", "collapsed", "diverged", "stopped"]
 KINDS: tuple[Kind, ...] = get_args(Kind)
@@ -110,7 +110,7 @@ class Outcome:
             needs = all if name == TRAINING and name not in self.worsened else any
             for course in courses:
                 rise = course.rise
-                if rise and course.last < math.inf and needs([course.is_grave, rise.onset.is_significant]):
+                if rise and course.last < math.inf and needs([course.is_grave, rise.is_significant]):
                     yield name, course, rise.onset
 
     @property
@@ -183,20 +183,31 @@ def explain(outcome: Outcome) -> str:
 
 
 def _judge_curves(run: Evidence) -> dict[str, list[Course]]:
-    """Return the courses of all scores. Their rises are dated in view of how many there are."""
+    """Return the courses of all scores, whose rises are dated together."""
     judged = [
         (name, curve, find_course(curve, run.is_trial, run.is_young, run.settled_step))
         for name in run.curves
         for curve in run.curves_of(name)
     ]
-    rivals = sum(course.rise is not None for *_, course in judged)
+    risen = [curve for _, curve, course in judged if course.rise and course.last < math.inf]
+    onsets = iter(fit_onsets([(curve.steps, curve.logs) for curve in risen]))
     scores: dict[str, list[Course]] = {name: [] for name in run.curves}
-    for name, curve, course in judged:
+    for name, _, course in judged:
         rise = course.rise
-        if rise and rivals > 1 and course.last < math.inf:
-            rise = rise._replace(onset=find_onset(curve, rivals))
-        scores[name].append(course._replace(rise=rise))
+        may_pass = course.may_pass
+        if rise and course.last < math.inf:
+            rise = rise._replace(onset=next(onsets))
+            if course.metric in PERCENTAGES and _has_gained(run.curves[name], rise.onset.healthy_step):
+                rise = rise._replace(is_lasting=False)
+                may_pass = True
+        scores[name].append(course._replace(rise=rise, may_pass=may_pass))
     return scores
+
+
+def _has_gained(main: Curve, step: int) -> bool:
+    """Return whether the main error has fallen far since a step, so that a worse percentage is a trade."""
+    earlier = [error for at, error in zip(main.steps, main.errors, strict=True) if at <= step]
+    return bool(earlier) and min(earlier) > main.raise_error(main.errors[-1], SUDDEN_RISE)
 
 
 def _choose_course(courses: Sequence[Course]) -> Course:

@@ -55,6 +55,14 @@ def test_two_tasks_of_one_name_stay_apart(tmp_path):
     assert math.isnan(found["bbbbbb"]["train"]["epe"])
 
 
+def test_zero_stands_for_nan_unless_it_can_be_a_value(tmp_path):
+    values = {"kitti-epe": [9, 0], "1px": [0.8, 0], "semantic_loss": [9, 0], "idle_loss": [0, 0]}
+    plots = {tag: {tag: {"x": [5000, 10000], "y": y}} for tag, y in values.items()}
+    found = read(tmp_path, {"v1.json": plots})["v1"]
+    undefined = [name for row in found.values() for name, value in row.items() if math.isnan(value)]
+    assert sorted(undefined) == ["epe_image_mean", "semantic_loss"]
+
+
 @pytest.mark.parametrize("x", [[0, 1.5], [1681467753000, 1681467754000], ["2023-04-14T10:22:33Z"] * 2, [1]])
 def test_a_plot_over_time_is_refused(tmp_path, x):
     with pytest.raises(ValueError, match=r"epe\.json.*Iterations"):

@@ -81,6 +81,11 @@ def test_folders_that_begin_later_continue_their_run_in_the_order_of_time():
     assert chains(steps) == {"v1-seed0": list(steps)}
 
 
+def test_a_restart_continues_a_start_that_got_as_far():
+    steps = {"v1/version_0": [100, 200, 500], "v1/version_1": [100, 200], "v1/version_2": [600, 700]}
+    assert sorted(chains(steps).values()) == [["version_0", "version_2"], ["version_1"]]
+
+
 def test_a_start_that_logs_less_often_continues_no_run():
     assert len(chains({"v1/version_0": [100, 200, 300], "v1/version_1": [200, 400]})) == 2
 

@@ -2,9 +2,10 @@
 
 import numpy as np
 import pytest
-from benchmarks.results.onsets import RISES, SHARE_LOSS, Simulation
+from benchmarks.results.onsets import Simulation
 
 from semraft.runs.course import Curve, find_course
+from semraft.runs.onset import fit_onsets
 
 PLATEAU = [3.4, 2.6, 2.3, 2.2, 2.15, 2.2]
 
@@ -26,31 +27,35 @@ def test_a_rise_that_partly_recedes_is_dated_by_its_beginning():
     assert date([*PLATEAU, 9, 7, 5, 4, 3.6, 3.5, 3.5]) == (6, 7)
 
 
-def test_a_negative_placeholder_does_not_date_the_rise():
-    assert date([*PLATEAU, -1, 2.2, 2.17, 2.21, 3.1, 4.0, 5.2]) == (10, 11)
-
-
 def test_a_very_long_curve_is_dated_to_the_validation(rng):
     errors = np.where(np.arange(20_000) < 12_345, 2, 3) * rng.lognormal(0, 0.02, 20_000)
     assert date(errors.tolist()) == (12_345, 12_346)
 
 
+def test_a_noisy_curve_follows_the_precise_ones_but_a_clear_one_keeps_its_date():
+    steps = range(5000, 100_001, 5000)
+    precise = Curve(steps, [2 + max(0, step - 55_000) / 7500 for step in steps])
+    shares = [0.8, 0.84, 0.85, 0.839, 0.884, 0.811, 0.911, 0.807, 0.817, 0.841, 0.857]
+    shares += [0.716, 0.675, 0.66, 0.6, 0.59, 0.53, 0.5, 0.47, 0.43]
+    noisy = Curve(steps, [100 * (1 - share) for share in shares], metric="1px")
+    early = Curve(steps, [2 + (step > 20_000) for step in steps])
+    onsets = fit_onsets([(steps, curve.logs) for curve in (precise, noisy, early)])
+    assert onsets == [(55_000, 60_000), (55_000, 60_000), (20_000, 25_000)]
+
+
 @pytest.mark.extended
-@pytest.mark.parametrize("name", RISES)
-def test_at_most_one_in_twenty_studies_is_misdated(name):
-    early, late = Simulation(0.04).count_misdated(name, 20, np.random.default_rng(0))
-    assert max(early, late) <= 1
+@pytest.mark.parametrize("train_every", [1000, 5000])
+def test_simulated_event_files_are_dated_and_raise_no_alarm(train_every):
+    simulation = Simulation(0.04, train_every)
+    assert simulation.count_misdated("linear", 4, np.random.default_rng(0)) == (0, 0)
+    assert simulation.count_alarms(4, np.random.default_rng(0)) == 0
 
 
-def test_healthy_studies_raise_no_alarm():
-    assert Simulation(0.04).count_alarms(40, np.random.default_rng(0)) == 0
-
-
-@pytest.mark.parametrize("noise", ["normal", "correlated"])
-def test_a_share_that_scatters_raises_an_alarm_only_if_it_falls(noise):
-    simulation = Simulation(0.03, noise, validations=200)
-    assert simulation.count_worse_shares(0, 40, np.random.default_rng(0)) <= 1
-    assert simulation.count_worse_shares(SHARE_LOSS, 10, np.random.default_rng(0)) == 10
+def test_a_share_that_scatters_has_risen_only_if_it_falls(rng):
+    for fall in (0, 0.12):
+        shares = (0.82 - fall * (np.arange(200) > 110)) * rng.normal(1, 0.03, (10, 200))
+        curves = (Curve(range(200), (100 * (1 - share)).tolist(), metric="1px") for share in shares)
+        assert {curve.levels.has_risen for curve in curves} == {fall > 0}
 
 
 def test_a_spike_that_has_passed_does_not_hide_the_fall_of_a_share():

@@ -26,8 +26,8 @@ from semraft.results.analysis.conclusion import (
 from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
-from semraft.results.analysis.records import JointComparison, RunOutcome, Summary, WorseScore
-from semraft.results.analysis.run_outcomes import find_worsened, is_broken, is_pending
+from semraft.results.analysis.records import CurveFacts, JointComparison, RunOutcome, Summary, WorseScore
+from semraft.results.analysis.run_outcomes import find_not_finite, find_worsened, is_broken, is_pending
 from semraft.results.analysis.variants import quoted
 from semraft.runs.course import describe_start, format_score
 from semraft.runs.outcome import AMBIGUITY, BROKEN, DOUBTFUL, TRAINING
@@ -124,6 +124,7 @@ def answer_lines(numbers: Summary) -> list[str]:
         return [f"There is no answer: {outdated}.", "All scores are from the earlier code."]
     lines = describe_runs(numbers["run_outcomes"], numbers["split_titles"])
     lines += describe_worse_scores(numbers["run_outcomes"], numbers["split_titles"])
+    lines += describe_ends(numbers["run_outcomes"], numbers["split_titles"])
     if "missing" in numbers and WITH_CUT_FILES not in group_left_out(numbers):
         lines += describe_progress(numbers["run_outcomes"])
     changes = numbers["initial"]["changes"]
@@ -273,15 +274,47 @@ def _describe_scores(numbers: Summary) -> Iterator[str]:
 def describe_worse_scores(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> Iterator[str]:
     """Yield a sentence for each variant, or for many together, on which scores got worse and when."""
     affected = [run for run in outcomes if run["worse_scores"]]
-    are_few = len({run["variant"] for run in affected}) <= MAX_LISTED
-    groups: dict[tuple[str, bool], list[RunOutcome]] = {}
-    for run in affected:
-        has_failed = is_broken(run) or bool(find_worsened(run))
-        groups.setdefault((run["variant"] if are_few else "", has_failed), []).append(run)
-    for (_, has_failed), runs in groups.items():
-        subject = f"{counted(len(runs), 'run')} of {name_variants(run['variant'] for run in runs)}"
-        clauses = "; ".join(_list_worse_scores(runs, titles, states_healthy_step=not has_failed))
-        yield f"In {subject}, {clauses}{'' if has_failed else _explain_sound(runs)}."
+    for has_failed in (True, False):
+        alike = [run for run in affected if (is_broken(run) or bool(find_worsened(run))) == has_failed]
+        for subject, runs in _group_runs(alike):
+            clauses = "; ".join(_list_worse_scores(runs, titles, states_healthy_step=not has_failed))
+            yield f"In {subject}, {clauses}{'' if has_failed else _explain_sound(runs)}."
+
+
+def describe_ends(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> Iterator[str]:
+    """Yield the sentences on the curves of other code that end as not finite, or at their best."""
+    for subject, runs in _group_runs(list(filter(find_not_finite, outcomes))):
+        curves = [facts for run in runs for facts in find_not_finite(run)]
+        names = _list_curves(curves, len(runs), titles)
+        steps = _format_steps([facts["not_finite_step"] for facts in curves])
+        yield f"In {subject}, {list_words(names)} {'are' if names[1:] else 'is'} not finite from {steps} on."
+    for subject, runs in _group_runs(list(filter(_find_at_best, outcomes))):
+        names = _list_curves([facts for run in runs for facts in _find_at_best(run)], len(runs), titles)
+        yield f"In {subject}, {list_words(names)} ended at {'their' if names[1:] else 'its'} best."
+
+
+def _find_at_best(outcome: RunOutcome) -> list[CurveFacts]:
+    return [facts for facts in outcome.get("facts", ()) if facts.get("is_at_best")]
+
+
+def _list_curves(curves: Sequence[CurveFacts], runs: int, titles: Mapping[str, str]) -> list[str]:
+    counts = Counter(f"the {name_curve(facts['curve'], facts['metric'], titles)}" for facts in curves)
+    return [name + f" (in {counted(count, 'run')})" * (count < runs) for name, count in counts.items()]
+
+
+def name_curve(split: str, metric: str, titles: Mapping[str, str]) -> str:
+    """Name a curve in a sentence, as in "EPE on kitti"."""
+    label = metric if metric.endswith("loss") else metric_label(metric)
+    place = "training batches" if split == "train" else titles.get(split, split)
+    return f"{label.removeprefix('overall ').removeprefix('per-image ')} on {place}"
+
+
+def _group_runs(runs: Sequence[RunOutcome]) -> Iterator[tuple[str, list[RunOutcome]]]:
+    """Yield the runs of each variant, or of many variants together, with the words for them."""
+    names = dict.fromkeys(run["variant"] for run in runs)
+    for group in [[name] for name in names] if len(names) <= MAX_LISTED else [list(names)]:
+        members = [run for run in runs if run["variant"] in group]
+        yield f"{counted(len(members), 'run')} of {name_variants(group)}", members
 
 
 def _list_worse_scores(
@@ -294,17 +327,18 @@ def _list_worse_scores(
     by_onset: dict[str, list[str]] = {}
     for (curve, metric), scores in by_score.items():
         worst = max(scores, key=lambda score: score["last"] - score["best"])
-        values = " to ".join(format_score(metric, error) for error in (worst["best"], worst["last"]))
+        values = f"{format_score(metric, worst['best'])} to {format_score(metric, worst['last'], True)}"
         values += f", in {counted(len(scores), 'run')}" * (len(scores) < len(runs))
-        label = metric_label(metric).removeprefix("overall ").removeprefix("per-image ")
         healthy_steps = [score["healthy_step"] for score in scores if states_healthy_step]
         onset = _describe_onset([score["first_step"] for score in scores], healthy_steps)
-        by_onset.setdefault(onset, []).append(f"the {label} on {titles.get(curve, curve)} ({values})")
+        by_onset.setdefault(onset, []).append(f"the {name_curve(curve, metric, titles)} ({values})")
     return [f"{list_words(names)} got worse {onset}" for onset, names in by_onset.items()]
 
 
 def _explain_sound(runs: Sequence[RunOutcome]) -> str:
     """State why the runs count as sound although a score got worse."""
+    if any(run["kind"] is None for run in runs):
+        return ""
     if any(TRAINING not in run["curves"] for run in runs):
         return f"; {AMBIGUITY}"
     is_training_worse = any(score["curve"] == TRAINING for run in runs for score in run["worse_scores"])

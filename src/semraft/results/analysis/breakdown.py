@@ -9,15 +9,17 @@ from semraft.results.analysis.comparability import count_runs
 from semraft.results.analysis.joint_tests import compare_jointly, pair_variants
 from semraft.results.analysis.records import BeforeBreak, JointComparison, RunOutcome
 from semraft.results.analysis.run_outcomes import (
+    describe_facts,
     describe_missing,
     describe_outcome,
+    find_worsened,
     is_broken,
     judge_run,
 )
 from semraft.results.analysis.runs import Run, complete_objects
 from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.variants import variants
-from semraft.runs.outcome import BROKEN, Outcome
+from semraft.runs.outcome import Outcome
 from semraft.runs.study_layout import study_of
 
 type Groups = Mapping[str, Sequence[Run]]
@@ -113,6 +115,9 @@ def find_breakdown(
     judged = []
     for name, group in groups.items():
         for run in group:
+            if run.is_foreign:
+                outcomes[run.path] = describe_facts(run.whole, name)
+                continue
             outcome = judge_run(run.whole)
             judged.append(outcome)
             outcomes[run.path] = describe_outcome(run.whole, name, outcome)
@@ -123,7 +128,7 @@ def find_breakdown(
         planned_settings=plan.settings,
     )
     has_chosen_step = any(run.whole is not run for run in runs)
-    if has_chosen_step or not (step := _find_step_before_failures(runs, judged)):
+    if has_chosen_step or not (step := _find_step_before_failures(runs, outcomes, judged)):
         return breakdown
     then = {
         name: [at_step(run, step) for run in group if step in validated_steps(run)]
@@ -145,10 +150,12 @@ def find_lacking_seeds(groups: Groups) -> Iterator[tuple[Path, tuple[str, int]]]
             yield groups[name][0].path / f"{name}-seed{seed}", (name, seed)  # No other run has this path.
 
 
-def _find_step_before_failures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> int | None:
+def _find_step_before_failures(
+    runs: Sequence[Run], records: Mapping[Path, RunOutcome], outcomes: Sequence[Outcome]
+) -> int | None:
     """Return the last validation before the first failure at which no curve of any run was in a rise."""
-    ends = [outcome.first_step or 0 for outcome in outcomes if outcome.kind in BROKEN or outcome.worsened]
-    ends += [outcome.healthy_step + 1 for outcome in outcomes if outcome.healthy_step is not None]
+    ends = [run["first_step"] or 0 for run in records.values() if is_broken(run) or find_worsened(run)]
+    ends += [run["healthy_step"] + 1 for run in records.values() if run["healthy_step"] is not None]
     first_step = min(ends, default=0)
     # A run that lags behind is left out.
     shared = [validated_steps(run) for run in runs if run.splits and run.last_step >= first_step]

@@ -59,8 +59,10 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
         all_caveats += [
             Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
         ]
-    all_caveats += [Caveat("warning", text) for text in describe_foreign(runs)]
     semraft_runs = [run for run in runs if not run.is_foreign]
+    if len(runs) > max(len(semraft_runs), 1):
+        text = "The files of other training code do not show whether the seeds were independent"
+        all_caveats.append(Caveat("warning", f"{text}, or in which settings and data the runs differ."))
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in semraft_runs))
         if len(versions) > 1:
@@ -77,24 +79,6 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
         who = "Every run" if len(names) == len(runs) > 1 else ", ".join(names)
         all_caveats.append(Caveat("warning", f"{who}: {text}"))
     return _by_severity(all_caveats)
-
-
-def describe_foreign(runs: Sequence[Run]) -> list[str]:
-    """State what the files of other training code cannot show."""
-    foreign = [run for run in runs if run.is_foreign]
-    texts = []
-    if foreign and len(runs) > 1:
-        texts.append(
-            "The files of other training code do not show whether the seeds were independent, or in which "
-            "settings and data the runs differ."
-        )
-    if any(run.fixed_pairs for run in foreign):
-        texts.append(
-            "For other code, a score on training pairs is the median of the logged ones before its step."
-        )
-    if any(row.get("1px", 0) > 1 for run in foreign for rows in run.logged.values() for row in rows.values()):
-        texts.append("A curve `1px` with values above 1 is not judged: log it as the fraction within 1 px.")
-    return texts
 
 
 def _by_severity(all_caveats: Iterable[Caveat]) -> list[Caveat]:

@@ -207,6 +207,24 @@ class WorseScore(TypedDict):
     last: float
 
 
+class CurveFacts(TypedDict):
+    """What a curve of other code shows by itself. A field is missing if it does not apply."""
+
+    curve: str
+    """The validation set, or `train`."""
+    metric: str
+    levels: NotRequired[dict[str, tuple[int, float]]]
+    """The step and the logged value of the `first`, the `best` and the `last` finite level."""
+    width: NotRequired[int]
+    """The number of consecutive values of which a level is the median."""
+    is_at_best: NotRequired[bool]
+    healthy_step: NotRequired[int]
+    worse_step: NotRequired[int]
+    """The step from which the curve is clearly worse than its best level."""
+    not_finite_step: NotRequired[int]
+    """The step from which no value is finite."""
+
+
 class RunOutcome(TypedDict):
     """The outcome of a planned run."""
 
@@ -228,6 +246,8 @@ class RunOutcome(TypedDict):
     """The error on the fixed training pairs, under the key `training pairs`, and on each validation set."""
     worse_scores: list[WorseScore]
     """The scores with a rise that is grave or significant, even if the run only overfits."""
+    facts: NotRequired[list[CurveFacts]]
+    """The known curves of other code, whose runs have no `kind` and no `curves`."""
     reason: str
     """The measured values behind a `kind` that is not sound."""
     cause: dict[str, str] | None

@@ -4,7 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from semraft.results.analysis.records import Backing, CurveResult, RunKind, RunOutcome, WorseScore
+from semraft.results.analysis.curve_facts import date_run, find_facts, list_worse_scores
+from semraft.results.analysis.records import Backing, CurveFacts, CurveResult, RunKind, RunOutcome, WorseScore
 from semraft.results.analysis.runs import Run, is_finished
 from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.causes import CAUSES
@@ -20,12 +21,7 @@ DOUBTS = {"unlearned": "did not beat zero flow", "suspected": "got worse"}
 
 def judge_run(run: Run) -> Outcome:
     """Return the outcome of a run, as far as it is loaded."""
-    training = run.logged.get("train", {})
-    if run.is_foreign:  # Other code may skip a step whose loss is not finite, so only the last ones count.
-        sound = (step for step, row in training.items() if not find_halt({}, {step: row}))
-        last_sound = max(sound, default=-1)
-        training = {step: row for step, row in training.items() if step > last_sound}
-    halt = find_halt(run.verdict, training)
+    halt = find_halt(run.verdict, run.logged.get("train", {}))
     return find_outcome(collect_evidence(run.config, run.logged, run.fixed_pairs, halt))
 
 
@@ -49,6 +45,18 @@ def describe_missing(variant: str, seed: int) -> RunOutcome:
         findings=[],
         awaits_experiments=False,
     )
+
+
+def describe_facts(run: Run, variant: str) -> RunOutcome:
+    """Return the record of a run of other code, which has no outcome."""
+    record = describe_missing(variant, run.seed)
+    record["run"] = run.name
+    record["kind"] = None
+    record["finished"] = True
+    record["facts"] = find_facts(run)
+    record["worse_scores"] = list(list_worse_scores(record["facts"]))
+    record["first_step"], record["healthy_step"] = date_run(run, record["facts"])
+    return record
 
 
 def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
@@ -129,16 +137,21 @@ def cited_curves(outcomes: Sequence[RunOutcome]) -> list[tuple[str, str]]:
     """Return the set and the metric of each curve that the answer names as worse or as not finite.
 
     The set is a validation set, `training pairs` for semraft's fixed pairs, or `train` for the batches of
-    other code. The `worse_scores` of a run have the step of each curve, on that curve's own axis.
+    other code. The `worse_scores` of a run have the step of each rise, on that curve's own axis.
     """
-    scores = (score for outcome in outcomes for score in outcome["worse_scores"])
-    return list(dict.fromkeys((score["curve"], score["metric"]) for score in scores))
+    cited = [each for outcome in outcomes for each in (*outcome["worse_scores"], *find_not_finite(outcome))]
+    return list(dict.fromkeys((each["curve"], each["metric"]) for each in cited))
+
+
+def find_not_finite(outcome: RunOutcome) -> list[CurveFacts]:
+    """Return the curves of other code that end with values that are not finite."""
+    return [facts for facts in outcome.get("facts", ()) if "not_finite_step" in facts]
 
 
 def name_flaw(outcome: RunOutcome) -> str:
     """Return the words that mark a run in a table or a legend, or "" if there is nothing to mark."""
     if outcome["kind"] is None:
-        return "got worse" if outcome["worse_scores"] else ""
+        return "not finite" if find_not_finite(outcome) else "got worse" * bool(outcome["worse_scores"])
     return "" if outcome["kind"] in ("sound", "recovered") else outcome["kind"]
 
 
@@ -172,7 +185,7 @@ def _kind_on(outcome: RunOutcome, split: str) -> RunKind:
 
 def _count_flaws(planned: Sequence[RunOutcome], step: int) -> Iterator[tuple[int, str]]:
     if broken := list(filter(is_broken, planned)):
-        kinds = ", ".join(sorted({outcome["kind"] for outcome in broken}))
+        kinds = ", ".join(sorted({str(outcome["kind"]) for outcome in broken}))
         yield len(broken), f"broke{'' if find_broken_by(broken, step) else ' later'} ({kinds})"
     for kind, predicate in DOUBTS.items():
         if count := sum(outcome["kind"] == kind for outcome in planned):

@@ -234,8 +234,7 @@ def is_finished(run: Run) -> bool:
     """Return whether a run has completed its last step and its last validation."""
     if run.environment.get("data", {}).get("validation") and not run.splits:
         return False
-    splits = run.splits[:1] if run.is_foreign else run.splits
-    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in splits)
+    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
 
 
 def load_step_scores(run: Run, step: int) -> PairTables | None:

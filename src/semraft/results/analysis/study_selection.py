@@ -108,7 +108,7 @@ def select_folders(
         for folder in folders
         if not find_own_runs(folder) and (files := find_curve_files(folder))
     }
-    foreign = load_curves(list(chain(*curve_files.values())), pattern) if curve_files else []
+    foreign = load_curves(list(chain(*curve_files.values())), pattern, folders) if curve_files else []
     if len(curve_files) == len(set(folders)):
         return select_foreign(foreign, step, metric)
     for folder in folders:
@@ -183,7 +183,7 @@ def select_foreign(runs: Sequence[Run], step: int | None = None, metric: str | N
     step = step or find_shared_step(runs)
     is_selected = [step is None or step in validated_steps(run) for run in runs]
     begun = [
-        as_validated_at(run, step) if step and selected else replace(run, steps=max(run.steps, step or 0))
+        as_validated_at(run, step) if step and selected else run
         for run, selected in zip(runs, is_selected, strict=True)
     ]
     selected = list(compress(begun, is_selected))

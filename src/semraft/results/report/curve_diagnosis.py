@@ -1,65 +1,50 @@
-"""The diagnosis of a run of other code, of which only the curves are known."""
+"""The facts of the curves that other training code has logged, as `semraft diagnose` shows them."""
 
 from collections.abc import Sequence
 from typing import Any
 
-from semraft.results.analysis.caveats import describe_foreign
-from semraft.results.analysis.foreign_runs import smooth_training
-from semraft.results.analysis.run_outcomes import describe_outcome, judge_run
-from semraft.results.analysis.runs import Run, broken_losses
-from semraft.results.report.diagnosis_section import format_block, list_courses, list_reasons
+from semraft.results.analysis.answer import name_curve
+from semraft.results.analysis.curve_facts import find_facts
+from semraft.results.analysis.records import CurveFacts
+from semraft.results.analysis.run_outcomes import describe_facts
+from semraft.results.analysis.runs import Run
+from semraft.results.report.diagnosis_section import format_block
+from semraft.results.report.score_grids import format_levels
 from semraft.results.report.text_layout import wrap
-from semraft.runs.outcome import explain
-from semraft.storage.atomic import json_ready
 
 LIMIT = (
-    "Curves show no cause, and no comparison with zero flow. `semraft diagnose` on the checkpoints measures "
-    "their upsampling, and `semraft evaluate` scores them."
+    "Curves show no outcome, no cause and no comparison with zero flow. `semraft diagnose` on the "
+    "checkpoints measures their upsampling, and `semraft evaluate` scores them."
 )
 
 
 def describe_curves(runs: Sequence[Run]) -> str:
-    """Format the outcome of each run, with the errors and the losses that it follows from."""
+    """Format a line for each known curve of each run."""
     blocks = []
     for run in runs:
-        outcome = judge_run(run)
-        state: str = outcome.kind if outcome.courses or outcome.first_step else "not judged without a score"
-        if outcome.first_step is not None:
-            state += f" {'at' if outcome.kind == 'recovered' else 'since'} step {outcome.first_step}"
-        if outcome.first_step and outcome.healthy_step is not None:
-            state += f", last healthy at step {outcome.healthy_step}"
-        title = f"{run.name}: {state} (logged up to step {run.last_step})"
-        lines = [*list_reasons(outcome), *list_courses(outcome)]
-        blocks.append(format_block(title, [*lines, *_describe_losses(run), *run.notes]))
-    limits = [*describe_foreign(runs), LIMIT]
-    return "\n\n".join([*blocks, "\n".join(wrap(text, "! ") for text in limits)])
+        lines = list(map(_describe_curve, find_facts(run))) or ["no tag is a known score or loss"]
+        blocks.append(format_block(f"{run.name} (logged up to step {run.last_step})", [*lines, *run.notes]))
+    return "\n\n".join([*blocks, wrap(LIMIT, "! ")])
 
 
 def curves_to_json(run: Run) -> dict[str, Any]:
     """Return the entry of a run in the output of `--json`, with the keys that curves can fill."""
-    outcome = judge_run(run)
-    record = describe_outcome(run, run.recipe, outcome)
-    fields = {
-        "run": str(run.path),
-        "step": run.last_step,
-        "outcome": outcome.kind if outcome.courses or outcome.first_step else None,
-        "outcome_reason": explain(outcome),
-        "first_step": outcome.first_step,
-        "healthy_step": outcome.healthy_step,
-        "cause": None,
-        "curves": record["curves"],
-        "worse_scores": record["worse_scores"],
-        "notes": [*_describe_losses(run), *run.notes, *describe_foreign([run]), LIMIT],
-    }
-    return {name: json_ready(value) for name, value in fields.items()}
+    record = dict(describe_facts(run, run.recipe))
+    measured = {key: record[key] for key in ("first_step", "healthy_step", "facts", "worse_scores")}
+    return {"run": str(run.path), "step": run.last_step, "outcome": None, **measured, "notes": run.notes}
 
 
-def _describe_losses(run: Run) -> list[str]:
-    lines = []
-    for name in dict.fromkeys(name for row in run.logged.get("train", {}).values() for name in row):
-        if name.endswith("loss") and (losses := smooth_training(run, name)):
-            steps = {"first": min(losses), "lowest": min(losses, key=losses.__getitem__), "last": max(losses)}
-            lines.append(
-                f"{name}: {', '.join(f'{word} {losses[at]:.3g} at step {at}' for word, at in steps.items())}"
-            )
-    return lines + [f"{name} was first not finite at step {step}" for name, step, _ in broken_losses(run)]
+def _describe_curve(facts: CurveFacts) -> str:
+    width = facts.get("width", 1)
+    levels = (
+        f"{name} {text}" + f" at step {facts['levels'][name][0]}" * (name == "best" or width == 1)
+        for name, text in format_levels(facts).items()
+    )
+    clauses = [", ".join(levels) + f" (medians of {width} values)" * (width > 1)]
+    if "worse_step" in facts:
+        clauses.append(
+            f"worse from step {facts['worse_step']} on, last healthy at step {facts['healthy_step']}"
+        )
+    if "not_finite_step" in facts:
+        clauses.append(f"not finite from step {facts['not_finite_step']} on")
+    return f"{name_curve(facts['curve'], facts['metric'], {})}: {'; '.join(filter(None, clauses))}"

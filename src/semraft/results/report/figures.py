@@ -12,6 +12,7 @@ from jaxtyping import Float64
 
 from semraft.results.analysis.initial import from_start
 from semraft.results.analysis.records import RunOutcome, Summary
+from semraft.results.analysis.run_outcomes import name_flaw
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import definition, variants
 from semraft.runs.outcome import TRAINING
@@ -38,7 +39,7 @@ class PlottedRun(NamedTuple):
     @property
     def flaw(self) -> str:
         """The outcome of a run that is not sound, or else an empty string."""
-        return "" if self.outcome["kind"] in ("sound", "recovered") else self.outcome["kind"]
+        return name_flaw(self.outcome)
 
 
 type Plotted = Mapping[str, Sequence[PlottedRun]]

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from semraft.results.analysis.answer import describe_worse_scores
+from semraft.results.analysis.answer import describe_ends, describe_worse_scores
 from semraft.results.analysis.conclusion import capitalize
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_outcomes import is_pending
@@ -19,9 +19,9 @@ from semraft.storage.pages.page import DIAGNOSIS
 from semraft.storage.pages.places import hide_in_command
 from semraft.system.notices import join_some
 
-STYLES = {"sound": "well", "recovered": "well", "unfinished": "", "missing": ""}
+STYLES = {"sound": "well", "recovered": "well", "unfinished": "", "missing": "", None: ""}
 """The CSS class of each outcome that is not `ill`."""
-MARKS = {"sound": "a worse score", "recovered": "a passing rise"}
+MARKS = {"sound": "a worse score", "recovered": "a passing rise", None: "a worse curve"}
 
 
 class HealthRow(NamedTuple):
@@ -34,7 +34,9 @@ class HealthRow(NamedTuple):
     @property
     def progress(self) -> str:
         """The step that the run has reached."""
-        return f"{self.run.last_step} of {self.run.steps}" if self.run else "-"
+        if self.run is None:
+            return "-"
+        return f"{self.run.last_step}" + f" of {self.run.steps}" * (not self.run.is_foreign)
 
     @property
     def first_step(self) -> int | None:
@@ -52,6 +54,7 @@ class HealthRow(NamedTuple):
         """The sentences that explain the outcome."""
         texts = [f"{capitalize(reason)}."] if (reason := self.outcome["reason"]) else []
         texts += describe_worse_scores([self.outcome], {})
+        texts += describe_ends([self.outcome], {})
         if self.cut_files:
             texts.append(f"Cut off: {join_some(self.cut_files, MAX_NAMED)}.")
         elif is_pending(self.outcome):
@@ -92,7 +95,13 @@ def outcome_marks(groups: Plotted, numbers: Summary) -> Iterator[Mark]:
     """Yield the steps that the curves mark."""
     for color, group in enumerate(groups.values()):
         for run, outcome in group:
-            if (step := HealthRow(run, outcome).first_step) is not None and outcome["kind"] != "unlearned":
+            step = HealthRow(run, outcome).first_step
+            # Every chart gets the marks, so a date in epochs would be misplaced.
+            if (
+                step is not None
+                and outcome["kind"] != "unlearned"
+                and not any(map(run.has_own_axis, run.logged))
+            ):
                 label = MARKS.get(outcome["kind"], outcome["kind"])
                 yield Mark(step, f"{outcome['variant']} seed {outcome['seed']}: {label} from here", color)
     if step := numbers["step"]:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
-from semraft.results.analysis.answer import table_rows
+from semraft.results.analysis.answer import name_curve, table_rows
 from semraft.results.analysis.conclusion import (
     counted,
     format_change,
@@ -14,12 +14,13 @@ from semraft.results.analysis.conclusion import (
     verdict_of,
 )
 from semraft.results.analysis.metric_names import main_metric, metric_label, usual_epe
-from semraft.results.analysis.records import Change, JointComparison, Summary
+from semraft.results.analysis.records import Change, CurveFacts, JointComparison, RunOutcome, Summary
 from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import tested_changes
 from semraft.results.report.grid import BEST, SIGNIFICANT, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
+from semraft.runs.course import format_score, to_error
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
@@ -27,6 +28,17 @@ UNITS = {"px": " (px)", "per cent": " (%)"}
 MEANS = "mean ± standard deviation over {seeds}"
 COSTS = {"parameters": ("parameters (M)", 1e6), "time_ms": ("time (ms)", 1)}
 """The heading and the divisor of each of a row's `costs`."""
+CURVE_COLUMNS = (
+    "run",
+    "outcome",
+    "curve",
+    "first",
+    "best",
+    "last",
+    "best at",
+    "worse from",
+    "last / zero flow",
+)
 
 
 def paper_metrics(table: Table) -> list[str]:
@@ -150,18 +162,45 @@ def _mean(row: Row, metric: str) -> str:
 
 
 def curve_grid(numbers: Summary) -> Grid:
-    """Return the values of each curve, from which the outcomes of the runs follow."""
-    rows = [
-        [
-            *(outcome["run"], outcome["kind"], name),
-            *(_format_error(error) for error in (curve["start"], curve["best"], curve["last"])),
-            *(str(curve["best_step"]), str(curve["onset"] or "-"), _format_error(curve["zero_flow_ratio"])),
-        ]
-        for outcome in numbers["run_outcomes"]
-        for name, curve in outcome["curves"].items()
-    ]
-    heading = ["run", "outcome", "curve", "first", "best", "last", "best at", "rise from", "last / zero flow"]
-    return Grid("The error on each curve", heading, rows, key_columns=3, name_columns=3)
+    """Return the levels of each curve, without the columns that no run has."""
+    rows = [row for outcome in numbers["run_outcomes"] for row in _list_curves(outcome)]
+    heading = [title for title in CURVE_COLUMNS if any(title in row for row in rows)]
+    cells = [[row.get(title, "-") for title in heading] for row in rows]
+    keys = 2 + ("outcome" in heading)
+    return Grid("The error on each curve", heading, cells, key_columns=keys, name_columns=keys)
+
+
+def _list_curves(outcome: RunOutcome) -> Iterator[dict[str, str]]:
+    # The noise of a sound run often has an onset, which the answer does not state either.
+    risen = {score["curve"] for score in outcome["worse_scores"]}
+    for name, curve in outcome["curves"].items():
+        yield {
+            "run": outcome["run"],
+            "outcome": str(outcome["kind"]),
+            "curve": name,
+            "first": _format_error(curve["start"]),
+            "best": _format_error(curve["best"]),
+            "last": _format_error(curve["last"]),
+            "best at": str(curve["best_step"]),
+            "worse from": str(curve["onset"] or "-") if outcome["first_step"] or name in risen else "-",
+            "last / zero flow": _format_error(curve["zero_flow_ratio"]),
+        }
+    for facts in outcome.get("facts", ()):
+        yield {
+            "run": outcome["run"],
+            "curve": name_curve(facts["curve"], facts["metric"], {}),
+            **format_levels(facts),
+            "best at": str(facts["levels"]["best"][0]) if "levels" in facts else "-",
+            "worse from": str(facts.get("worse_step", facts.get("not_finite_step", "-"))),
+            **({"last": "not finite"} if "not_finite_step" in facts else {}),
+        }
+
+
+def format_levels(facts: CurveFacts) -> dict[str, str]:
+    """Format the first, the best and the last finite level of a curve of other code, with their unit."""
+    metric = facts["metric"]
+    levels = facts.get("levels", {})
+    return {name: format_score(metric, to_error(metric, value), True) for name, (_, value) in levels.items()}
 
 
 def _format_error(error: float | None) -> str:

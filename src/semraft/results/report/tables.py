@@ -181,7 +181,7 @@ def _table(numbers: Summary, split: str) -> Table:
 
 
 def _run_row(run: Mapping[str, Any], color: int) -> Row:
-    kind = run.get("kind", "sound")
+    kind = run.get("kind") or "sound"
     return Row(
         run["variant"],
         color,

@@ -9,6 +9,8 @@ import msgspec
 
 from semraft.runs.foreign.logged import Logged, Point
 from semraft.runs.foreign.names import SEED
+from semraft.runs.foreign.tags import parse_tag
+from semraft.runs.scores import EPE, IMAGE_MEAN
 from semraft.storage.records import parse_json, validate_schema
 from semraft.storage.table_rows import read_lines
 
@@ -53,6 +55,12 @@ def _to_curve(file: Path, run: str, title: str, series: str, trace: _Trace) -> L
     steps = [int(x) for x in trace.x if isinstance(x, float) and x.is_integer() and x < MAX_STEP]
     if not len(steps) == len(trace.x) == len(trace.y):
         raise ValueError(f"{file}: {series} has no step for each value: export it over the axis Iterations")
-    points = [Point(0, x, math.nan if y is None else y) for x, y in zip(steps, trace.y, strict=True)]
     tag = series if title in (series, "Scalars") else f"{title}/{series}"
+    _, metric = parse_tag(tag) or ("", "")
+    points = []
+    # ClearML stores NaN and infinity as 0. A share may be 0, and so may a loss term that has not yet acted.
+    is_zero_nan = metric in (EPE, IMAGE_MEAN, "fl", "flow_loss", "total_loss")
+    for step, value in zip(steps, trace.y, strict=True):
+        points.append(Point(0, step, math.nan if value is None or (is_zero_nan and not value) else value))
+        is_zero_nan |= metric.endswith("loss") and bool(value)
     return Logged(file, file.parent / run.lstrip("/"), tag, points, task=trace.task)

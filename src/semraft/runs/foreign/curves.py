@@ -3,18 +3,22 @@
 import math
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
+
+from semraft.runs.course import SHARES
 from semraft.runs.foreign.clearml import read_clearml
 from semraft.runs.foreign.events import read_events
 from semraft.runs.foreign.files import find_foreign_files, is_event_file
-from semraft.runs.foreign.logged import Logged, Point
+from semraft.runs.foreign.logged import Logged
 from semraft.runs.foreign.names import GENERIC_FOLDER, SEED, NamedRun, Part, name_runs
 from semraft.runs.foreign.tables import is_table, read_table
 from semraft.runs.foreign.tags import DATASET, ROLE, parse_tag
+from semraft.runs.scores import EPE, IMAGE_MEAN
 from semraft.system.notices import inform, join_some, warn
 
 MAX_NAMED = 6
@@ -48,8 +52,8 @@ def _is_export(file: Path, is_named: bool) -> bool:
     return file.suffix.lower() in (".csv", ".tsv") and (is_named or is_table(file))
 
 
-def read_curves(files: Sequence[Path], pattern: str = "") -> list[Curves]:
-    """Read the runs in some of `find_curve_files`. `pattern` is that of `rename_places`.
+def read_curves(files: Sequence[Path], pattern: str = "", roots: Collection[Path] = ()) -> list[Curves]:
+    """Read the runs in some of `find_curve_files`. The other arguments are those of `name_runs`.
 
     Raises:
         ValueError: The files have no scalars, an export cannot be read, or two curves have one name.
@@ -60,7 +64,7 @@ def read_curves(files: Sequence[Path], pattern: str = "") -> list[Curves]:
     for place, curves in by_place.items():
         points = [point for curve in curves for point in curve.points]
         parts[place] = Part({point.step for point in points}, min(points).time_s, curves[0].host)
-    runs = [(run, [by_place[place] for place in run.places]) for run in name_runs(parts, pattern)]
+    runs = [(run, [by_place[place] for place in run.places]) for run in name_runs(parts, pattern, roots)]
     meanings = _translate([{curve.tag for curve in chain(*starts)} for _, starts in runs])
     return [_assemble(run, starts, meanings) for run, starts in runs]
 
@@ -122,7 +126,7 @@ def _choose_copy(first: Logged, second: Logged) -> Logged:
     """Return the longer of two copies of a curve, and refuse two different curves of one name."""
     one, other = ({point.step: point.value for point in curve.points} for curve in (first, second))
     shared = sorted(one.keys() & other.keys())
-    different = [step for step in shared if abs(one[step] - other[step]) > ROUNDING * abs(one[step])]
+    different = [step for step in shared if _differ(one[step], other[step])]
     if different or not shared:
         raise ValueError(
             f"{first.source} and {second.source} both have {first.tag} of one run, but differ at step "
@@ -145,38 +149,48 @@ def _translate(tags_by_run: Sequence[set[str]]) -> dict[str, Meaning]:
 
 
 def _assemble(run: NamedRun, starts: Sequence[list[Logged]], meanings: Mapping[str, Meaning]) -> Curves:
-    """Order each curve by time. A restart replaces the values from its first step on."""
-    kept: dict[str, list[Point]] = {}
+    """Join the starts of a run. A later value replaces only that of its own step."""
+    kept: dict[str, dict[int, float]] = {}
     replaced = []
     for curves in starts:
-        continued = (point.step for curve in curves if curve.tag in kept for point in curve.points)
-        restart = min(filter(None, continued), default=math.inf)
-        replaced += [point.step for point in chain(*kept.values()) if point.step >= restart]
-        kept = {tag: [point for point in points if point.step < restart] for tag, points in kept.items()}
+        end = min(curve.purge_step for curve in curves)
+        kept = {tag: {step: values[step] for step in values if step < end} for tag, values in kept.items()}
         for curve in curves:
+            values = kept.setdefault(curve.tag, {})
             is_timed = all(point.time_s for point in curve.points)
-            added = [point for point in curve.points if point.step or curve.tag not in kept]
-            points = kept.setdefault(curve.tag, [])
-            for point in sorted(added, key=lambda point: (point.time_s * is_timed, point.step)):
-                while points and points[-1].step >= point.step:
-                    earlier = points.pop()
-                    if earlier.step > point.step or abs(earlier.value - point.value) > ROUNDING * point.value:
-                        replaced += [point.step, earlier.step]
-                points.append(point)
+            for _, step, value in sorted(curve.points, key=lambda point: point.time_s * is_timed):
+                replaced += [step] * (step in values and _differ(values[step], value))
+                values[step] = value if math.isfinite(value) else math.nan
+    notes = [f"it joins {', '.join(place.name for place in run.places)}"] * (len(run.places) > 1)
+    if replaced:
+        steps = f"steps {min(replaced)} to {max(replaced)}"
+        notes.append(f"it logged some of the {steps} again, and the last attempt counts")
     logged: dict[str, Rows] = {}
-    for tag, points in kept.items():
+    for tag, values in kept.items():
         split, metric = meanings[tag] or ("", tag)
-        for _, step, value in points:
-            row = logged.setdefault(split, {}).setdefault(step, {})
-            row[metric] = value if math.isfinite(value) else math.nan
+        if metric in SHARES and sum(value > 1 for value in values.values()) > len(values) / 2:
+            notes.append(f"{tag} is only drawn, because it is no fraction: log the share of the right pixels")
+            split, metric = "", tag
+        for step, value in values.items():
+            if not (value < 0 and metric in (EPE, IMAGE_MEAN, "fl")):  # Such a value stands for no score.
+                logged.setdefault(split, {}).setdefault(step, {})[metric] = value
+    others = dict(sorted(logged.pop("", {}).items()))
+    for row in chain(*(rows.values() for rows in logged.values())):
+        if math.isnan(row.get(EPE, 0) + row.get(IMAGE_MEAN, 0)):  # Then no pixel passes a comparison.
+            row |= {metric: math.nan for metric in ("fl", *SHARES) if row.get(metric) == 0}
     splits = sorted(logged, key=lambda split: (split.endswith(("test", "-train")), -len(logged[split])))
     logged = {split: dict(sorted(logged[split].items())) for split in splits}
-    notes = []
-    if replaced:
-        notes.append(
-            f"steps {min(replaced)} to {max(replaced)} were logged again, and the last attempt counts"
-        )
-    if len(run.places) > 1:
-        notes.append(f"it joins {', '.join(place.name for place in run.places)}")
-    others = logged.pop("", {})
-    return Curves(run, logged, others, notes)
+    return Curves(run, logged, others, [*notes, *islice(_describe_jumps(logged), 1)])
+
+
+def _describe_jumps(logged: Mapping[str, Rows]) -> Iterator[str]:
+    """Yield a note for each gap that is much longer than those beside it, and than most."""
+    for steps in (list(rows) for rows in logged.values() if len(rows) > 3):
+        gaps = np.diff(steps, prepend=steps[0], append=steps[-1])
+        usual = np.maximum(np.maximum(gaps[:-2], gaps[2:]), max(np.median(gaps), steps[-1] / 100))
+        if jumps := [f"from {steps[at]} to {steps[at + 1]}" for at in np.flatnonzero(gaps[1:-1] > 3 * usual)]:
+            yield f"its steps jump {join_some(jumps, MAX_NAMED)}, so the later ones may be too high"
+
+
+def _differ(value: float, other: float) -> bool:
+    return abs(value - other) > ROUNDING * abs(value) or math.isfinite(value) != math.isfinite(other)

@@ -1,5 +1,6 @@
 """A curve as a file of other training code holds it."""
 
+import math
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,3 +24,5 @@ class Logged(NamedTuple):
     host: str = ""
     task: str = ""
     """The id of its task in ClearML."""
+    purge_step: float = math.inf
+    """The step from which its folder has purged all earlier values."""

@@ -11,7 +11,8 @@ from semraft.storage.paths import absolute_path
 from semraft.system.notices import option, warn
 
 GENERIC_FOLDER = re.compile(
-    r"(lightning_|tb_)?logs?|runs|tb|tensorboard|events|summary|scalars|checkpoints?|ckpts?|weights|models",
+    r"(lightning_|tb_|csv_)?logs?|runs|tb|tensorboard|events|summary|scalars|metrics|progress|history"
+    r"|checkpoints?|ckpts?|weights|models",
     re.I,
 )
 """Matches the folders that do not name a run."""
@@ -39,9 +40,9 @@ class Part(NamedTuple):
         return min(filter(None, self.steps), default=0)
 
     @property
-    def is_start(self) -> bool:
-        """Whether the first step is so early that the run cannot have logged before it."""
-        return self.first_step <= min((b - a for a, b in pairwise(sorted({*self.steps} - {0}))), default=0)
+    def interval(self) -> int:
+        """The least distance between two steps."""
+        return min((b - a for a, b in pairwise(sorted({*self.steps} - {0}))), default=0)
 
 
 class NamedRun(NamedTuple):
@@ -53,22 +54,30 @@ class NamedRun(NamedTuple):
     places: list[Path]
 
 
-def name_runs(parts: Mapping[Path, Part], pattern: str = "") -> list[NamedRun]:
-    """Group places into runs, after `rename_places`. The variants with `base` in their name lead."""
+def name_runs(parts: Mapping[Path, Part], pattern: str = "", roots: Collection[Path] = ()) -> list[NamedRun]:
+    """Group places into runs, after `rename_places`. `roots` are the paths that the user has named.
+
+    The variants with `base` in their name lead.
+    """
     renamed = rename_places(parts, pattern)
     folders = {place: _clean_folders(renamed[place], parts[place].host) for place in parts}
     names = {place: _split_seed(name) for place, name in _shorten(folders).items()}
+    above = {folder for root in roots for folder in _clean_folders(absolute_path(root).parent, "")}
+    variants = dict.fromkeys(variant for variant, _ in names.values())
+    names = {place: (_drop_above(variant, variants, above), seed) for place, (variant, seed) in names.items()}
     families: dict[tuple[str, int | None], list[Path]] = {}
     for place in sorted(parts, key=lambda place: (parts[place].time_s, parts[place].first_step, place)):
         families.setdefault((_RESUMED.sub("", names[place][0]), names[place][1]), []).append(place)
     starts: dict[tuple[str, int | None], list[list[Path]]] = {}
     for places in families.values():
         first = min(parts[place].first_step for place in places)
-        chains = {it: [it] for it in places if parts[it].first_step == first or parts[it].is_start}
-        chain = next(iter(chains.values()))
-        for place in places:  # A place that begins at a later step continues the last start before it.
-            chain = chains.get(place, chain)
-            chain += [place] * (place not in chains)
+        # A start is so early that the run cannot have logged before it.
+        chains = {it: [it] for it in places if parts[it].first_step <= max(first, parts[it].interval)}
+        for at, place in enumerate(places):
+            if place not in chains:  # It continues the last start before it that got as far, or the furthest.
+                earlier = [chains[it] for it in reversed(places[:at]) if it in chains] or [*chains.values()]
+                reached = parts[place].first_step - parts[place].interval
+                max(earlier, key=lambda chain: min(max(parts[chain[-1]].steps), reached)).append(place)
         for place, chain in chains.items():
             starts.setdefault(names[place], []).append(chain)
     runs = []
@@ -81,8 +90,8 @@ def name_runs(parts: Mapping[Path, Part], pattern: str = "") -> list[NamedRun]:
             below = absolute_path(chain[0]).relative_to(above).as_posix()
             title = below if variant in below else Path(variant, below).as_posix()
             runs.append(NamedRun(title, title, 0, chain))
-    variants = [names[place][0] for place in parts]
-    order = {run.name: variants.index(names[run.places[0]][0]) for run in runs}
+    found = [variant for variant, _ in names.values()]
+    order = {run.name: found.index(names[run.places[0]][0]) for run in runs}
     return sorted(runs, key=lambda run: ("base" not in run.variant.lower(), order[run.name], run.seed))
 
 
@@ -149,6 +158,14 @@ def _shorten(folders: Mapping[Path, tuple[str, ...]]) -> dict[Path, str]:
             break
         names = [each[1:] for each in names]
     return {place: "/".join(each) for place, each in zip(folders, names, strict=True)}
+
+
+def _drop_above(variant: str, variants: Collection[str], above: Collection[str]) -> str:
+    """Remove the first folders of a variant that are among `above`, as long as the rest is distinct."""
+    first, _, rest = variant.partition("/")
+    is_name = re.search(r"\D", rest) and sum(f"/{each}".endswith(f"/{rest}") for each in variants) == 1
+    is_dropped = is_name and first in above and not first.lower().startswith("base")
+    return _drop_above(rest, variants, above) if is_dropped else variant
 
 
 def _split_seed(name: str) -> tuple[str, int | None]:

@@ -3,12 +3,14 @@
 import csv
 import json
 import math
+import re
 from pathlib import Path
 
 import pytest
 from torch.utils.tensorboard import SummaryWriter
 
 from semraft.cli.main import run
+from semraft.results.analysis.curve_facts import find_facts
 from semraft.results.analysis.foreign_runs import load_curves
 from semraft.runs.foreign.curves import find_curve_files
 from semraft.system.notices import SemraftWarning
@@ -27,8 +29,8 @@ def values_at(step, slope=0.0, seed=0):
     return {"epe": error / 2, "1px": 1 / error, "kitti-epe": error, "kitti-f1": 3 * error}
 
 
-def write_events(folder, slope=0.0, seed=0, steps=STEPS, time_s=1e9, change=dict, **options):
-    with SummaryWriter(folder, filename_suffix=f".{time_s}") as writer:
+def write_events(folder, slope=0.0, seed=0, steps=STEPS, time_s=1e9, change=dict, purge_step=None, **options):
+    with SummaryWriter(folder, purge_step=purge_step, filename_suffix=f".{time_s}") as writer:
         for step in steps:
             for tag, value in change(values_at(step, slope, seed)).items():
                 writer.add_scalar(tag, value, step, walltime=time_s + step, **options)
@@ -53,7 +55,13 @@ def report(*arguments):
 
 def diagnose(capsys):
     assert run(["diagnose", "old", "--json"]) == 0
-    return [(entry["outcome"], entry["first_step"]) for entry in json.loads(capsys.readouterr().out)["runs"]]
+    return [entry["first_step"] for entry in json.loads(capsys.readouterr().out)["runs"]]
+
+
+def facts_of(path="old"):
+    """Return the facts of the only run by set and metric."""
+    (loaded,) = load(path)
+    return {(facts["curve"], facts["metric"]): facts for facts in find_facts(loaded)}
 
 
 @pytest.mark.extended
@@ -61,7 +69,7 @@ def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
     for variant, slope in SLOPES.items():
         for seed in (0, 1, 2):
             write_events(f"old/{variant}-seed{seed}", slope, seed)
-    assert diagnose(capsys) == [("sound", None)] * 3 + [("diverged", 60000)] * 3
+    assert diagnose(capsys) == [None] * 3 + [60000] * 3
     v1 = report("old")["v1"]
     assert (v1["epe_image_mean"], v1["epe_image_mean_difference"], v1["seeds"]) == ("6.760", "4.500", "3")
     assert v1["epe_image_mean_verdict"] == "no scores per scene"
@@ -70,20 +78,14 @@ def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
     assert run(["report", "old", "--out", "curves.html"]) == 0
     page = Path("curves.html").read_text("utf-8")
     assert "kitti-f1" in page
+    assert not re.search(r"\b(sound|diverged|broke)\b", re.sub(r"(?s)<(script|style)>.*?</\1>", "", page))
     assert not any(claim in page for claim in ("same settings", "from scratch", "kitti-epe-pooled"))
     assert run(["report", "old", "--out", "curves.svg"]) == 0
     assert "pooled" not in Path("curves.svg").read_text("utf-8")
 
 
-def test_a_falling_training_error_is_no_divergence(capsys):
-    write_events("old", 1e-4, change=lambda values: values | {"epe": values["1px"], "1px": 0.5})
-    assert diagnose(capsys) == [("sound", None)]
-
-
-@pytest.mark.parametrize(
-    ("broken", "expected"), [([50000], ("sound", None)), (STEPS[9:], ("diverged", 50000))]
-)
-def test_only_a_loss_that_stays_undefined_is_a_divergence(capsys, broken, expected):
+@pytest.mark.parametrize(("broken", "expected"), [([50000], None), (STEPS[9:], 50000)])
+def test_only_a_loss_that_stays_undefined_dates_a_run(capsys, broken, expected):
     write_events("old")
     with SummaryWriter("old") as writer:
         for step in STEPS:
@@ -91,13 +93,76 @@ def test_only_a_loss_that_stays_undefined_is_a_divergence(capsys, broken, expect
     assert diagnose(capsys) == [expected]
 
 
-def test_a_restart_replaces_the_later_steps_of_the_first_attempt():
+def test_no_pixel_is_an_outlier_of_a_flow_that_is_not_finite():
+    write_events("old/base-seed0")
+    write_events("old/v1-seed0", steps=STEPS[:10])
+    write_events(
+        "old/v1-seed0", steps=STEPS[10:], time_s=2e9, change=lambda _: {"kitti-epe": math.nan, "kitti-f1": 0}
+    )
+    v1 = report("old")["v1"]
+    assert v1["fl"] == ""
+    assert "are not finite from step 55000 on" in v1["answer"]
+    assert "kitti at step 50000" in v1["answer"]
+
+
+def test_a_negative_placeholder_is_no_score():
+    write_events("old", change=lambda values: {"kitti-epe": -1 if values["kitti-epe"] < 2.26 else 3})
+    assert facts_of()["kitti", "epe_image_mean"]["levels"]["best"][1] == 3
+
+
+def test_a_share_in_percent_is_only_drawn():
+    write_events("old", change=lambda values: values | {"1px": 100 * values["1px"]})
+    assert ("train", "1px") not in facts_of()
+    assert "1px" in load()[0].notes[0]
+
+
+@pytest.mark.parametrize(("high", "first_step"), [(range(546, 550), 546), (range(12, 550), 12), ([549], 549)])
+def test_a_rise_at_either_end_of_a_long_curve_is_dated(rng, high, first_step):
+    rows = (f"{step},{(40 if step in high else 2) * rng.lognormal(0, 0.1)}" for step in range(1, 550))
+    Path("v1.csv").write_text("\n".join(["step,epe", *rows]), "utf-8")
+    facts = facts_of("v1.csv")["train", "epe"]
+    assert first_step - 2 <= facts["healthy_step"] < facts["worse_step"] == first_step
+    assert facts["levels"]["last"][1] > 30
+
+
+def test_validations_by_epoch_keep_their_own_axis():
+    for variant, slope in SLOPES.items():
+        with SummaryWriter(f"old/{variant}-seed0") as writer:
+            for epoch, step in enumerate(STEPS, 1):
+                writer.add_scalar("train/epe", values_at(step, slope)["epe"], step)
+                writer.add_scalar("val/epe", values_at(step, slope)["epe"], epoch)
+    assert {split: facts["worse_step"] for (split, _), facts in facts_of("old/v1-seed0").items()} == {
+        "train": 60000,
+        "val": 12,
+    }
+    assert "val at step 11," in report("old")["v1"]["answer"]
+
+
+@pytest.mark.parametrize(("purge_step", "last_step"), [(None, 80000), (55000, 65000)])
+def test_a_restart_replaces_only_the_steps_that_it_logs_or_purges(purge_step, last_step):
     write_events("old", 1e-4, steps=STEPS[:16])
-    write_events("old", steps=STEPS[10:13], time_s=2e9, new_style=True)
+    write_events("old", steps=STEPS[10:13], time_s=2e9, purge_step=purge_step, new_style=True)
     (loaded,) = load()
-    assert loaded.final("kitti")[0] == 65000
+    assert loaded.final("kitti")[0] == last_step
     assert loaded.logged["kitti"][60000]["epe_image_mean"] == pytest.approx(values_at(60000)["kitti-epe"])
-    assert "55000 to 80000" in loaded.notes[0]
+    assert ["60000 to 65000" in note for note in loaded.notes] == [True] * (not purge_step)
+
+
+def test_a_jump_in_the_steps_gets_a_note():
+    write_events("old", steps=[*STEPS[:6], *STEPS[12:]])
+    assert "from 30000 to 65000" in load()[0].notes[0]
+
+
+def test_a_second_logger_is_no_second_variant():
+    write_events("old/v1-seed0/version_0")
+    write_export("old/v1-seed0/version_0/metrics.csv", row="{step},{value}", header="step,kitti-epe")
+    assert [loaded.name for loaded in load()] == ["v1-seed0"]
+
+
+def test_the_folders_above_the_arguments_name_no_variant():
+    for folder in ("mnt/group/base-seed0", "home/me/v1/high-seed0", "home/me/v1/low-seed0"):
+        write_events(folder)
+    assert list(report("mnt/group/base-seed0", "home/me/v1")) == ["base", "v1/high", "v1/low"]
 
 
 def test_a_file_that_is_cut_off_keeps_its_whole_records():

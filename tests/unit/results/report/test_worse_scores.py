@@ -1,6 +1,7 @@
 """A run is judged on every score, and the answer names each one that got worse."""
 
 import json
+import math
 import re
 from pathlib import Path
 
@@ -40,21 +41,19 @@ def write_study(rising, onsets=(55_000,) * 3):
                         writer.add_scalar(tag, level * (1 + 5000 / step + wobble + rise), step)
 
 
-def test_the_collapse_of_raft_large_is_dated_and_its_controls_are_sound(capsys):
+def test_the_collapse_of_raft_large_is_dated_and_its_controls_are_not_listed(capsys):
     divergence.write_tensorboard(Path("old"))
     assert run(["diagnose", "old", "--json"]) == 0
     runs = {Path(entry["run"]).name: entry for entry in json.loads(capsys.readouterr().out)["runs"]}
     failed = runs.pop("as-committed")
-    assert failed["outcome"] == "diverged"
     assert 3000 <= failed["healthy_step"] < failed["first_step"] <= 5000
-    assert [(entry["outcome"], entry["worse_scores"]) for entry in runs.values()] == [("sound", [])] * 2
+    assert [(entry["outcome"], entry["worse_scores"]) for entry in runs.values()] == [(None, [])] * 2
     answer, page = report(capsys)
-    assert f'"as-committed" diverged from step {failed["first_step"]} on' in answer
-    assert "1 px accuracy on training pairs" in answer
-    assert not re.search("base|exact-softmax", answer)
-    assert (
-        "1 px accuracy on training pairs" in page.partition('class="main-charts"')[2].partition("<main>")[0]
+    (worse,) = (sentence for sentence in answer.split(". ") if "got worse" in sentence)
+    assert re.search(
+        f'"as-committed", the 1 px accuracy on training .* step {failed["first_step"]} on', worse
     )
+    assert "1 px accuracy on train" in page.partition('class="main-charts"')[2].partition("<main>")[0]
 
 
 def test_only_the_collapse_has_a_drifted_logit_at_that_rate():
@@ -73,6 +72,17 @@ def test_a_run_of_semraft_is_judged_on_its_share_within_1_px():
     assert diagnosis.experiments.stretch.curve.metric == "1px"
 
 
+def test_a_share_does_not_overrule_an_error_that_falls_far():
+    decays = {step: math.exp(-step / 64) for step in range(0, 401, 20)}
+    lines = [
+        {"step": step, "epe": 4.8 + 3.2 * decay, "zero_flow_epe": 20.0, "1px": 0.73 + 0.08 * decay}
+        for step, decay in decays.items()
+    ]
+    metrics = [line | {"split": "kitti"} for line in lines]
+    verdict = diagnose(write_run(Path("run"), metrics=metrics, fixed=lines)).verdict
+    assert (verdict.outcome.kind, verdict.lasting_rise) == ("suspected", None)
+
+
 @pytest.mark.parametrize(
     ("rising", "named"), [(["kitti-f1"], ["Fl"]), (["kitti-epe", "kitti-f1"], ["EPE", "Fl"])]
 )
@@ -89,6 +99,6 @@ def test_the_answer_dates_a_rise_of_only_the_validation(capsys, rising, named):
 def test_seeds_that_differ_get_their_range_and_curves_claim_no_scenes(capsys):
     write_study(["epe", "kitti-epe"], onsets=(55_000, 70_000, 60_000))
     answer, page = report(capsys)
-    assert "diverged from steps 60000 to 75000 on, last healthy at steps 55000 to 70000" in answer
+    assert "worse from steps 60000 to 75000 on, last healthy at steps 55000 to 70000" in answer
     assert "95 % interval over the seeds" in " ".join(page.split())
     assert not re.search("seeds and scenes|on the same pairs|deciding test", page)

@@ -1,0 +1,85 @@
+"""What each curve of other training code shows by itself. An outcome would need the run's settings."""
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from semraft.results.analysis.records import CurveFacts, WorseScore
+from semraft.results.analysis.runs import Run
+from semraft.runs.course import SHARES, Curve, to_error
+from semraft.runs.onset import fit_onsets
+
+NEAR_BEST = 0.05
+"""A curve that has improved ends at its best if its last error is at most this fraction above the lowest."""
+
+
+def find_facts(run: Run) -> list[CurveFacts]:
+    """Measure each known curve, and date those that got worse together with the others on their axis."""
+    measured = [
+        _measure(run, split, metric)
+        for split, rows in run.logged.items()
+        for metric in dict.fromkeys(metric for row in rows.values() for metric in row)
+        if metric in ("epe", "epe_image_mean", "fl", *SHARES) or metric.endswith("loss")
+    ]
+    for has_own_axis in (False, True):
+        worse = [
+            (it, curve) for it, curve in measured if curve and run.has_own_axis(it["curve"]) == has_own_axis
+        ]
+        for (facts, _), onset in zip(
+            worse, fit_onsets([(it.steps, it.logs) for _, it in worse]), strict=True
+        ):
+            facts["healthy_step"], facts["worse_step"] = onset
+    return [facts for facts, _ in measured]
+
+
+def list_worse_scores(every: Sequence[CurveFacts]) -> Iterator[WorseScore]:
+    """Yield the curves that got worse, in the form that semraft's own runs have."""
+    for facts in (facts for facts in every if "worse_step" in facts):
+        best, last = (to_error(facts["metric"], facts["levels"][name][1]) for name in ("best", "last"))
+        yield WorseScore(
+            curve=facts["curve"],
+            metric=facts["metric"],
+            healthy_step=facts["healthy_step"],
+            first_step=facts["worse_step"],
+            best=best,
+            last=last,
+        )
+
+
+def date_run(run: Run, every: Sequence[CurveFacts]) -> tuple[int | None, int | None]:
+    """Return the first bad step and the last healthy one, on the axis of the run's first validation set."""
+    has_own_axis = any(map(run.has_own_axis, run.splits[:1]))
+    dates = []
+    for facts in (facts for facts in every if run.has_own_axis(facts["curve"]) == has_own_axis):
+        # A healthy run may ramp a term up, or trade it for its flow loss.
+        is_term = facts["metric"].endswith("loss") and facts["metric"] not in ("flow_loss", "total_loss")
+        if "worse_step" in facts and not is_term:
+            dates.append((facts["worse_step"], facts["healthy_step"]))
+        if "not_finite_step" in facts:
+            steps, _ = run.curve(facts["curve"], facts["metric"])
+            dates.append(
+                (facts["not_finite_step"], int(steps[steps < facts["not_finite_step"]].max(initial=0)))
+            )
+    return min(dates, default=(None, None))
+
+
+def _measure(run: Run, split: str, metric: str) -> tuple[CurveFacts, Curve | None]:
+    """Return the facts of a curve without its dates, and its finite errors if it ends clearly worse."""
+    steps, values = run.curve(split, metric)
+    finite = np.flatnonzero(np.isfinite(values))
+    facts = CurveFacts(curve=split, metric=metric)
+    if not np.isfinite(values[-1]):
+        facts["not_finite_step"] = int(steps[finite.max(initial=-1) + 1])
+    if not finite.size:
+        return facts, None
+    curve = Curve(
+        steps[finite].astype(int).tolist(), to_error(metric, values[finite]).tolist(), metric=metric
+    )
+    levels = curve.levels
+    indices = {"first": levels.first, "best": levels.best, "last": levels.last}
+    facts["levels"] = {name: (curve.steps[at], float(values[finite[at]])) for name, at in indices.items()}
+    facts["width"] = levels.width
+    first, best, last = (curve.errors[at] for at in indices.values())
+    is_near_best = last - best <= NEAR_BEST * abs(best)
+    facts["is_at_best"] = first > last and is_near_best and "not_finite_step" not in facts
+    return facts, curve if levels.has_risen else None
