@@ -82,8 +82,9 @@ def measure_noise(logs: Values) -> float:
     is_usual = excess <= max(_limit_bends(logs), MIN_SPIKE)
     usual = logs[is_usual]
     before = usual[: np.flatnonzero(usual <= (usual.min() + usual[-1]) / 2)[-1] + 1]
-    # A short curve has large bends without any noise, but then it stays on its floor.
-    scatter = min(max(_measure_bends(usual), _measure_bends(before)), 1.5 * _rms(excess[is_usual]))
+    # A short curve has large bends without any noise, but then all but one value lie on its floor.
+    from_floor = 2 * _rms(np.sort(excess[is_usual])[: max(len(usual) - 1, 1)])
+    scatter = min(max(_measure_bends(usual), _measure_bends(before)), from_floor)
     return (1 + _doubt(logs)) * math.hypot(scatter, MIN_NOISE)
 
 

@@ -26,7 +26,14 @@ from semraft.results.analysis.conclusion import (
 from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.metric_names import main_metric, metric_label
-from semraft.results.analysis.records import CurveFacts, JointComparison, RunOutcome, Summary, WorseScore
+from semraft.results.analysis.records import (
+    CurveFacts,
+    JointComparison,
+    Reason,
+    RunOutcome,
+    Summary,
+    WorseScore,
+)
 from semraft.results.analysis.run_outcomes import find_not_finite, find_worsened, is_broken, is_pending
 from semraft.results.analysis.variants import quoted
 from semraft.runs.course import describe_start, format_score
@@ -34,7 +41,8 @@ from semraft.runs.outcome import AMBIGUITY, BROKEN, DOUBTFUL, TRAINING
 from semraft.runs.schema import TRAIN_SUFFIX
 
 MAX_ROWS = 10
-"""The number of rows beyond which the answer leaves out those without a significant change."""
+"""The number of rows beyond which the answer leaves out those without a verdict."""
+TOO_LITTLE_DATA = {"too-few-seeds", "too-few-scenes", "no-scene-scores", "no-variation"}
 
 WITH_CUT_FILES = "Damaged runs"
 PREDICATES = {
@@ -79,8 +87,18 @@ def select_rows(entries: Sequence[JointComparison]) -> list[JointComparison]:
     return [entry for entry in entries if entry not in left_out]
 
 
-def describe_row(entry: JointComparison, place: str, is_control: bool = False, ending: str = "") -> str:
-    """State one comparison in a sentence that begins with its place, such as `kitti at step 100`."""
+def shared_reason(numbers: Summary) -> Reason | None:
+    """Return what all comparisons lack for a verdict, if it is the same. Only the answer then states it."""
+    before = numbers["before_break"]
+    rows = [*table_rows(numbers), *(before["results"] if before else ())]
+    reasons = {change["reason"] for entry in rows for change in entry["changes"]}
+    return reasons.pop() if len(reasons) == 1 and reasons <= TOO_LITTLE_DATA else None
+
+
+def describe_row(
+    entry: JointComparison, place: str, stated: Reason | None, is_control: bool = False, ending: str = ""
+) -> str:
+    """State one comparison after its place, such as `kitti at step 100`, without the `stated` reason."""
     variant = quoted(entry["variant"])
     reference = f"the {NAME}" if entry["against"] == NAME else quoted(entry["against"])
     reference = f"its control {reference}" if is_control else reference
@@ -91,7 +109,7 @@ def describe_row(entry: JointComparison, place: str, is_control: bool = False, e
     else:
         before, after = (with_unit(entry["metric"], mean) for mean in entry["means"])
         text = f"the {metric_label(entry['metric'])} is {after} with {variant} and {before} with {reference}"
-        if entry["against"] != NAME:
+        if entry["against"] != NAME and entry["reason"] != stated:
             text += f" (no verdict: {OUTCOMES[str(entry['reason'])]})"
     if entry.get("remark") and not ending:
         kinds = {kind for of_runs in entry["run_outcomes"].values() for kind in of_runs}
@@ -104,18 +122,19 @@ def write_rows(numbers: Summary, endings: Mapping[tuple[str, str, str], str]) ->
     """Give each row its sentence. `endings` is the result of `describe_labels`."""
     titles = numbers["split_titles"]
     when = f" at step {numbers['step']}" if numbers["step"] else " at the end" * bool(numbers["before_break"])
+    stated = shared_reason(numbers)
     controls = {(test["variant"], test["against"]) for test in numbers["controls"]}
     final = [*numbers["verdict"]["results"], *numbers["further"], *numbers["controls"]]
     for entry in (*final, *numbers["initial"]["changes"]):
         variant, reference, split = entry["variant"], entry["against"], entry["split"]
         ending = endings.get((variant, reference, split), "")
         entry["text"] = describe_row(
-            entry, titles.get(split, split) + when, (variant, reference) in controls, ending
+            entry, titles.get(split, split) + when, stated, (variant, reference) in controls, ending
         )
     if before := numbers["before_break"]:
         for earlier in before["results"]:
             place = f"{titles.get(earlier['split'], earlier['split'])} at step {before['step']}"
-            earlier["text"] = describe_row(earlier, place)
+            earlier["text"] = describe_row(earlier, place, stated)
 
 
 def answer_lines(numbers: Summary) -> list[str]:
@@ -133,6 +152,8 @@ def answer_lines(numbers: Summary) -> list[str]:
     else:
         lines += _describe_earlier_step(numbers)
         lines += _describe_scores(numbers) if len(numbers["variants"]) == 1 else _describe_table(numbers)
+        if reason := shared_reason(numbers):
+            lines.append(f"There is no verdict: {OUTCOMES[reason]}.")
     # The seeds that survive can flatter a variant.
     for words, runs in group_left_out(numbers).items():
         if names := [outcome["variant"] for outcome in numbers["run_outcomes"] if outcome["run"] in runs]:
@@ -252,7 +273,8 @@ def _describe_table(numbers: Summary) -> Iterator[str]:
     yield from (entry["text"] for entry in shown)
     if len(rows) > len(shown):
         more = counted(len(rows) - len(shown), "more comparison")
-        yield f"The report has {more} without a significant change."
+        is_tested = all(entry["reason"] == "not-significant" for entry in rows if entry not in shown)
+        yield f"The report has {more} without a {'significant change' if is_tested else 'verdict'}."
     # The word "better" would mislead if no training at all is better still.
     gains = {(entry["variant"], entry["split"]) for entry in shown if entry["better_in"]}
     for change in numbers["initial"]["changes"]:

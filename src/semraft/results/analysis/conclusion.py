@@ -89,9 +89,9 @@ def state_of(comparison: Comparison) -> State:
     return "better" if (comparison["difference"] < 0) == lower_is_better(comparison["metric"]) else "worse"
 
 
-def verdict_of(change: Change) -> str:
-    """Return the verdict in one metric in words."""
-    return OUTCOMES[change["reason"] or change["state"]]
+def verdict_of(change: Change, stated: Reason | None = None) -> str:
+    """Return the verdict in one metric in words, without repeating the `stated` reason against one."""
+    return "none" if stated and change["reason"] == stated else OUTCOMES[change["reason"] or change["state"]]
 
 
 def deciding_interval(comparison: Comparison, tests: int) -> DecidingInterval | None:

@@ -85,7 +85,10 @@ class Diagnosis:
         """The measured values of each invariant that is not a cause, or None if it could not be checked."""
         causes = {cause.name for cause in self.verdict.causes}
         checks = {name: cause.check(self.record) for name, cause in CAUSES.items() if name not in causes}
-        return {name: check.text if check and check.is_conclusive else None for name, check in checks.items()}
+        return {
+            name: check.text if check and check.is_conclusive and not check.is_skipped else None
+            for name, check in checks.items()
+        }
 
     def to_json(self) -> dict[str, Any]:
         """Return the diagnosis as a JSON-serializable dictionary."""

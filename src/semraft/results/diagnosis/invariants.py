@@ -51,6 +51,8 @@ class Check:
     """Whether the run has recorded enough data that a violation would have been detected."""
     term: str = ""
     """The loss term that violates the invariant."""
+    is_skipped: bool = False
+    """Whether the invariant does not apply to the run. The text then gives the reason."""
 
 
 type Invariant = Callable[[Record], Check | None]
@@ -138,7 +140,7 @@ def batch_norm(record: Record) -> Check | None:
     steps, sums = record.pulse.known("batch_norm_sum")
     asked = record.config.model.batch_norm
     if asked != "freeze":
-        return Check(f"batch norm is not frozen in this run (--model.batch-norm {asked})")
+        return Check(f"batch norm is not frozen in this run (--model.batch-norm {asked})", is_skipped=True)
     return _check(
         steps,
         first(~np.isclose(sums, np.append(sums[:1], sums[:-1]), rtol=1e-9, atol=1e-9)),
@@ -155,9 +157,9 @@ def flow_truth(record: Record) -> Check | None:
     supervised = sum(share for name, share in shares.items() if name not in data.pictures_only)
     truth_frac = data.truth_frac * supervised / sum(shares.values())
     if truth_frac == 0 or record.config.model.has_frozen_flow:
-        return Check("the run is configured to train without ground-truth flow", is_conclusive=False)
+        return Check("the run is configured to train without ground-truth flow", is_skipped=True)
     if record.lacks_ground_truth and (record.pulse.finite("gradient_norm")[1] > 0).any():
-        return Check("the run has no ground-truth flow and learns from its loss terms", is_conclusive=False)
+        return Check("the run has no ground-truth flow and learns from its loss terms", is_skipped=True)
     lines_with_flow = np.flatnonzero(trusted_frac > 0)
     gaps = np.diff(np.concatenate([[-1], lines_with_flow, [len(trusted_frac)]])) - 1
     min_gaps = np.full(len(gaps), EMPTY_LINES)
@@ -201,7 +203,7 @@ def swapped_flow(record: Record) -> Check | None:
 def flow_scale(record: Record) -> Check | None:
     """Check that the ground truth aligns the images better at its given scale than at another scale."""
     if uses_compression(record.config.data):  # An encoder copies faint texture, which then moves too little.
-        return Check("the scale of the flow cannot be checked on compressed pairs", is_conclusive=False)
+        return Check("the scale of the flow cannot be checked on compressed pairs", is_skipped=True)
     how = "align their images better with rescaled flow"
     why = "the flow does not have the scale of the images"
     return _samples(record, "scaled_samples", SCALED_FRACS, SCALED_ALARM, how, why)
@@ -215,7 +217,7 @@ def label_resize(record: Record) -> Check | None:
         steps,
         again(part > BETWEEN_FRAC),
         lambda at: f"{part[at]:.0%} {how}: the labels were interpolated",
-        lambda: f"{np.median(part):.1%} {how} (at most {part.max():.1%})",
+        lambda: f"{np.median(part):.1%} {how}, and only above {BETWEEN_FRAC:.0%} the labels count as blended",
         is_conclusive=len(steps) >= AGAIN,
     )
 

@@ -45,7 +45,7 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
     """Format a diagnosis for the terminal: the outcome, the causes, the symptoms and the experiments.
 
     Args:
-        checks: Also list the invariants that hold, and those that could not be checked.
+        checks: Also list whether each invariant holds.
     """
     head = [
         f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}",
@@ -75,8 +75,20 @@ def _findings(diagnosis: Diagnosis) -> dict[str, list[str]]:
 
 
 def _checks(diagnosis: Diagnosis) -> list[tuple[str, str]]:
-    unknown = "not enough data to check"
-    return [(name.replace("-", " "), text or unknown) for name, text in diagnosis.checks.items()]
+    """Return the name of each invariant, and its result followed by its values."""
+    rows = []
+    for name, cause in CAUSES.items():
+        check = cause.check(diagnosis.record)
+        if check is None:
+            result = "not checked (the run has not recorded it)"
+        elif check.first_step is not None:
+            result = f"fails ({check.text})"
+        elif check.is_skipped:
+            result = f"not checked ({check.text})"
+        else:
+            result = f"passes ({check.text})" if check.is_conclusive else "not checked (too little data)"
+        rows.append((name.replace("-", " "), result))
+    return rows
 
 
 def _experiment_blocks(diagnosis: Diagnosis) -> Iterator[str]:

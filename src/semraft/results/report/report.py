@@ -13,7 +13,7 @@ import numpy as np
 from semraft.config.figures import FigureOptions
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.ops.color import color_wheel_legend
-from semraft.results.analysis.answer import answer_lines
+from semraft.results.analysis.answer import answer_lines, shared_reason
 from semraft.results.analysis.comparability import FINGERPRINTS
 from semraft.results.analysis.conclusion import (
     OUTCOMES,
@@ -214,6 +214,7 @@ def write_page(
         "with_unit": with_unit,
         "changes": list(change_tables(numbers)),
         "outcomes": OUTCOMES,
+        "stated_reason": shared_reason(numbers),
         "max_columns": MAX_COLUMNS,
         "forest": forest,
         "fingerprints": FINGERPRINTS,

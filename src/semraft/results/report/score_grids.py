@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
-from semraft.results.analysis.answer import name_curve, table_rows
+from semraft.results.analysis.answer import name_curve, shared_reason, table_rows
 from semraft.results.analysis.conclusion import (
     counted,
     format_change,
@@ -14,7 +14,7 @@ from semraft.results.analysis.conclusion import (
     verdict_of,
 )
 from semraft.results.analysis.metric_names import main_metric, metric_label, usual_epe
-from semraft.results.analysis.records import Change, CurveFacts, JointComparison, RunOutcome, Summary
+from semraft.results.analysis.records import Change, CurveFacts, JointComparison, Reason, RunOutcome, Summary
 from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import tested_changes
@@ -207,24 +207,26 @@ def _format_error(error: float | None) -> str:
     return format_value(EPE, math.nan if error is None else error)
 
 
-def change_grid(title: str, entries: Sequence[JointComparison], with_intervals: bool) -> Grid:
-    """Return the relative changes on one validation set, each with its verdict."""
+def change_grid(
+    title: str, entries: Sequence[JointComparison], with_intervals: bool, stated: Reason | None
+) -> Grid:
+    """Return the relative changes on one validation set, each with its verdict unless that is `stated`."""
     metrics = list(dict.fromkeys(change["metric"] for entry in entries for change in entry["changes"]))
     rows = []
     for entry in entries:
-        texts = {change["metric"]: _relative(change, with_intervals) for change in entry["changes"]}
+        texts = {change["metric"]: _relative(change, with_intervals, stated) for change in entry["changes"]}
         rows.append([entry["variant"], entry["against"], *(texts.get(name, "-") for name in metrics)])
     heading = [f"on {title}", "against", *map(metric_label, metrics)]
     return Grid("", heading, rows, 2, len(heading), [entry.get("remark", "") for entry in entries])
 
 
-def _relative(change: Change, with_interval: bool) -> str:
+def _relative(change: Change, with_interval: bool, stated: Reason | None) -> str:
     words = [format_change(change, change["difference"]).rjust(len("+10.0 %"))]
     if with_interval and change["interval"]:
         level = change["interval"]["confidence"]
         remark = "" if level == CONFIDENCE else f" at {100 * level:.4g} %"
         words.append(f"({format_interval(change).replace(' %', '')}{remark})")
-    if change["reason"] != "not-significant":
+    if change["reason"] is None or change["reason"] not in ("not-significant", stated):
         words.append(verdict_of(change))
     return " ".join(words)
 
@@ -235,13 +237,14 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     for entry in (entry for entry in table_rows(numbers) if entry["split"] == split):
         for change in tested_changes(numbers, entry):
             by_metric.setdefault(change["metric"], []).append((entry, change))
+    stated = shared_reason(numbers)
     heading = ["variant", "against", "seeds", "difference", "relative", "95 % interval", "verdict"]
     for metric, changes in by_metric.items():
         yield Grid(
             title=f"Paired differences on {numbers['split_titles'].get(split, split)} in {_heading(metric)}.",
             heading=heading,
             rows=[
-                [entry["variant"], entry["against"], str(entry["seeds"]), *_describe(change)]
+                [entry["variant"], entry["against"], str(entry["seeds"]), *_describe(change, stated)]
                 for entry, change in changes
             ],
             key_columns=len(heading),
@@ -255,7 +258,7 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
         )
 
 
-def _describe(change: Change) -> list[str]:
+def _describe(change: Change, stated: Reason | None) -> list[str]:
     metric = change["metric"]
     span = "-"
     if interval := change["interval"]:
@@ -266,4 +269,4 @@ def _describe(change: Change) -> list[str]:
         }
         span += remarks.get(interval["basis"], "")
     relative = format_change(change, change["difference"]) if change["means"][0] else "-"
-    return [format_value(metric, change["difference"], True), relative, span, verdict_of(change)]
+    return [format_value(metric, change["difference"], True), relative, span, verdict_of(change, stated)]

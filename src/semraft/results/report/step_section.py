@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.answer import describe_row
+from semraft.results.analysis.answer import describe_row, shared_reason
 from semraft.results.analysis.metric_names import metric_label
-from semraft.results.analysis.records import StepResult, Summary
+from semraft.results.analysis.records import Reason, StepResult, Summary
 from semraft.results.analysis.steps import ONLY_SEEDS
 from semraft.results.analysis.variants import lower_is_better
 from semraft.results.report.figures import INITIAL_COLOR, make_chart
@@ -43,13 +43,15 @@ def step_histories(numbers: Summary, marks: Sequence[Mark]) -> Iterator[StepHist
         title = f"{metric_label(metric)} on {place}: {label}"
         if chart := make_chart(title, "step", metric, curves, marks, len(steps)):
             unit = f"{chart.unit}, {'below' if lower_is_better(metric) else 'above'} 0 is better"
-            yield StepHistory(entries, chart._replace(unit=unit), _describe(entries, place))
+            yield StepHistory(
+                entries, chart._replace(unit=unit), _describe(entries, place, shared_reason(numbers))
+            )
 
 
-def _describe(entries: Sequence[StepResult], place: str) -> str:
+def _describe(entries: Sequence[StepResult], place: str, stated: Reason | None) -> str:
     """State the comparison at the step at which the variant's mean was best."""
     best = (min if lower_is_better(entries[0]["metric"]) else max)(entries, key=lambda e: e["difference"])
-    text = describe_row(best, f"{place} at its most favorable step, {best['step']}")
+    text = describe_row(best, f"{place} at its most favorable step, {best['step']}", stated)
     bases = {entry["interval"]["basis"] for entry in entries if entry["interval"]}
     if bases == {ONLY_SEEDS}:
         return f"{text} The band is the 95 % interval over the seeds."

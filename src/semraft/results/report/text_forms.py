@@ -6,7 +6,7 @@ from operator import itemgetter
 from pathlib import Path
 
 from semraft.metrics import split_metric_name
-from semraft.results.analysis.answer import answer_lines, select_rows, table_rows
+from semraft.results.analysis.answer import answer_lines, select_rows, shared_reason, table_rows
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
 from semraft.results.analysis.records import JointComparison, Summary
@@ -58,7 +58,9 @@ def _open_with_answer(numbers: Summary) -> list[str]:
 
 def _change_grids(numbers: Summary, entries: Sequence[JointComparison], with_intervals: bool) -> list[Grid]:
     return [
-        change_grid(numbers["split_titles"].get(split, split), list(group), with_intervals)
+        change_grid(
+            numbers["split_titles"].get(split, split), list(group), with_intervals, shared_reason(numbers)
+        )
         for split, group in groupby(entries, key=itemgetter("split"))
     ]
 
@@ -93,7 +95,8 @@ def full_text(numbers: Summary) -> str:
     blocks.append(wrap(legend, "Columns:  ") if score_tables else "No validation yet.")
     for result, _, remarks in verdict_cards(numbers):
         title = f"{quoted(result['variant'])} against {quoted(result['against'])} on {result['split']}"
-        blocks.append(wrap(f"{title}: {result['outcome']}. {result['differs']} {remarks}"))
+        outcome = "no verdict" if shared_reason(numbers) else result["outcome"]
+        blocks.append(wrap(f"{title}: {outcome}. {result['differs']} {remarks}"))
     return "\n\n".join(filter(None, blocks))
 
 
