@@ -13,6 +13,7 @@ import numpy as np
 from jaxtyping import Float64
 
 from semraft.runs.levels import (
+    FEW_VALUES,
     MAX_SINGLE_VALUES,
     Values,
     find_floor,
@@ -81,10 +82,12 @@ def _find_dates(misfits: Float64[np.ndarray, "curves times"]) -> Iterator[tuple[
 def _fit_beginnings(logs: Values) -> tuple[np.ndarray, Values]:
     """Return some indices, and how much worse than the best one a ramp fits that begins there."""
     noise = measure_noise(logs)
-    # Five values cannot distinguish the trend from the noise.
-    smoothed = remove_outliers(logs) if len(logs) > 5 else logs
+    # In a short curve, a running median would move the rise.
+    smoothed = remove_outliers(logs) if len(logs) > 2 * FEW_VALUES else logs
     floor = find_floor(smoothed)
-    values = np.where(smoothed > floor + max(SURE_RISE, 4 * noise), floor + noise, smoothed)
+    # A spike has passed if the curve comes back to its healthy level.
+    has_passed = lowest_from(smoothed) < np.minimum.accumulate(smoothed) + max(SURE_RISE / 2, noise)
+    values = np.where(has_passed & (smoothed > floor + max(SURE_RISE, 4 * noise)), floor + noise, smoothed)
     # The later course of a rise has any shape and size, so the fit ends one value after the rise is sure.
     sure = max(SURE_RISE, (4 if len(logs) > MAX_SINGLE_VALUES else 8) * noise)
     lowest = values.argmin()

@@ -103,7 +103,7 @@ def test_an_overview_counts_a_recovered_run_as_sound():
         "recovered": validated((*HEALTHY, 1.9, 1.9, 1.0, 1.0)),
         "diverged": validated((*HEALTHY, 2.5, 3.0)),
     }
-    without_details = {"experiments": None, "against": None, "other": None, "notes": ()}
+    without_details = {"experiments": None, "against": None, "other": None, "notes": (), "cut_logs": ()}
     diagnoses = [
         Diagnosis(run=Path(name), record=record, verdict=judge(record), **without_details)
         for name, record in records.items()

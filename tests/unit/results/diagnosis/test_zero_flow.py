@@ -1,14 +1,17 @@
 """The zero-flow floor, oversized updates, the list of checks, and folders of runs."""
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
 
 from semraft.cli import main
 from semraft.config import changed
+from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.update_size import largest_update
+from semraft.results.report.diagnosis_section import as_text
 from semraft.system.quoting import shell_command
 from tests.unit.results.diagnosis.made_runs import (
     CONFIG,
@@ -116,6 +119,14 @@ def test_a_short_run_confirms_nothing_that_it_cannot_show(tmp_path):
     assert found.verdict.state == "healthy"
     assert found.verdict.outcome.kind == "unlearned"
     assert (found.checks["swapped-flow"], found.checks["label-resize"], found.command) == (None, None, "")
+
+
+def test_each_check_states_its_result(tmp_path):
+    lines = set_from(pulse(), onset=50, rate_ratio=10.0)
+    text = as_text(diagnose(write_run(tmp_path / "run", pulses=lines, healths=health())), checks=True)
+    results = dict(re.findall(r"  - ([a-z ]+): (passes|fails|not checked) \(", text.partition("\nChecks")[2]))
+    assert len(results) == len(CAUSES)
+    assert (results["learning rate"], results["label resize"]) == ("fails", "passes")
 
 
 @pytest.mark.parametrize(("gradient_norm", "state"), [(1.0, "healthy"), (0.0, "worse")])

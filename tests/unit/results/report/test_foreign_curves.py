@@ -78,6 +78,7 @@ def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
     assert run(["report", "old", "--out", "curves.html"]) == 0
     page = Path("curves.html").read_text("utf-8")
     assert "kitti-f1" in page
+    assert capsys.readouterr().out.rpartition("Question")[2].count("no scores per scene") == 1
     assert not re.search(r"\b(sound|diverged|broke)\b", re.sub(r"(?s)<(script|style)>.*?</\1>", "", page))
     assert not any(claim in page for claim in ("same settings", "from scratch", "kitti-epe-pooled"))
     assert run(["report", "old", "--out", "curves.svg"]) == 0
