@@ -43,7 +43,7 @@ def diagnose(
     """Report the outcome and the symptoms of a run, and find the cause of a failure by experiment.
 
     In checkpoints of RAFT and SEA-RAFT, also from other training code, the upsampling is checked. The
-    curves of such code get an outcome, but no cause.
+    curves of such code are measured, but get no outcome and no cause.
 
     Args:
         paths: Runs, finished or not, studies, files of weights or curves, or folders of these. Several runs

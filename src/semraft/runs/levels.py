@@ -83,7 +83,7 @@ def measure_noise(logs: Values) -> float:
     usual = logs[is_usual]
     before = usual[: np.flatnonzero(usual <= (usual.min() + usual[-1]) / 2)[-1] + 1]
     # A short curve has large bends without any noise. It then stays on its floor, or has spikes.
-    limit = min(1.5 * _rms(excess[is_usual]), USUAL_NOISE * (len(logs) / (FEW_VALUES + 1)) ** 2)
+    limit = min(1.5 * _rms(excess[is_usual]), USUAL_NOISE * (len(logs) / FEW_VALUES) ** 2 / 2)
     scatter = min(max(_measure_bends(usual), _measure_bends(before)), limit)
     return (1 + _doubt(logs)) * math.hypot(scatter, MIN_NOISE)
 
