@@ -34,13 +34,13 @@ def film_wall(count, zoom_per_frame=0.0, gain_per_frame=0.0):
 
 @pytest.mark.parametrize("gain_per_frame", [0, 0.006])
 def test_a_stream_stands_after_half_a_second_and_has_the_flow_of_a_stop_before(gain_per_frame):
-    steps = observe(film_wall(15, gain_per_frame=gain_per_frame))
+    steps = observe(film_wall(17, gain_per_frame=gain_per_frame))
     assert all(step.hints.is_stationary for step in steps[1:])
     assert [step.travel.distance_m for step in (*steps[:9], steps[-1])] == [*9 * [None], 0]
 
 
 def test_a_job_stands_from_its_first_pair():
-    frames, follower = film_wall(15), CameraFollower()
+    frames, follower = film_wall(17), CameraFollower()
     follower.warm_up(FramePair("", *images, duration_s=0.05) for images in pairwise(frames))
     assert {step.travel.distance_m for step in observe(frames, follower)} == {0}
 
@@ -54,7 +54,7 @@ def test_a_still_scene_is_no_copy_for_long_in_a_stream_without_time_stamps():
 
 
 def test_a_drive_that_no_single_pair_shows_does_not_stand():
-    steps = observe(film_wall(15, zoom_per_frame=0.0007))
+    steps = observe(film_wall(17, zoom_per_frame=0.0007))
     assert steps[-1].hints.is_stationary
     assert all(step.travel.distance_m is None for step in steps)
 

@@ -154,7 +154,7 @@ class CameraFollower:
         if self.state.cadence.is_resampled:  # A new filter would miss the first uneven steps again.
             belief = self.state.belief
             cadence = self.state.cadence.rewind(len(tracked_pairs))
-        rest = Rest(self.state.rest.is_resting)
+        rest = Rest(self.state.rest.passes)
         backward_state = replace(self.state, belief=belief, odometry=None, cadence=cadence, rest=rest)
         for pair, frozen_s in reversed(tracked_pairs):
             backward_state = replace(backward_state, repeats=Repeats(frozen_s=frozen_s))
@@ -163,9 +163,8 @@ class CameraFollower:
         change = measure_change(*tracked_pairs[0][0].grays) if tracked_pairs else 0.0
         repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
         cadence = backward_state.cadence.rewind(len(tracked_pairs))
-        rest = Rest(backward_state.rest.is_resting)
         start_state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence)
-        self.state = replace(start_state, rest=rest, starting_s=0.0)
+        self.state = replace(start_state, rest=Rest(backward_state.rest.passes), starting_s=0.0)
 
     def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:
         """Learn from pairs until the speed is known. Return each with the time of the repeats before it."""

@@ -22,11 +22,17 @@ MIN_RESTING_FRAC = 0.4
 
 @dataclass(frozen=True, slots=True)
 class Rest:
-    """The result of the latest test, and the frames for the next ones."""
+    """The results of the latest tests, and the frames for the next ones."""
 
-    is_resting: bool = False
+    passes: int = 0
+    """The number of tests that the camera has passed in a row."""
     frames: tuple[tuple[float, Gray], ...] = ()
     """Some frames of the last half second from the oldest on, each after its age in seconds."""
+
+    @property
+    def is_resting(self) -> bool:
+        """Whether two tests agree. Raindrops before a truck that keeps pace pass one by chance."""
+        return self.passes >= 2
 
 
 def observe_rest(
@@ -37,10 +43,11 @@ def observe_rest(
     if frames[-1][0] < TEST_EVERY_S:
         return replace(before, frames=frames)
     old = [gray for age_s, gray in frames if round(age_s, 3) >= REST_S]
-    is_resting = before.is_resting
-    if old and not (is_resting and pair.is_blocked):  # A crossing truck hides what has rested so far.
-        is_resting = is_stationary and _has_rested(old[-1], pair, heading, is_resting, has_driven)
-    return Rest(is_resting, (*frames[len(old) :], (0.0, pair.grays[1])))
+    passes = before.passes
+    if old and not (before.is_resting and pair.is_blocked):  # A crossing truck hides what has rested so far.
+        has_rested = is_stationary and _has_rested(old[-1], pair, heading, before.is_resting, has_driven)
+        passes = passes + (2 if has_driven else 1) if has_rested else 0
+    return Rest(passes, (*frames[len(old) :], (0.0, pair.grays[1])))
 
 
 def _has_rested(old: Gray, pair: GrayPair, heading: Values, was_resting: bool, has_driven: bool) -> bool:
