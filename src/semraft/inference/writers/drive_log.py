@@ -60,14 +60,14 @@ class Encounter:
     area_px: int
     picture: bytes
     """A JPEG file of the frame with the object's box."""
-    is_last_distance: bool = False
-    """Whether this view has no distance, so that `distance_m` is the last one that was measured."""
+    is_from_other_view: bool = False
+    """Whether this view has no distance, so that `distance_m` is that of the object's `Sighting`."""
 
     @property
     def farness(self) -> float:
         """The key that sorts the closest first."""
         distance_m = self.distance_m or self.ground_m
-        return min(distance_m, self.ground_m) if self.is_last_distance else distance_m
+        return min(distance_m, self.ground_m) if self.is_from_other_view else distance_m
 
 
 @dataclass(frozen=True)
@@ -79,7 +79,7 @@ class Sighting:
     moving_views: int = 0
     was_ahead: bool = False
     distance_m: float | None = None
-    """The last distance that was measured."""
+    """The smallest measured distance, which is the last one of an object that approaches."""
     largest: Encounter | None = None
 
     @property
@@ -93,5 +93,5 @@ class Sighting:
             return None
         view = replace(self.largest, is_moving=self.is_moving)
         if view.distance_m is None and self.distance_m is not None:
-            return replace(view, distance_m=self.distance_m, is_last_distance=True)
+            return replace(view, distance_m=self.distance_m, is_from_other_view=True)
         return view

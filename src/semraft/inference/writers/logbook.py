@@ -184,7 +184,7 @@ def _add_view(book: Logbook, motion: ObjectMotion, facts: PairFacts) -> Sighting
         views=before.views + 1,
         moving_views=before.moving_views + bool(motion.is_moving),
         was_ahead=before.was_ahead or is_ahead,
-        distance_m=new.distance_m or before.distance_m,
+        distance_m=min(filter(None, (new.distance_m, before.distance_m)), default=None),
         largest=old,
     )
     # An object still approaches along the camera's axis while only a strip of it is left in the frame.

@@ -56,6 +56,7 @@ def test_an_encounter_beside_the_path_moves_in_clearly_most_views(moving, views,
 
 def test_a_vehicle_at_the_border_has_its_last_measured_distance():
     assert encounters_of([[car(1, 9.0)], [car(1, 8.4, side=12)], [car(1, None, side=20)]]) == [(1, 2, 8.4)]
+    assert encounters_of([[car(1, None, side=20)], [car(1, 8.4)], [car(1, 60.0)]]) == [(1, 0, 8.4)]
 
 
 @pytest.mark.parametrize("has_road", [True, False])
