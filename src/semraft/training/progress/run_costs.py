@@ -39,7 +39,7 @@ from semraft.training.step import training_step
 
 type Clock = Callable[[], float]
 
-MAX_STEPS = 24
+MAX_STEPS = 100
 MAX_PAIRS = 24
 """The most steps and the most pairs of a validation set that are timed."""
 WARM_UP_STEPS = 4
