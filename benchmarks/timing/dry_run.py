@@ -28,7 +28,7 @@ class Workload(NamedTuple):
 
 WORKLOADS = {
     # A tiny network from scratch on rendered scenes, with as many runs at a time as there are cores.
-    "scenes": Workload("smoke --data.world.scenes 200 --validate-every 500 --checkpoint-every 100", 2400),
+    "scenes": Workload("smoke --data.world.scenes 200 --validate-every 500 --checkpoint-every 100", 4500),
     # Fine-tuning with four variants, whose validations take about as long as their steps.
     "validation": Workload(
         "viper-demo --seeds 0 --data.root frames --validate-every 40",
@@ -39,8 +39,8 @@ WORKLOADS = {
     "loader": Workload(
         "viper --only base,v1 --seeds 0 --jobs 1 --data.root frames --data.validation viper --weights random "
         "--model.arch tiny --data.crop 64 64 --data.workers 1 --num-updates 2 --validation-updates 2",
-        1500,
-        "--train 8 --val 2 --size 540 960",
+        600,
+        "--train 3 --val 1 --size 1080 1920",
     ),
 }
 
@@ -73,7 +73,7 @@ def main(name: Literal["scenes", "validation", "loader"], /, steps: int | None =
     estimate_s = 3600 * float(re.findall(r"about (\S+) hours", printed)[0])
     print(f"{printed}\nThe dry run answered in {answer_s:.0f} s.")
     print(f"estimated {estimate_s:.0f} s, true {true_s:.0f} s: {100 * (estimate_s / true_s - 1):+.0f} %")
-    print(f"true disk space: {sum(sizes.values()) / 1e9:.2g} GB")
+    print(f"true disk space: {sum(sizes.values()) / 1e6:.3g} MB")
 
 
 if __name__ == "__main__":

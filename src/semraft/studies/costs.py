@@ -14,12 +14,13 @@ from semraft.config.run_span import count_moment_batches
 from semraft.results.diagnosis.rollback import GOES_BACK
 from semraft.runs.checkpoints import LAST
 from semraft.studies.hardware import Slots, gpu_index
-from semraft.studies.job import LAUNCHED, Job, is_done
+from semraft.studies.job import Job, is_done
 from semraft.studies.plan import find_initial_jobs
 from semraft.studies.preview import Stage
+from semraft.studies.scenes import is_worth_storing, store_few_scenes
 from semraft.studies.trial import TrialRequest, run_trials
 from semraft.training.fixed_pairs import PAIRS
-from semraft.training.progress.run_costs import RunCosts, StepCosts
+from semraft.training.progress.run_costs import SCENES, RunCosts, StepCosts
 from semraft.training.recovery import KEPT_PARTS, SOUND_KEPT
 
 
@@ -53,14 +54,18 @@ def estimate_stage(
     first_jobs = {job.variant: job for job in reversed(pending)}
     names = [name for name in study.variants if name in first_jobs]
     configs = {name: _trial_config(stage, first_jobs[name], weights.get(name, ""), slots) for name in names}
+    for data in {config.data for config in configs.values() if is_worth_storing(study, config.data)}:
+        few = store_few_scenes(data, SCENES, scratch)
+        configs |= {
+            name: replace(config, data=few) for name, config in configs.items() if config.data == data
+        }
     requests = [
         TrialRequest(
             configs={name: configs[name] for name in names[slot::parallel] or [names[slot % len(names)]]},
-            plugins=pending[0].plugins,
+            job=pending[0],
             scratch=scratch / str(slot),
             budget_s=budget_s,
             environment={**slots.threads, **_select_gpu(slots, slot)},
-            removed_variables=LAUNCHED,
         )
         for slot in range(parallel)
     ]
@@ -72,7 +77,7 @@ def estimate_stage(
     if measured:
         # Only the first variant of a process loads the libraries and the kernels, as every run does.
         start_s = fmean(
-            it.import_s + next(iter(it.costs.values())).steps.start_s for it in results if it.costs
+            it.process_s + next(iter(it.costs.values())).steps.start_s for it in results if it.costs
         )
         for job in (*initial, *pending):
             costs = measured.get(job.variant) or next(iter(measured.values()))

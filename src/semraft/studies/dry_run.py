@@ -1,6 +1,6 @@
 """State what a study's command would train, and what that costs on this machine. Nothing is written."""
 
-import shutil
+import math
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -14,7 +14,9 @@ from semraft.studies.hardware import choose_slots
 from semraft.studies.outdated import find_affected_runs
 from semraft.studies.preview import Stage, describe_plan, find_stages
 from semraft.studies.runner import Execution, check_request, resolve_request
+from semraft.studies.scenes import Rendering, plan_rendering, require_disk_space
 from semraft.studies.study import Study
+from semraft.system.disks import format_bytes, free_disk_bytes
 from semraft.system.engine.bytecode import cache_bytecode
 from semraft.system.notices import inform
 from semraft.training.progress.run_costs import clock_without_compiling
@@ -47,6 +49,8 @@ def describe_dry_run(study: Study, folder: Path, execution: Execution) -> Iterat
         return
     inform("measuring a few steps and validation pairs; the first use on a machine also compiles kernels")
     cache_bytecode()
+    rendering = plan_rendering(stages)
+    require_disk_space(rendering, folder)
     is_local = not (execution.launcher or execution.ray)
     estimates: list[StageCosts] = []
     with TemporaryDirectory(prefix="semraft-") as scratch:
@@ -62,13 +66,19 @@ def describe_dry_run(study: Study, folder: Path, execution: Execution) -> Iterat
             raise ValueError(f"variant {name}: {error}")
         yield f"There is no estimate, because {name} cannot be trained on this machine: {error}"
         return
-    yield from _describe_costs(stages, estimates, checks_s, folder, is_local)
+    yield from _describe_costs(stages, estimates, rendering, checks_s, folder, is_local)
 
 
 def _describe_costs(
-    stages: Sequence[Stage], estimates: Sequence[StageCosts], checks_s: float, folder: Path, is_local: bool
+    stages: Sequence[Stage],
+    estimates: Sequence[StageCosts],
+    rendering: Rendering,
+    checks_s: float,
+    folder: Path,
+    is_local: bool,
 ) -> Iterator[str]:
-    total_s = checks_s + sum(estimate.total_s for estimate in estimates)
+    rendering_s = rendering.core_s / rendering.threads
+    total_s = checks_s + rendering_s + sum(estimate.total_s for estimate in estimates)
     measured = {name: costs for estimate in estimates for name, costs in estimate.measured.items()}
     devices = ", ".join(sorted({costs.device.partition(":")[0] for costs in measured.values()}))
     parallel = max(estimate.parallel for estimate in estimates)
@@ -82,10 +92,13 @@ def _describe_costs(
             parts = {"run": run_s, "step": costs.steps.step_s, "validation": validation_s}
             times = ", ".join(f"{format_duration(seconds)} per {part}" for part, seconds in parts.items())
             yield f"  {(stage.folder / name).relative_to(folder).as_posix()}: {times}"
-    existing = next(place for place in (folder, *folder.absolute().parents) if place.exists())
-    disk_bytes = sum(estimate.disk_bytes for estimate in estimates)
-    free_gb = _round(shutil.disk_usage(existing).free / 1e9)
-    yield f"Disk space: about {_round(disk_bytes / 1e9)} GB, and {free_gb} GB are free."
+    if rendering.scenes:
+        amounts = f"{format_duration(rendering_s)} and {format_bytes(rendering.disk_bytes)}"
+        yield f"  rendering {len(rendering.scenes)} scenes once: {amounts}"
+    disk_bytes = rendering.disk_bytes + sum(estimate.disk_bytes for estimate in estimates)
+    free_bytes = free_disk_bytes(folder)
+    free = f", and {format_bytes(free_bytes)} are free" if math.isfinite(free_bytes) else ""
+    yield f"Disk space: about {format_bytes(disk_bytes)}{free}."
     limited = [costs.steps for costs in measured.values() if costs.steps.loader_remedy]
     if slowest := max(limited, key=lambda steps: steps.waiting_frac, default=None):
         yield (

@@ -178,7 +178,7 @@ def last_error(job: Job) -> str:
 
 def training_command(job: Job) -> list[str]:
     """Return the command that starts a job's run, or resumes it if it has results."""
-    semraft = [sys.executable, _module_flag(job), "semraft", "train"]
+    semraft = [sys.executable, module_flag(job), "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
     end = ["--stop-after", str(job.steps)] if job.is_partial else []
     if job.steps and has_results(job.run):
@@ -192,7 +192,8 @@ def training_command(job: Job) -> list[str]:
     return [*semraft, "--from", str(job.config), "--output", str(job.run), *options, *plugins, *mode]
 
 
-def _module_flag(job: Job) -> str:
+def module_flag(job: Job) -> str:
+    """Return the option with which Python runs a module for a job."""
     return "-Pm" if job._has_safe_path else "-m"
 
 
@@ -278,7 +279,7 @@ def run_job(
             group = ProcessGroup(
                 [
                     sys.executable,
-                    _module_flag(job),
+                    module_flag(job),
                     "semraft.studies.exit_with_parent",
                     str(os.getpid()),
                     *command,

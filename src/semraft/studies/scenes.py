@@ -5,6 +5,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
+from itertools import islice
 from math import prod
 from pathlib import Path
 from typing import NamedTuple
@@ -12,7 +14,7 @@ from typing import NamedTuple
 from semraft.config import DataConfig, WorldConfig
 from semraft.data.sample_cache import WORLD_MEMORY_MB
 from semraft.data.stored_scenes import folder_of, is_stored, remove_outdated, render_files, store_scene
-from semraft.runs.study_layout import scenes_of
+from semraft.runs.study_layout import STUDY, scenes_of
 from semraft.sample import FlowDataset, Pair
 from semraft.studies.preview import Stage
 from semraft.studies.study import Study
@@ -85,8 +87,20 @@ def is_worth_storing(study: Study, data: DataConfig) -> bool:
     return "world" in data.training_sets and is_large and len(study.seeds) * reads_per_seed > count
 
 
-def _list_scenes(data: DataConfig) -> Iterator[Pair]:
-    """Yield the scenes of a variant's training and validation."""
+def store_few_scenes(data: DataConfig, count: int, scratch: Path) -> DataConfig:
+    """Store some scenes of each set for the runs below a scratch folder, and limit the training to these."""
+    few = replace(data, train_pairs=min(count, data.train_pairs or count))
+    scratch.mkdir(exist_ok=True)
+    (scratch / STUDY).touch()  # A run finds its scenes beside this file.
+    folder = folder_of(scenes_of(scratch), data.world)
+    pairs = {pair.id: pair for pair in _list_scenes(few, count)}
+    with ThreadPoolExecutor(usable_cores()) as pool:
+        list(pool.map(partial(store_scene, folder, data.world), pairs.values()))
+    return few
+
+
+def _list_scenes(data: DataConfig, most: int | None = None) -> Iterator[Pair]:
+    """Yield the scenes of a variant's training and validation, or the first `most` of each set."""
     draws: list[tuple[FlowDataset, Iterable[int]]] = []
     # The checks of the study and its runs report what is wrong with its other datasets.
     with suppress(ValueError, OSError), recorded_warnings():
@@ -95,7 +109,7 @@ def _list_scenes(data: DataConfig) -> Iterator[Pair]:
     for dataset, indices in draws:
         if dataset.name == "world":
             # A run identifies a dataset by its first pair.
-            yield from (dataset.pairs[index] for index in (0, *indices))
+            yield from (dataset.pairs[index] for index in (0, *islice(indices, most)))
 
 
 def require_disk_space(rendering: Rendering, folder: Path) -> None:

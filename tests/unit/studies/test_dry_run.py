@@ -1,7 +1,6 @@
 """A dry run writes nothing, and adds up the measured costs as the study will run."""
 
 import re
-import time
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -72,7 +71,7 @@ def test_each_run_takes_the_first_free_slot():
 @pytest.fixture
 def study(tmp_path, monkeypatch):
     def measure_here(requests):
-        return [trial._measure(request, time.time()) for request in requests]
+        return [trial.measure_variants(request) for request in requests]
 
     enter(tmp_path, monkeypatch)
     write_inputs()
@@ -91,10 +90,10 @@ def test_a_dry_run_changes_no_file_and_predicts_the_checkpoints(study, capsys, m
     before = list_files()
     assert run_study("--dry-run", "--only", "base") == 0
     assert list_files() == before
-    size_gb = float(re.findall(r"about (\S+) GB", capsys.readouterr().out)[0])
+    size_mb = float(re.findall(r"about (\S+) MB", capsys.readouterr().out)[0])
     assert run_study("--only", "base") == 0
     written = sum(file.stat().st_size for file in Path("st").rglob("step-*.pt"))
-    assert size_gb == pytest.approx(written / 1e9, rel=0.1)  # The estimate has two digits.
+    assert size_mb == pytest.approx(written / 1e6, rel=0.02)  # It includes the scores.
     before = list_files()
     monkeypatch.setattr(run_costs, "MAX_WAITING_PCT", 0)
     assert run_study("--dry-run", "--overwrite", "--optim.steps", "3", "--only", "weighted") == 0

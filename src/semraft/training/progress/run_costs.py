@@ -53,6 +53,7 @@ PREFETCHED = 2
 SCENES = 4
 """The number of synthetic scenes that a trial trains on. A run renders each scene once, not in every step."""
 RENDERING_S = 1.0
+"""The time for which the rendering of scenes is measured."""
 NEVER = 10**9
 """A number of steps that no trial reaches."""
 
@@ -66,7 +67,7 @@ class StepCosts:
     step_s: float
     """An ordinary step with its wait for the batch, and its part of the periodic statistics."""
     render_s: float
-    """The time of rendering a scene of the dataset `world`, which `step_s` leaves out. It is 0 without it."""
+    """The time of rendering a scene of `world`, which `step_s` leaves out. It is 0 if the run renders none."""
     workers: int
     waiting_frac: float
     loader_remedy: str
@@ -225,11 +226,16 @@ def _measure_steps(
     )
 
 
+def _is_rendered(dataset: FlowDataset) -> bool:
+    """Return whether a run renders the scenes of a dataset, instead of reading those of its study."""
+    return dataset.name == "world" and dataset.read_window is None
+
+
 def _time_rendering(session: Session, clock: Clock) -> float:
-    """Return the mean time of a few scenes, or 0 if the run does not train on the dataset `world`."""
+    """Return the mean time of a few scenes, or 0 if the run renders none."""
     times_s: list[float] = []
     for dataset in session.fixed_pairs.datasets:
-        for pair in dataset.pairs[:MAX_PAIRS] if dataset.name == "world" else ():
+        for pair in dataset.pairs[:MAX_PAIRS] if _is_rendered(dataset) else ():
             if sum(times_s) < RENDERING_S:
                 started_s = clock()
                 dataset.read(pair)
@@ -275,8 +281,9 @@ def _measure_validation(
             saved_bytes += saved * SAVED_BYTES_PX * sample.valid.size
             continue
         first_s = seconds(partial(score_pairs, split, indices[:1], True))
-        count = max(1, min(MAX_PAIRS, len(indices), int(set_budget_s / first_s)))
-        sets_s += len(indices) / count * seconds(partial(score_pairs, split, indices[-count:], False))
+        most = SCENES if dataset.name == "world" and not _is_rendered(dataset) else MAX_PAIRS
+        count = max(1, min(most, len(indices), int(set_budget_s / first_s)))
+        sets_s += len(indices) / count * seconds(partial(score_pairs, split, indices[:count], False))
         scores_bytes += len(indices) / count * _count_bytes(run / VALIDATIONS)
         saved_bytes += saved * _count_bytes(run / PAIRS / split)
     checkpoint_s = seconds(partial(state.save, run / LAST, session.config))
