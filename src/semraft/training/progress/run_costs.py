@@ -25,7 +25,7 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.runs.checkpoints import LAST
 from semraft.runs.directory import PAIRS
 from semraft.runs.pair_scores import VALIDATIONS
-from semraft.sample import FlowDataset
+from semraft.sample import FlowDataset, required
 from semraft.training import fixed_pairs
 from semraft.training.device import training_device
 from semraft.training.faults.altered_training import alterations_of
@@ -67,7 +67,7 @@ class StepCosts:
     step_s: float
     """An ordinary step with its wait for the batch, and its part of the periodic statistics."""
     render_s: float
-    """The time of rendering a scene of `world`, which `step_s` leaves out. It is 0 if the run renders none."""
+    """The time of rendering a scene of `world`, which `step_s` leaves out. It is 0 if none is rendered."""
     workers: int
     waiting_frac: float
     loader_remedy: str
@@ -247,7 +247,7 @@ def _measure_validation(
     session: Session, config: RunConfig, budget_s: float, clock: Clock
 ) -> ValidationCosts:
     state, run = session.state, session.run
-    assert session.tracker is not None
+    tracker = required(session.tracker)
 
     def seconds(function: Callable[[], object]) -> float:
         started_s = clock()
@@ -265,7 +265,7 @@ def _measure_validation(
         subset = {split: (session.validation[split][0], indices)}
         scored = validate(state.scored, subset, session.config, run, session.processes, keep_pairs)
         if not keep_pairs:
-            write_validation(scored, run, state.step, session.tracker)
+            write_validation(scored, run, state.step, tracker)
 
     crop_s = time_crop(config.num_updates)
     longer_crop_s = 0.0
