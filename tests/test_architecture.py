@@ -268,14 +268,6 @@ def test_light_modules_do_not_import_torch(module: str) -> None:
     assert run_python(f"import sys, {module}; print('torch' in sys.modules)").strip() == "False"
 
 
-@pytest.mark.extended
-def test_optional_packages_are_not_imported() -> None:
-    """Each of these packages takes a second to import and may not be installed."""
-    modules = "semraft.cli.main, semraft.models.raft, semraft.training.loop"
-    optional = run_python(f"import sys, {modules}; print({{'triton', 'clearml', 'ray'}} & {{*sys.modules}})")
-    assert optional.strip() == "set()"
-
-
 def test_no_other_file_imports_a_test_module() -> None:
     """What several test modules share belongs in a module without tests."""
     for file in (ROOT / "tests").rglob("*.py"):

@@ -152,7 +152,7 @@ def test_an_edited_output_stays_until_it_is_overwritten(call, home, expected, ca
         assert path.read_bytes() != edited
 
 
-@holds_for(WRITERS)
+@holds_for(WRITERS, slow=TWINS)
 def test_the_result_of_another_input_stays_until_it_is_overwritten(call, home, expected, capfd):
     home.restore(call.command)
     workspace.write_other_inputs()

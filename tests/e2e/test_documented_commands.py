@@ -62,7 +62,7 @@ def done_on_less(command: list[str]) -> list[str]:
     ("page", "heading"),
     [
         pytest.param("data.md", "Public datasets", marks=pytest.mark.extended),
-        pytest.param("train.md", "Train heads on public data", marks=pytest.mark.extended),
+        pytest.param("train.md", "Train heads on public data", marks=pytest.mark.slow),
         pytest.param("train.md", RESUME, marks=pytest.mark.extended),
         pytest.param("train.md", DIAGNOSE, marks=pytest.mark.extended),
         pytest.param("weights.md", SUBMIT, marks=pytest.mark.extended),

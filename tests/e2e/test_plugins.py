@@ -289,7 +289,9 @@ def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):
 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:The .grad attribute")
-@pytest.mark.parametrize("plain_calls", [0, 4], ids=["in the trial", "in the first step"])
+@pytest.mark.parametrize(
+    "plain_calls", [pytest.param(0, marks=pytest.mark.slow), 4], ids=["in the trial", "in the first step"]
+)
 def test_compiled_code_allows_a_backward_pass_for_each_term(call, plain_calls):
     """torch decides in a graph's first backward pass whether to allow several. The trial makes four calls."""
     # The product is saved for the backward pass, which may reuse its memory. A sine would be recomputed.

@@ -24,11 +24,13 @@ print(*sys.modules)
 
 
 @pytest.mark.extended
-def test_a_run_does_not_import_torchs_compiler(tmp_path):
+def test_a_run_imports_neither_torchs_compiler_nor_an_optional_package(tmp_path):
+    """Each of these packages takes a second to import."""
     command = [sys.executable, "-c", TRAIN_AND_RESUME]
     modules = subprocess.check_output(command, cwd=tmp_path, timeout=PATIENCE_S).splitlines()[-1].split()
     assert b"torch.optim" in modules
     assert not {b"torch._dynamo", b"sympy", b"torchvision", b"transformers"}.intersection(modules)
+    assert not {b"triton", b"clearml", b"ray"}.intersection(modules)
 
 
 @pytest.mark.parametrize("is_disabled", [False, True])

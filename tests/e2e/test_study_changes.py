@@ -176,7 +176,9 @@ def test_training_works_outside_the_main_thread():
         assert (thread.submit(semraft.train, config, "run").result() / "checkpoints/last.pt").exists()
 
 
-@pytest.mark.parametrize("removed", ["jobs/base-seed0.json", "study.json"])
+@pytest.mark.parametrize(
+    "removed", [pytest.param("jobs/base-seed0.json", marks=pytest.mark.slow), "study.json"]
+)
 def test_a_refused_setting_is_not_stored(removed):
     assert run_study("--only", "base") == 0
     Path("st", removed).unlink()
@@ -193,7 +195,7 @@ def test_a_study_file_may_have_lists_in_place_of_tuples():
     assert len(prepare_initial(study, jobs)) == 1
 
 
-@pytest.mark.parametrize("corrected", [0, 1])
+@pytest.mark.parametrize("corrected", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_an_extension_can_be_corrected_until_a_run_begins_it(corrected, monkeypatch):
     assert run_study("--only", "base") == 0
     with monkeypatch.context() as patch:

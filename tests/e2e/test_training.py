@@ -114,7 +114,7 @@ def test_a_zero_time_limit_takes_one_step_in_every_process(processes: int, tmp_p
     assert torch.load(run / "checkpoints" / "last.pt", weights_only=True)["step"] == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_run_can_be_repeated_from_its_folder(undisturbed: Path, tmp_path: Path) -> None:
     again, other = tmp_path / "again", tmp_path / "other"
     semraft("train", "--from", str(undisturbed), "--output", str(again))

@@ -140,7 +140,7 @@ def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
     assert list((tmp_path / "flow").glob("*.flo"))
 
 
-@pytest.mark.parametrize("recipe", ["files-base", "files-semantic"])
+@pytest.mark.parametrize("recipe", ["files-base", pytest.param("files-semantic", marks=pytest.mark.slow)])
 def test_supervised_recipes_name_the_unsupervised_ones(frames, tmp_path, recipe):
     options = ["--data.root", frames, *LABELS, "--model.arch", "tiny", "--optim.steps", 9]
     _, err = run_command("train", recipe, *SMALL, *options, "--output", tmp_path / "run", code=1)

@@ -37,7 +37,10 @@ def test_the_kernels_give_every_flow_and_mixture_of_the_definition(build):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("trains_norms", "recompute"), [(True, "everything"), (False, "nothing")])
+@pytest.mark.parametrize(
+    ("trains_norms", "recompute"),
+    [(True, "everything"), pytest.param(False, "nothing", marks=pytest.mark.slow)],
+)
 def test_the_gradients_are_those_of_the_definition(trains_norms, recompute):
     model, images = make()
     model.double().train(trains_norms).recompute = recompute

@@ -60,7 +60,7 @@ def contents():
 @pytest.mark.parametrize(
     "seed",
     [
-        pytest.param(seed, marks=pytest.mark.extended if seed % 7 == 0 else pytest.mark.slow)
+        pytest.param(seed, marks=pytest.mark.extended if seed % 14 == 7 else pytest.mark.slow)
         for seed in range(40)
     ],
 )

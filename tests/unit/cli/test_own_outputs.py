@@ -105,7 +105,12 @@ def write_input(name, seed):
         ("convert {}", ".flo", "colors.png"),
         ("convert {}", ".pt", "out.safetensors"),
         pytest.param("convert {}", ".pt", "out.pth", marks=pytest.mark.slow),
-        ("evaluate {} zero --num-updates 1 --dataset world --size 64 64 --pairs 1 --json", ".pt", "out.json"),
+        pytest.param(
+            "evaluate {} zero --num-updates 1 --dataset world --size 64 64 --pairs 1 --json",
+            ".pt",
+            "out.json",
+            marks=pytest.mark.slow,
+        ),
         pytest.param("export {} --num-updates 1 --size 128 128", ".pt", "out.pt2", marks=pytest.mark.slow),
     ],
 )

@@ -219,7 +219,13 @@ class SlowRenderer:
 
 
 @pytest.mark.parametrize(
-    ("index", "direction"), [(1, "forward"), (6, "backward"), (9, "forward"), (9, "backward")]
+    ("index", "direction"),
+    [
+        (1, "forward"),
+        (6, "backward"),
+        pytest.param(9, "forward", marks=pytest.mark.slow),
+        pytest.param(9, "backward", marks=pytest.mark.slow),
+    ],
 )
 def test_truth_equals_a_slow_renderer(index: int, direction: str) -> None:
     sample = rendered(index)

@@ -272,7 +272,7 @@ def test_the_labels_of_a_dataset_ignore_no_option_in_silence():
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("source", ["dataset", "folder"])
+@pytest.mark.parametrize("source", [pytest.param("dataset", marks=pytest.mark.slow), "folder"])
 def test_each_pair_is_refined_with_its_objects_by_every_method(source, tmp_path):
     root = tmp_path / "kitti"
     synthesize(root, "kitti", train=2, val=0, size=(96, 192), seed=0, progress=False)

@@ -31,7 +31,7 @@ def clip(tmp_path):
     return write_clip(tmp_path / "a.mp4", [frame(number) for number in range(30)])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_results_are_those_of_the_command_even_if_the_caller_changes_them(tmp_path):
     video = write_clip(tmp_path / "a.mp4", corridor("clean", 13).frames, options={"crf": "10"}, rate=30)
     model = semraft.load()

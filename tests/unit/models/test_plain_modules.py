@@ -114,7 +114,9 @@ def test_heads_are_restored_from_a_state_dict_in_their_order(kind):
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("with_networks")
-@pytest.mark.parametrize("arch", ["features", "wrapper --model.freeze flow"])
+@pytest.mark.parametrize(
+    "arch", [pytest.param("features", marks=pytest.mark.slow), "wrapper --model.freeze flow"]
+)
 def test_a_run_trains_and_resumes_the_decoder_of_a_plain_module(arch):
     heads = "--model.heads segmentation --loss.terms segmentation:1"
     assert run(f"train world-base --arch {arch} {heads} {SHORT} --out run".split()) == 0

@@ -84,7 +84,7 @@ def test_the_gradients_per_sample_equal_those_of_autograd(arch):
 
 
 @pytest.mark.extended
-@NETWORKS
+@pytest.mark.parametrize("arch", ["tiny", pytest.param("sea-raft-s", marks=pytest.mark.slow)])
 def test_a_second_derivative_is_right_or_names_the_switch(arch):
     network = Outputs(arch)
     network.model.label_conditioning = None  # It reads only float32.

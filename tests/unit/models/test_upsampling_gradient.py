@@ -39,7 +39,7 @@ def build(arch):
 
 @pytest.mark.parametrize("kernels", ["auto", "plain"])
 @pytest.mark.parametrize("precision", ["float32", "bfloat16", "float16"])
-@pytest.mark.parametrize("arch", ["tiny", pytest.param("sea-raft-s", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("arch", ["tiny", pytest.param("sea-raft-s", marks=pytest.mark.slow)])
 def test_the_nine_gradients_sum_to_zero(arch, precision, kernels):
     """Each gradient is rounded once to the network's precision, and float32 rounds the fast flow."""
     tolerance = torch.finfo(getattr(torch, precision)).eps / 2 + 10 * FAST_PX * torch.finfo(torch.float32).eps

@@ -276,7 +276,9 @@ def test_names_that_look_like_formulas_stay_text(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("count", "recipe"), [(2, "files-frames"), (4, "files-unsupervised")])
+@pytest.mark.parametrize(
+    ("count", "recipe"), [(2, "files-frames"), pytest.param(4, "files-unsupervised", marks=pytest.mark.slow)]
+)
 def test_the_proposed_commands_run_without_ground_truth(count, recipe, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     root = tmp_path / "my frames; $HOME"

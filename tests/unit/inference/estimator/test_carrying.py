@@ -69,7 +69,10 @@ def test_a_pair_is_due_after_a_sixth_of_a_second_or_a_dropped_frame(durations_s,
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("has_out", "expected"), [(True, [0, 1, 2, 7, 12]), (False, [0, 1, 2, 9])])
+@pytest.mark.parametrize(
+    ("has_out", "expected"),
+    [pytest.param(True, [0, 1, 2, 7, 12], marks=pytest.mark.slow), (False, [0, 1, 2, 9])],
+)
 def test_a_flow_that_is_only_drawn_is_carried_further(has_out, expected, tmp_path, monkeypatch):
     video = write_clip(tmp_path / "a.mp4", frames_of(street()), options={"crf": "10"}, rate=30)
     solve = step.solve

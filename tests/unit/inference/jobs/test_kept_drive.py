@@ -38,7 +38,7 @@ def test_a_stream_keeps_its_speed_and_its_hood_when_it_finds_a_lens(monkeypatch)
     assert not after.flow[HOOD].any()
 
 
-@pytest.mark.parametrize("first", [0, 15])
+@pytest.mark.parametrize("first", [pytest.param(0, marks=pytest.mark.slow), 15])
 @trusting_assumed_camera()
 def test_one_pair_at_either_end_of_a_folder_has_its_speed_and_its_hood(tmp_path, first):
     folder = write_folder(tmp_path / "in", film_with_hood())

@@ -310,7 +310,13 @@ def test_the_turn_of_kitti_gives_its_focal_length(tmp_path):
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("options", "searches"), [({}, 0), ({"camera_height": 1.5}, 1), ({"out": "out"}, 1), ({"fast": False}, 1)]
+    ("options", "searches"),
+    [
+        ({}, 0),
+        pytest.param({"camera_height": 1.5}, 1, marks=pytest.mark.slow),
+        ({"out": "out"}, 1),
+        pytest.param({"fast": False}, 1, marks=pytest.mark.slow),
+    ],
 )
 @pytest.mark.filterwarnings("ignore:.*have no speed")
 def test_a_fast_overlay_searches_for_turns_only_if_it_can_show_meters(
@@ -325,7 +331,7 @@ def test_a_fast_overlay_searches_for_turns_only_if_it_can_show_meters(
     assert len(calls) == searches
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_overlay_of_a_distorted_video_is_nearly_the_same_without_a_stored_flow(tmp_path):
     size = (720, 1280)
     frames = [cv2.resize(image, size[::-1]) for image in corridor("clean", 13).frames[:4]]

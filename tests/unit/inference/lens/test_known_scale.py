@@ -71,7 +71,7 @@ def follow(**options):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("independent", [False, True])
+@pytest.mark.parametrize("independent", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_stream_keeps_all_but_the_meters_without_a_scale(independent):
     known, unknown = follow(**STATED, independent=independent), follow(independent=independent)
     assert any(motion.distance_m for motion in known.objects)
@@ -214,7 +214,7 @@ def test_a_known_speed_of_a_real_drive_serves_another_range(tmp_path):
     assert speeds == pytest.approx(truth, rel=0.08)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_color_images_of_a_sequence_share_one_recorded_scale(frames, tmp_path):
     for selected in ("0 3", "3 5"):
         assert predict(frames, tmp_path, f"--formats npy color --frames {selected}") == 0

@@ -68,7 +68,7 @@ def test_the_gradient_neither_vanishes_nor_overflows_at_any_loss_scale(cells, ma
     assert torch.equal(*gradients)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_altered_run_differs_and_records_the_logits_of_the_last_iteration(tmp_path):
     variants = {
         "sound": ["--model.recompute", "nothing"],

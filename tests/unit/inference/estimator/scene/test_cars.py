@@ -228,6 +228,7 @@ def test_a_reduced_image_gets_the_shape_at_its_full_size():
     assert outliers(refine(large, frame.objects(), SceneOptions(max_pixels=100_000)).flow, frame) < 8
 
 
+@pytest.mark.slow
 def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
     frames = [render_car(number, -2.8, 7.6, np.pi, 0.3) for number in range(7)]
 
