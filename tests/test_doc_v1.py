@@ -13,7 +13,7 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
 
     def strength(config):
         terms = [term for term in config.loss.terms if term.name == "semantic-v1"]
-        return terms and (terms, config.loss.normalize, config.altered)
+        return terms and (terms, config.loss.normalize, {*config.altered} - {"half-softmax"})
 
     trained = []
     monkeypatch.setattr(
@@ -21,8 +21,7 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
     )
     monkeypatch.setattr("semraft.training.loop.train", lambda config, *_, **__: trained.append(config))
     original = [
-        strength(VIPER.variants[name])
-        for name in ("v1", "v1-no-labels", "as-it-was", "v1-half-softmax", "as-committed")
+        strength(VIPER.variants[name]) for name in ("v1", "v1-no-labels", "as-it-was", "as-committed")
     ]
     toy = " ".join(TOY).replace("--weights small", "").split()
     with_v1 = set()
@@ -36,4 +35,4 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
             assert found in original, command
             with_v1.add(command[2])
     datasets = {"viper", "virtual-kitti", "viper-then-virtual-kitti", "viper+virtual-kitti"}
-    assert with_v1 >= {"viper-overfit", "viper-iterations", *datasets}
+    assert with_v1 >= {"viper-overfit", "viper-iterations", "viper-softmax", *datasets}

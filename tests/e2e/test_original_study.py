@@ -35,7 +35,8 @@ ONLY = {
     "viper-next": "base,segmentation,temporal,warp-*",
 }
 """The variants that run. The others repeat the losses of the study `viper` or of the demo's studies."""
-FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
+TOYS = commands_of(GUIDE, "Try it at toy size", "Try the other steps")
+REAL = [words for words in COMMANDS if words not in TOYS]
 LATER_FOLDERS = ("toy/second-dataset", "toy/sequence", "toy/mixture", "toy/iterations", "toy/viper-next")
 LATER = [words for words in COMMANDS if any(word.startswith(LATER_FOLDERS) for word in words)]
 """The less important studies, which only the slow tests run."""
@@ -110,7 +111,7 @@ def toy(tmp_path_factory):
     folder = tmp_path_factory.mktemp("original-study")
     weights = build_model(ModelConfig(arch="tiny"), 1).state_dict()
     torch.save({"semraft": 1, "arch": "tiny", "model": weights}, folder / "tiny.pth")
-    run_toy_commands([words for words in COMMANDS[FIRST_TOY:] if words not in LATER], folder)
+    run_toy_commands([words for words in TOYS if words not in LATER], folder)
     return folder / "toy"
 
 
@@ -130,7 +131,7 @@ def test_the_archives_unpack_to_valid_datasets(tmp_path, monkeypatch):
     write_archives(tmp_path / "downloads")
     unpack = re.search(r"^```sh\n(mkdir .*?)^```$", GUIDE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
     subprocess.run(["sh", "-ec", unpack], check=True)
-    for command in [*COMMANDS[:2], ["data", "check", "data/vkitti2", "--dataset", "virtual-kitti"]]:
+    for command in [*REAL[:2], ["data", "check", "data/vkitti2", "--dataset", "virtual-kitti"]]:
         assert main.run(command) == 0, command
 
 
@@ -138,9 +139,9 @@ def test_every_command_has_a_toy_variant():
     def kind(words):
         return words[: {"study": 3 if words[1] == "run" else 2, "train": 2, "data": 2}.get(words[0], 1)]
 
-    toys = [kind(words) for words in COMMANDS[FIRST_TOY:]]
+    toys = [kind(words) for words in TOYS]
     studies = [words for words in commands_of(DOCS.parent / "README.md") if words[:2] == ["study", "run"]]
-    assert [words for words in COMMANDS[:FIRST_TOY] + studies if kind(words) not in toys] == []
+    assert [words for words in REAL + studies if kind(words) not in toys] == []
 
 
 def test_the_study_on_real_streets_runs(toy, tmp_path, monkeypatch):

@@ -137,13 +137,13 @@ def train(arguments: Sequence[str]) -> None:
     max_minutes = math.inf if minutes is None else minutes
     with fast_imports():
         from semraft.training import loop
-    if config.altered:
         from semraft.training.faults import altered_training
-
-        altered_training.train(config, run, resume, max_minutes, stop_after, validate_only=validate_only)
-    else:
-        loop.train(config, run, resume, max_minutes, stop_after, validate_only=validate_only)
-    if is_main and not validate_only:
+    train_run = altered_training.train if config.altered else loop.train
+    if validate_only:
+        train_run(config, run, validate_only=True)
+        return
+    train_run(config, run, resume, max_minutes, stop_after)
+    if is_main:
         from semraft.training.progress.score_lines import summary_lines
 
         print(*summary_lines(run), f"run: {run}", sep="\n")

@@ -108,7 +108,8 @@ def compare_with_initial(
             distinct = {_identify(start): start for _, start in paired[names[0]]}
             label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
             means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
-            scores["means"] += [mean | {"variants": names} for mean in means]
+            step = paired[names[0]][0][0].start_step
+            scores["means"] += [mean | {"variants": names, "step": step} for mean in means]
         scores["changes"] += compare_jointly({(name, NAME): paired[name] for name in paired}, split, metric)
         if reference := next((name for name in references if name in paired), None):
             swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]

@@ -155,7 +155,9 @@ def _table(numbers: Summary, split: str) -> Table:
             remark=mean.get("remark", ""),
         )
 
-    rows = [mean_row(start, INITIAL_COLOR, [], 0)._replace(is_initial=True) for start in starts]
+    rows = [
+        mean_row(start, INITIAL_COLOR, [], start.get("step", 0))._replace(is_initial=True) for start in starts
+    ]
     for mean in means:
         variant, color = mean["variant"], [*numbers["variants"]].index(mean["variant"])
         runs = [run for run in numbers["runs"] if (run["variant"], run["split"]) == (variant, split)]
