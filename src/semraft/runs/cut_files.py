@@ -8,9 +8,11 @@ from semraft.runs import directory
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.directory import CONFIG, ENVIRONMENT, PAIRS
 from semraft.runs.find import find_runs
+from semraft.runs.foreign.files import is_event_file
 from semraft.runs.pair_scores import scored_steps, scores_file
 from semraft.runs.study_layout import INITIAL, INPUTS, JOBS, RUNS, STUDY
-from semraft.storage.checksums import is_cut_off, is_whole
+from semraft.storage.checksums import ends_within_a_record, is_cut_off, is_whole
+from semraft.storage.paths import absolute_path
 from semraft.storage.records import DamagedFile
 from semraft.system.notices import join_some
 
@@ -42,6 +44,12 @@ def find_cut_files(folder: Path) -> list[str]:
         with suppress(OSError):  # A training run may remove a file at any time.
             cut += [file.relative_to(study.parent).as_posix()] if is_cut_off(file) else []
     return sorted(cut)
+
+
+def find_cut_events(path: Path, files: Sequence[Path]) -> list[str]:
+    """Return the cut ones among the event files that were found at a path, by their paths from its parent."""
+    cut = (file for file in filter(is_event_file, files) if ends_within_a_record(file))
+    return [Path(absolute_path(path).name, file.relative_to(path)).as_posix() for file in cut]
 
 
 def require_readable(run: Path) -> None:

@@ -89,6 +89,17 @@ def is_whole(path: Path) -> bool:
     return path.is_file() and not is_cut_off(path)
 
 
+def ends_within_a_record(path: Path) -> bool:
+    """Follow the records of a TensorBoard file, each of which has its length and two checksums."""
+    size = path.stat().st_size
+    at = 0
+    with open(path, "rb") as file:
+        while at < size:
+            file.seek(at)
+            at += 16 + int.from_bytes(file.read(8), "little")
+    return at > size
+
+
 def _is_json(content: bytes) -> bool:
     try:
         json.loads(content)
