@@ -23,7 +23,7 @@ from semraft.results.analysis.study_file import (
 )
 from semraft.results.analysis.study_runs import as_planned, with_moved_starts
 from semraft.results.analysis.variants import variants, with_study_names
-from semraft.runs.cut_files import describe_cut_files, find_cut_files, is_readable
+from semraft.runs.cut_files import describe_cut_files, find_cut_events, find_cut_files, is_readable
 from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.find import find_compared_runs
 from semraft.runs.foreign.curves import find_curve_files
@@ -109,8 +109,9 @@ def select_folders(
         if not find_own_runs(folder) and (files := find_curve_files(folder))
     }
     foreign = load_curves(list(chain(*curve_files.values())), pattern, folders) if curve_files else []
+    cut_files = [file for folder, files in curve_files.items() for file in find_cut_events(folder, files)]
     if len(curve_files) == len(set(folders)):
-        return select_foreign(foreign, step, metric)
+        return replace(select_foreign(foreign, step, metric), cut_files=cut_files)
     for folder in folders:
         if folder in curve_files:
             loaded += foreign
@@ -130,7 +131,7 @@ def select_folders(
                 for path in paths
                 if is_readable(path) or not (path in unbegun or find_cut_files(path))
             ]
-    cut_files = [file for folder in folders if folder not in curve_files for file in find_cut_files(folder)]
+    cut_files += [file for folder in folders if folder not in curve_files for file in find_cut_files(folder)]
     if cut_files and not loaded:
         raise ValueError(describe_cut_files(cut_files))
     by_place = {run.path.resolve(): run for run in loaded}

@@ -139,7 +139,7 @@ def write_divergence(folder):
     for variant, slope in (("base", 0), ("v1", 1e-4)):
         errors = {step: 2 + 2000 / step + slope * max(step - 55_000, 0) for step in steps}
         rows = "".join(f"{step},{error},{error},{1 - error / 10},7\n" for step, error in errors.items())
-        (folder / f"{variant}-seed0.csv").write_text(f"Step,kitti-epe,epe,1px,my/tag\n{rows}", "utf-8")
+        (folder / f"{variant}-seed0.csv").write_text(f"Step,kitti-epe,epe,3px,my/tag\n{rows}", "utf-8")
     return folder
 
 
@@ -176,7 +176,7 @@ def test_a_loss_is_drawn_at_each_iteration(tmp_path, figures):
 
 def test_a_divergence_shows_the_cited_curves_in_their_earlier_range(tmp_path, figures):
     write_report([write_divergence(tmp_path)], tmp_path / "curves.svg")
-    assert "1 px accuracy" in [label for _, label in panels_of(figures[0])]
+    assert "3 px accuracy" in [label for _, label in panels_of(figures[0])]
     axes = figures[0].axes[0]
     assert 2.4 < axes.get_ylim()[1] < 3
     assert "6.52" in axes.texts[0].get_text()
