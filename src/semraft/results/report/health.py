@@ -72,7 +72,7 @@ class HealthRow(NamedTuple):
 
     def link(self, folder: Path, is_served: bool) -> str:
         """Return the address of the run's diagnosis from a page in a folder, or "" if it cannot be opened."""
-        page = self.run and self.run.path.resolve() / DIAGNOSIS
+        page = self.run and not self.run.is_foreign and self.run.path.resolve() / DIAGNOSIS
         if page and page.is_relative_to(folder) and (is_served or page.is_file()):
             return quote(os.fsencode(page.relative_to(folder).as_posix()))
         return ""

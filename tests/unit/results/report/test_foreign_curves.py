@@ -12,6 +12,7 @@ from torch.utils.tensorboard import SummaryWriter
 from semraft.cli.main import run
 from semraft.results.analysis.curve_facts import find_facts
 from semraft.results.analysis.foreign_runs import load_curves
+from semraft.results.report.viewer import Pages
 from semraft.runs.foreign.curves import find_curve_files
 from semraft.system.notices import SemraftWarning
 
@@ -172,6 +173,10 @@ def test_a_file_that_is_cut_off_keeps_its_whole_records():
     file.write_bytes(file.read_bytes()[:-5])
     with pytest.warns(SemraftWarning, match="cut off"):
         assert load()[0].final("kitti") == (100000, {"epe_image_mean": 2.25})
+    with pytest.warns(SemraftWarning, match="cut off"):
+        page = Pages(Path("old").resolve()).current()
+    assert f"old/{file.name} is cut off" in page.partition("</header>")[0]
+    assert "diagnosis.html" not in page
 
 
 def test_the_folder_of_the_validations_holds_no_training_error():
