@@ -1,5 +1,7 @@
 """The experiments of earlier releases open. In 0.21.0, the lower rates also lowered the weight decay."""
 
+import pytest
+
 from semraft.results.diagnosis.diagnose import diagnose
 from tests.releases.archives import unpack
 
@@ -15,8 +17,9 @@ def test_only_the_repetitions_that_changed_one_thing_count(tmp_path):
     assert not experiments.cause
 
 
-def test_the_experiments_of_0_22_0_keep_their_cause(tmp_path):
-    unpack("0.22.0-experiments", tmp_path)
+@pytest.mark.parametrize("release", ["0.22.0", "0.23.0"])
+def test_later_experiments_keep_their_cause(release, tmp_path):
+    unpack(f"{release}-experiments", tmp_path)
     experiments = diagnose(tmp_path / "run").experiments
     assert "no-decay" in {result.change.name for result in experiments.results}
     assert not experiments.pending

@@ -14,7 +14,7 @@ SEALED = ("look.png", "page.html", "table.md", "flow.mp4")
 """The files whose comment proves their content and their input."""
 
 
-@pytest.fixture(autouse=True, params=["0.20.0", "0.21.0", "0.22.0"])
+@pytest.fixture(autouse=True, params=["0.20.0", "0.21.0", "0.22.0", "0.23.0"])
 def release(request, tmp_path, monkeypatch):
     """Work in a release's fixture."""
     unpack(f"{request.param}-outputs", tmp_path)

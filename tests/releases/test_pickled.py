@@ -21,7 +21,7 @@ UNREADABLE = {
 """The pickles that hold replaced readers or settings. They must fail, and not give other values."""
 NESTED = {"0.1.0-first": ("fields-RunConfig", "fields-Term")}
 """The records that never occur without an unreadable part."""
-RELEASES = ("0.19.0", "0.20.0", "0.21.0", "0.22.0")
+RELEASES = ("0.19.0", "0.20.0", "0.21.0", "0.22.0", "0.23.0")
 MOVED = ("instances", "scene-options", "stream-result")
 """The pickles that name a module which has moved."""
 ARCHIVES = [file.name.removesuffix(".tar.xz") for file in sorted(FIXTURES.glob("*.tar.xz"))]
