@@ -7,6 +7,7 @@ from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.models.freezing import trace_gradients
 from semraft.models.network import FlowNetwork
+from semraft.sample import required
 from semraft.system.notices import option
 from semraft.training.head_training import supervised_heads
 
@@ -36,7 +37,8 @@ def _shares_weights(config: RunConfig, model: FlowNetwork) -> bool:
     trained = [parameter for parameter in model.parameters() if parameter.requires_grad]
     prediction = trace_gradients(model, config.data.crop)
     gradients = (
-        gradients_of(output.sum(), trained) for output in (prediction.flow, prediction.segmentation1)
+        gradients_of(output.sum(), trained)
+        for output in (prediction.flow, required(prediction.segmentation1))
     )
     return any(
         of_flow is not None and of_classes is not None for of_flow, of_classes in zip(*gradients, strict=True)
