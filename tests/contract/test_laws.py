@@ -23,7 +23,6 @@ from tests.contract.calls import Call, as_tuple
 from tests.contract.entries import ENTRIES
 from tests.contract.home import open_home
 from tests.contract.workspace import snapshot
-from tests.tiers import IS_THOROUGH
 from tests.unit.storage.edited_source import edit_source
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
@@ -96,8 +95,6 @@ def test_no_output_file_replaces_an_input_or_a_record(call, home):
     home.restore()
     before = snapshot()
     protected = {*workspace.files_below(*inputs_of(call.entry)), *workspace.records()}
-    if not IS_THOROUGH:  # One file of each type in each folder stands for the others.
-        protected = {(path.parent, path.suffix): path for path in sorted(protected)}.values()
     for name, path in itertools.product(call.entry.files, sorted(protected)):
         is_users = path.parts[0] == "yard" and "dataset" not in call.entry.request  # It may be overwritten.
         assert call.send({name: path} | ({} if is_users else {"overwrite": True})).code == 2, (name, path)
