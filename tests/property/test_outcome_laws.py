@@ -85,7 +85,11 @@ def check_form(study: DrawnStudy, form: Form, numbers) -> None:
     for key, shown in form.differences.items():
         assert shown.is_marked == lacks_runs(study, *key[1:])
         assert shown.size == records.differences[key].size
-        assert (shown.verdict or "not significant") == records.differences[key].verdict
+        verdict = records.differences[key].verdict
+        if shown.verdict != verdict and f"There is no verdict: {verdict}." in form.text:
+            assert shown.verdict in ("", "no verdict")
+        else:
+            assert (shown.verdict or "not significant") == verdict
     means = {key: shown for key, shown in form.means.items() if key[1] in study.levels}
     assert not form.means or means.keys() == records.means.keys()
     for key, shown in means.items():

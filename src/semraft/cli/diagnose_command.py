@@ -99,7 +99,7 @@ def diagnose(
     if targets.runs:
         _add_runs(output, only, targets.runs, against, checks, experiments, overwrite)
     if targets.curves:
-        _add_curves(output, targets.curves, names)
+        _add_curves(output, targets.curves, names, [Path(expand_home(path)) for path in paths])
     if targets.checkpoints:
         _add_checkpoints(output, targets, images, unscaled_mask)
     output.show(json)
@@ -194,11 +194,11 @@ def _add_runs(
     output.blocks.append(overview(folder, diagnoses))
 
 
-def _add_curves(output: _Output, files: list[Path], names: str) -> None:
+def _add_curves(output: _Output, files: list[Path], names: str, roots: list[Path]) -> None:
     from semraft.results.analysis.foreign_runs import load_curves
     from semraft.results.report.curve_diagnosis import curves_to_json, describe_curves
 
-    runs = load_curves(files, names)
+    runs = load_curves(files, names, roots)
     output.entries.setdefault("runs", []).extend(map(curves_to_json, runs))
     output.blocks.append(describe_curves(runs))
 

@@ -78,12 +78,10 @@ def find_levels(logs: Values) -> Levels:
 
 def measure_noise(logs: Values) -> float:
     """Estimate the standard deviation of the noise with a margin. A rise may reduce it."""
-    excess = logs - find_floor(logs)
-    is_usual = excess <= max(_limit_bends(logs), MIN_SPIKE)
-    usual = logs[is_usual]
+    usual = logs[logs - find_floor(logs) <= max(_limit_bends(logs), MIN_SPIKE)]
     before = usual[: np.flatnonzero(usual <= (usual.min() + usual[-1]) / 2)[-1] + 1]
     # A short curve has large bends without any noise. It then stays on its floor, or has spikes.
-    limit = min(1.5 * _rms(excess[is_usual]), USUAL_NOISE * (len(logs) / FEW_VALUES) ** 2 / 2)
+    limit = min(2 * _rms(before - find_floor(before)), USUAL_NOISE * (len(logs) / FEW_VALUES) ** 2 / 2)
     scatter = min(max(_measure_bends(usual), _measure_bends(before)), limit)
     return (1 + _doubt(logs)) * math.hypot(scatter, MIN_NOISE)
 

@@ -91,7 +91,11 @@ def state_of(comparison: Comparison) -> State:
 
 def verdict_of(change: Change, stated: Reason | None = None) -> str:
     """Return the verdict in one metric in words, without repeating the `stated` reason against one."""
-    return "none" if stated and change["reason"] == stated else OUTCOMES[change["reason"] or change["state"]]
+    return (
+        "no verdict"
+        if stated and change["reason"] == stated
+        else OUTCOMES[change["reason"] or change["state"]]
+    )
 
 
 def deciding_interval(comparison: Comparison, tests: int) -> DecidingInterval | None:

@@ -22,12 +22,10 @@ def find_facts(run: Run) -> list[CurveFacts]:
         if metric in ("epe", "epe_image_mean", "fl", *SHARES) or metric.endswith("loss")
     ]
     for has_own_axis in (False, True):
-        worse = [
-            (it, curve) for it, curve in measured if curve and run.has_own_axis(it["curve"]) == has_own_axis
-        ]
-        for (facts, _), onset in zip(
-            worse, fit_onsets([(it.steps, it.logs) for _, it in worse]), strict=True
-        ):
+        on_axis = (each for each in measured if run.has_own_axis(each[0]["curve"]) == has_own_axis)
+        worse = [(facts, curve) for facts, curve in on_axis if curve]
+        onsets = fit_onsets([(curve.steps, curve.logs) for _, curve in worse])
+        for (facts, _), onset in zip(worse, onsets, strict=True):
             facts["healthy_step"], facts["worse_step"] = onset
     return [facts for facts, _ in measured]
 
@@ -57,9 +55,8 @@ def date_run(run: Run, every: Sequence[CurveFacts]) -> tuple[int | None, int | N
             dates.append((facts["worse_step"], facts["healthy_step"]))
         if "not_finite_step" in facts:
             steps, _ = run.curve(facts["curve"], facts["metric"])
-            dates.append(
-                (facts["not_finite_step"], int(steps[steps < facts["not_finite_step"]].max(initial=0)))
-            )
+            last_finite_step = int(steps[steps < facts["not_finite_step"]].max(initial=0))
+            dates.append((facts["not_finite_step"], last_finite_step))
     return min(dates, default=(None, None))
 
 
@@ -72,9 +69,9 @@ def _measure(run: Run, split: str, metric: str) -> tuple[CurveFacts, Curve | Non
         facts["not_finite_step"] = int(steps[finite.max(initial=-1) + 1])
     if not finite.size:
         return facts, None
-    curve = Curve(
-        steps[finite].astype(int).tolist(), to_error(metric, values[finite]).tolist(), metric=metric
-    )
+    facts["skipped"] = int(finite[-1]) + 1 - finite.size
+    errors = to_error(metric, values[finite])
+    curve = Curve(steps[finite].astype(int).tolist(), errors.tolist(), metric=metric)
     levels = curve.levels
     indices = {"first": levels.first, "best": levels.best, "last": levels.last}
     facts["levels"] = {name: (curve.steps[at], float(values[finite[at]])) for name, at in indices.items()}

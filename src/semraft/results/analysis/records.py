@@ -217,6 +217,8 @@ class CurveFacts(TypedDict):
     """The step and the logged value of the `first`, the `best` and the `last` finite level."""
     width: NotRequired[int]
     """The number of consecutive values of which a level is the median."""
+    skipped: NotRequired[int]
+    """The number of values that are not finite, but have a finite one after them."""
     is_at_best: NotRequired[bool]
     healthy_step: NotRequired[int]
     worse_step: NotRequired[int]

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from semraft.results.analysis.answer import name_curve
+from semraft.results.analysis.conclusion import counted
 from semraft.results.analysis.curve_facts import find_facts
 from semraft.results.analysis.records import CurveFacts
 from semraft.results.analysis.run_outcomes import describe_facts
@@ -41,6 +42,8 @@ def _describe_curve(facts: CurveFacts) -> str:
         for name, text in format_levels(facts).items()
     )
     clauses = [", ".join(levels) + f" (medians of {width} values)" * (width > 1)]
+    if skipped := facts.get("skipped"):
+        clauses.append(f"without {counted(skipped, 'NaN value')} before that")
     if "worse_step" in facts:
         clauses.append(
             f"worse from step {facts['worse_step']} on, last healthy at step {facts['healthy_step']}"

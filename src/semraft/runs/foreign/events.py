@@ -28,17 +28,15 @@ def read_events(files: Sequence[Path]) -> Iterator[Logged]:
             size -= event.ByteSize() + RECORD_OVERHEAD
             if event.session_log.status == event.session_log.START:
                 purge_step = min(purge_step, event.step)
-                curves = {
-                    tag: [it for it in points if it.step < event.step] for tag, points in curves.items()
-                }
+                for points in curves.values():
+                    points[:] = [point for point in points if point.step < event.step]
             for entry in event.summary.value:
                 is_number = entry.HasField("tensor") and not entry.tensor.string_val
                 if is_number and (values := make_ndarray(entry.tensor)).size == 1:
                     entry.simple_value = values.item()
                 if entry.HasField("simple_value"):
-                    curves.setdefault(entry.tag, []).append(
-                        Point(event.wall_time, event.step, entry.simple_value)
-                    )
+                    point = Point(event.wall_time, event.step, entry.simple_value)
+                    curves.setdefault(entry.tag, []).append(point)
         if size > 0:
             warn(f"{file} is cut off or corrupt: its last {size} bytes are not read")
     folder = files[0].parent

@@ -62,9 +62,9 @@ def name_runs(parts: Mapping[Path, Part], pattern: str = "", roots: Collection[P
     renamed = rename_places(parts, pattern)
     folders = {place: _clean_folders(renamed[place], parts[place].host) for place in parts}
     names = {place: _split_seed(name) for place, name in _shorten(folders).items()}
-    above = {folder for root in roots for folder in _clean_folders(absolute_path(root).parent, "")}
+    outer = {folder for root in roots for folder in _clean_folders(absolute_path(root).parent, "")}
     variants = dict.fromkeys(variant for variant, _ in names.values())
-    names = {place: (_drop_above(variant, variants, above), seed) for place, (variant, seed) in names.items()}
+    names = {place: (_drop_above(variant, variants, outer), seed) for place, (variant, seed) in names.items()}
     families: dict[tuple[str, int | None], list[Path]] = {}
     for place in sorted(parts, key=lambda place: (parts[place].time_s, parts[place].first_step, place)):
         families.setdefault((_RESUMED.sub("", names[place][0]), names[place][1]), []).append(place)

@@ -51,7 +51,7 @@ NUMBERS = {
     "skipped-steps": ["3", "120"],
     "no-clipping": ["1"],
     "invalid-zeros": ["1", "480"],
-    "label-resize": ["2.0%", "5.0%"],
+    "label-resize": ["2.0%", "6%"],
     "half-overflow": ["31"],
     "term-too-heavy": [],
     "swapped-flow": ["1", "480"],

@@ -93,6 +93,7 @@ def test_only_a_loss_that_stays_undefined_dates_a_run(capsys, broken, expected):
         for step in STEPS:
             writer.add_scalar("flow_loss", math.nan if step in broken else 1, step)
     assert diagnose(capsys) == [expected]
+    assert facts_of()["train", "flow_loss"]["skipped"] == (expected is None)
 
 
 def test_no_pixel_is_an_outlier_of_a_flow_that_is_not_finite():
