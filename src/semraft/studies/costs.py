@@ -119,7 +119,7 @@ def estimate_run(config: RunConfig, job: Job, done_steps: int | None, costs: Run
     validation_s = validation.sets_s + validation.fixed_pairs_s + validation.checkpoint_s
     validation_bytes = validation.checkpoint_bytes + validation.scores_bytes
     if not job.steps:
-        return validation_s, validation_bytes + validation.saved_pairs_bytes
+        return validation_s + validation.saved_pairs_s, validation_bytes + validation.saved_pairs_bytes
     first = max(done_steps or 0, config.start_step)
     steps = job.steps - first
     validations = len(set(_list_validated_steps(config, first, job.steps)))
@@ -139,7 +139,7 @@ def estimate_run(config: RunConfig, job: Job, done_steps: int | None, costs: Run
     seconds += steps * costs.steps.step_s + validations * validation_s
     seconds += _estimate_rendering_s(config, steps, costs.steps)
     size = validations * validation_bytes + kept * validation.checkpoint_bytes
-    return seconds, size + validation.saved_pairs_bytes
+    return seconds + validation.saved_pairs_s, size + validation.saved_pairs_bytes
 
 
 def _estimate_rendering_s(config: RunConfig, steps: int, costs: StepCosts) -> float:

@@ -100,10 +100,10 @@ def _describe_costs(
     free = f", and {format_bytes(free_bytes)} are free" if math.isfinite(free_bytes) else ""
     yield f"Disk space: about {format_bytes(disk_bytes)}{free}."
     limited = [costs.steps for costs in measured.values() if costs.steps.loader_remedy]
-    if slowest := max(limited, key=lambda steps: steps.waiting_frac, default=None):
+    if slowest := max(limited, key=lambda steps: steps.loading_frac, default=None):
         yield (
-            f"The loader is the limit: a step waits for its data {100 * slowest.waiting_frac:.0f} % of the "
-            f"time. {slowest.loader_remedy}."
+            f"The loader is the limit: it takes {100 * slowest.loading_frac:.0f} % of a step's time. "
+            f"{slowest.loader_remedy}."
         )
     left_out = ["compiling kernels", "the logs and the report", "runs that fail or roll back"]
     if not is_local:

@@ -17,7 +17,7 @@ from tests.e2e.small_study import enter, run_study, write_inputs
 from tests.unit.studies.fake_study import BASE
 
 STEPS = StepCosts(
-    start_s=0, step_s=1, render_s=0, workers=0, waiting_frac=0, loader_remedy="", is_scaled=False
+    start_s=0, step_s=1, render_s=0, workers=0, loading_frac=0, loader_remedy="", is_scaled=False
 )
 VALIDATION = ValidationCosts(
     sets_s=1000,
@@ -25,6 +25,7 @@ VALIDATION = ValidationCosts(
     checkpoint_s=0,
     checkpoint_bytes=10,
     scores_bytes=0,
+    saved_pairs_s=0,
     saved_pairs_bytes=1,
     is_scaled=False,
 )

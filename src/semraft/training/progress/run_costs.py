@@ -20,12 +20,12 @@ from semraft import runtime
 from semraft.config import RunConfig, changed
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.distributed import joined_processes
-from semraft.evaluation.validate import validate, write_validation
+from semraft.evaluation.validate import keep_pair, validate, write_validation
 from semraft.models.kernel_choice import use_kernels
 from semraft.runs.checkpoints import LAST
 from semraft.runs.directory import PAIRS
 from semraft.runs.pair_scores import VALIDATIONS
-from semraft.sample import FlowDataset, required
+from semraft.sample import Estimate, FlowDataset, required
 from semraft.training import fixed_pairs
 from semraft.training.device import training_device
 from semraft.training.faults.altered_training import alterations_of
@@ -44,10 +44,12 @@ MAX_PAIRS = 24
 """The most steps and the most pairs of a validation set that are timed."""
 WARM_UP_STEPS = 4
 """The further steps in which a GPU or a compiled step selects its kernels and captures its graph."""
-MIN_SET_S = 8.0
-"""The time that a validation set may always take, because scaling a crop leaves out reading and scoring."""
-SAVED_BYTES_PX = 14
-"""The size of a saved pair before its compression: two images and two flows in float16."""
+LONGEST_STEP_S = 14.0
+"""A step that is expected to take longer is scaled from one pair, which overstates a small network's time."""
+SINGLE_STEP_S = 3.0
+"""A step that takes longer is timed only once."""
+FIRST_PAIRS_S = 14.0
+"""The time that one pair of every set may always take, because scaling a crop is far less accurate."""
 PREFETCHED = 2
 """The number of batches that each worker of a DataLoader holds ready."""
 SCENES = 4
@@ -69,7 +71,8 @@ class StepCosts:
     render_s: float
     """The time of rendering a scene of `world`, which `step_s` leaves out. It is 0 if none is rendered."""
     workers: int
-    waiting_frac: float
+    loading_frac: float
+    """The fraction of a step that it loses to the loader."""
     loader_remedy: str
     """What helps if the loader limits the steps, and otherwise an empty string."""
     is_scaled: bool
@@ -84,6 +87,7 @@ class ValidationCosts:
     checkpoint_s: float
     checkpoint_bytes: int
     scores_bytes: float
+    saved_pairs_s: float
     saved_pairs_bytes: float
     """The size of the images, which only the last validation saves."""
     is_scaled: bool
@@ -187,42 +191,55 @@ def _measure_steps(
             session.end_if_agreed(session.agree_on_stop_reason())
         return (clock() - started_s) / count, (session.timer.seconds["data"] - waited_s) / count
 
+    def skip_batches(count: int) -> float:
+        """Return the mean time of some batches that no step competes with."""
+        started_s = clock()
+        for _ in range(count):
+            next(batches)
+        return (clock() - started_s) / count
+
+    loading_s = 0.0
     may_scale = device.type == "cpu" and session.fast_step.form == "eager"
     pairs = 1 if may_scale else 0
     run_steps(1, pairs)
     setup_s = clock() - began_s
     render_s = _time_rendering(session, clock)
     if render_s:  # Afterwards, every worker has all of these scenes in its memory.
-        for _ in range(math.ceil(2 * SCENES / config.optim.batch) * max(session.workers, 1)):
-            next(batches)
+        skip_batches(math.ceil(2 * SCENES / config.optim.batch) * max(session.workers, 1))
     step_s, waiting_s = run_steps(1, pairs)
     start_s = setup_s - step_s
     if may_scale:
         step_s = waiting_s + config.optim.batch * (step_s - waiting_s)
-    is_scaled = may_scale and 3 * step_s > budget_s
-    if not is_scaled:
-        first_s, _ = run_steps(1 if may_scale else WARM_UP_STEPS)
+    is_scaled = may_scale and config.optim.batch > 1 and step_s > LONGEST_STEP_S
+    if not may_scale or (config.optim.batch > 1 and not is_scaled):
+        step_s, waiting_s = run_steps(1 if may_scale else WARM_UP_STEPS)
+    if step_s < SINGLE_STEP_S or not may_scale:
+        first_s = step_s
         workers = max(session.workers, 1)
-        if session.workers:  # The batches that they have loaded in advance would hide a slow loader.
-            for _ in range(PREFETCHED * workers):
-                next(batches)
+        if session.workers:
+            skip_batches(PREFETCHED * workers)  # They were loaded in advance, and would hide a slow loader.
+            loading_s = skip_batches(PREFETCHED * workers)
             run_steps(1)
         # The workers deliver their batches together, so only whole rounds give the mean wait.
-        rounds = math.ceil(min(MAX_STEPS, budget_s / 2 / min(step_s, first_s)) / workers)
-        step_s, waiting_s = run_steps(rounds * workers)
+        affordable = budget_s / max(first_s, loading_s)
+        rounds = math.ceil(min(MAX_STEPS, affordable / 2) / workers)
+        step_s, waiting_s = run_steps(min(rounds * workers, math.ceil(affordable)))
         start_s += max(0, first_s - step_s) * (1 if may_scale else WARM_UP_STEPS)
         trained = range(config.start_step + 1, config.optim.steps + 1)
         if statistics_frac := fmean(separates_terms(config, number, state.is_compiled) for number in trained):
             step_s += statistics_frac * max(0, run_steps(1, separates=True)[0] - step_s)
+    if device.type == "cpu" and loading_s > step_s / 2:
+        # The workers take the cores from the step, which then becomes slow instead of waiting.
+        waiting_s = min(max(waiting_s, loading_s), step_s)
     is_limited = 100 * waiting_s / step_s > MAX_WAITING_PCT
     return StepCosts(
         start_s=start_s,
         step_s=step_s,
         render_s=render_s,
         workers=session.workers,
-        waiting_frac=waiting_s / step_s,
+        loading_frac=waiting_s / step_s,
         loader_remedy=loading_remedy(session.fixed_pairs.datasets, session.workers, device) * is_limited,
-        is_scaled=is_scaled and config.optim.batch > 1,
+        is_scaled=is_scaled,
     )
 
 
@@ -261,31 +278,37 @@ def _measure_validation(
         first_s = seconds(score)  # This also reads the pair.
         return first_s if first_s > budget_s / 4 else min(seconds(score), seconds(score))
 
-    def score_pairs(split: str, indices: tuple[int, ...], keep_pairs: bool) -> None:
-        subset = {split: (session.validation[split][0], indices)}
-        scored = validate(state.scored, subset, session.config, run, session.processes, keep_pairs)
-        if not keep_pairs:
-            write_validation(scored, run, state.step, tracker)
+    def score_pairs(split: str, count: int) -> None:
+        dataset, indices = session.validation[split]
+        subset = {split: (dataset, indices[:count])}
+        scored = validate(state.scored, subset, session.config, run, session.processes, keep_pairs=False)
+        write_validation(scored, run, state.step, tracker)
 
     crop_s = time_crop(config.num_updates)
     longer_crop_s = 0.0
-    sets_s = scores_bytes = saved_bytes = 0.0
+    sets_s = scores_bytes = saved_s = saved_bytes = 0.0
     set_budget_s = budget_s / max(1, len(session.validation))
     for split, (dataset, indices) in session.validation.items():
         sample = dataset[indices[0]]
         crops = sample.valid.size / math.prod(config.data.crop)
         saved = min(config.saved_pairs, len(indices))
-        if 2 * crops * crop_s * config.validation_updates / config.num_updates > max(set_budget_s, MIN_SET_S):
+        saved_s += saved * seconds(
+            partial(keep_pair, run / PAIRS / split, sample, Estimate(flows=[sample.flow]))
+        )
+        saved_bytes += saved * _count_bytes(run / PAIRS / split)
+        expected_s = crops * crop_s * config.validation_updates / config.num_updates
+        if expected_s > FIRST_PAIRS_S / len(session.validation):
             longer_crop_s = longer_crop_s or time_crop(config.validation_updates)
             sets_s += len(indices) * crops * longer_crop_s
-            saved_bytes += saved * SAVED_BYTES_PX * sample.valid.size
             continue
-        first_s = seconds(partial(score_pairs, split, indices[:1], True))
-        most = SCENES if dataset.name == "world" and not _is_rendered(dataset) else MAX_PAIRS
-        count = max(1, min(most, len(indices), int(set_budget_s / first_s)))
-        sets_s += len(indices) / count * seconds(partial(score_pairs, split, indices[:count], False))
+        count = 1
+        pairs_s = seconds(partial(score_pairs, split, count))
+        if 2 * pairs_s < set_budget_s:  # Otherwise, the pair takes so long that its warm-up hardly matters.
+            most = SCENES if dataset.name == "world" and not _is_rendered(dataset) else MAX_PAIRS
+            count = min(most, len(indices), int(set_budget_s / pairs_s))
+            pairs_s = seconds(partial(score_pairs, split, count))
+        sets_s += len(indices) / count * pairs_s
         scores_bytes += len(indices) / count * _count_bytes(run / VALIDATIONS)
-        saved_bytes += saved * _count_bytes(run / PAIRS / split)
     checkpoint_s = seconds(partial(state.save, run / LAST, session.config))
     return ValidationCosts(
         sets_s=sets_s,
@@ -293,6 +316,7 @@ def _measure_validation(
         checkpoint_s=checkpoint_s,
         checkpoint_bytes=(run / LAST).stat().st_size,
         scores_bytes=scores_bytes,
+        saved_pairs_s=saved_s,
         saved_pairs_bytes=saved_bytes,
         is_scaled=bool(longer_crop_s),
     )
