@@ -4,7 +4,7 @@
     python -m benchmarks.timing.dry_run validation
     python -m benchmarks.timing.dry_run loader
 
-Each study takes over five minutes on two cores. The machine must be otherwise idle.
+The machine must be otherwise idle. Raise `--steps` if a study takes less than five minutes.
 """
 
 import re
@@ -28,18 +28,18 @@ class Workload(NamedTuple):
 
 WORKLOADS = {
     # A tiny network from scratch on rendered scenes, with as many runs at a time as there are cores.
-    "scenes": Workload("smoke --data.world.scenes 200 --validate-every 500 --checkpoint-every 100", 4500),
+    "scenes": Workload("smoke --data.world.scenes 200 --validate-every 500 --checkpoint-every 100", 3000),
     # Fine-tuning with four variants, whose validations take about as long as their steps.
     "validation": Workload(
         "viper-demo --seeds 0 --data.root frames --validate-every 40",
-        320,
+        400,
         "--train 40 --val 64 --size 128 256",
     ),
     # Small crops of large frames, which one worker cannot decode as fast as the steps need them.
     "loader": Workload(
         "viper --only base,v1 --seeds 0 --jobs 1 --data.root frames --data.validation viper --weights random "
         "--model.arch tiny --data.crop 64 64 --data.workers 1 --num-updates 2 --validation-updates 2",
-        600,
+        350,
         "--train 3 --val 1 --size 1080 1920",
     ),
 }
