@@ -37,7 +37,7 @@ def _write_page(folder: Path, path: Path, without_pictures: Sequence[str]) -> No
         write_text(path, render_message(folder.resolve().name, hide_places(str(error))))
 
 
-def _read_states(page: Path) -> list[tuple[str, str]]:
+def _read_states(page: Path) -> list[tuple[str, str | None]]:
     """Return the states in the summary that a page holds, or none if it has no such summary."""
     with suppress(IndexError, KeyError, ValueError):
         summary = re.findall(rb'id="summary">(.*?)</script>', page.read_bytes())[0]
@@ -45,5 +45,5 @@ def _read_states(page: Path) -> list[tuple[str, str]]:
     return []
 
 
-def _list_states(outcomes: Iterable[RunOutcome]) -> list[tuple[str, str]]:
+def _list_states(outcomes: Iterable[RunOutcome]) -> list[tuple[str, str | None]]:
     return [(outcome["run"], outcome["kind"]) for outcome in outcomes]
