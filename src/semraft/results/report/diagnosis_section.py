@@ -80,7 +80,7 @@ def _checks(diagnosis: Diagnosis) -> list[tuple[str, str]]:
     for name, cause in CAUSES.items():
         check = cause.check(diagnosis.record)
         if check is None:
-            result = "not checked (the run has not recorded it)"
+            result = "not checked (the run has no such values)"
         elif check.first_step is not None:
             result = f"fails ({check.text})"
         elif check.is_skipped:
