@@ -94,7 +94,7 @@ def remove_outliers(values: Values) -> Values:
 
 def find_floor(values: Values) -> Values:
     """Return the highest curve below the values that only falls and then rises. It lacks their spikes."""
-    return np.maximum(np.minimum.accumulate(values), lowest_from(values))
+    return np.asarray(np.maximum(np.minimum.accumulate(values), lowest_from(values)))
 
 
 def lowest_from(values: Values) -> Values:

@@ -56,8 +56,8 @@ def fit_onsets(curves: Sequence[tuple[Sequence[int], Values]]) -> list[Onset]:
     begun = np.array([np.searchsorted(steps, times, side="right") for steps, *_ in fits]).clip(1)
     misfits = np.array(
         [
-            np.where(indices < len(steps), np.interp(indices, *fit), np.inf)
-            for indices, (steps, *fit) in zip(begun, fits, strict=True)
+            np.where(indices < len(steps), np.interp(indices, begins, of_begins), np.inf)
+            for indices, (steps, begins, of_begins) in zip(begun, fits, strict=True)
         ]
     )
     dates = list(_find_dates(misfits))

@@ -26,7 +26,10 @@ def find_facts(run: Run) -> list[CurveFacts]:
         worse = [(facts, curve) for facts, curve in on_axis if curve]
         onsets = fit_onsets([(curve.steps, curve.logs) for _, curve in worse])
         for (facts, _), onset in zip(worse, onsets, strict=True):
-            facts["healthy_step"], facts["worse_step"] = onset
+            facts["worse_step"] = onset.first_step
+            # Another curve may have begun to rise before this one had its best level.
+            best_step, _ = facts["levels"]["best"]
+            facts["healthy_step"] = max(onset.healthy_step, best_step if best_step < onset.first_step else 0)
     return [facts for facts, _ in measured]
 
 
