@@ -84,10 +84,11 @@ def test_a_drive_becomes_a_run_that_resumes(tmp_path, capsys):
 
 @pytest.mark.extended
 def test_a_standing_camera_is_rejected(tmp_path, capsys, rng):
-    noisy = drive_frames()[0] + rng.normal(0, 3, (7, *SIZE, 3))
+    tiles = np.kron(rng.integers(40, 200, (12, 20, 3)), np.ones((16, 16, 1)))
+    noisy = tiles + rng.normal(0, 3, (19, *tiles.shape))
     drive = write_folder(tmp_path / "drive", noisy.clip(0, 255).astype(np.uint8))
     assert run(["adapt", str(drive), "--out", str(tmp_path / "run")]) == 2
-    assert "6 show a stationary camera" in capsys.readouterr().err
+    assert "18 show a stationary camera" in capsys.readouterr().err
     assert not (tmp_path / "run/config.json").exists()
 
 

@@ -26,13 +26,14 @@ def film_wall(count, zoom_per_frame=0.0, gain_per_frame=0.0):
     frames = []
     for number in range(count):
         zoom = cv2.getRotationMatrix2D((160, 90), 0, 1 + zoom_per_frame * number)
-        frame = cv2.convertScaleAbs(cv2.warpAffine(wall, zoom, (320, 180)), alpha=1 + gain_per_frame * number)
+        gain = 1 + gain_per_frame * number
+        frame = cv2.convertScaleAbs(cv2.warpAffine(wall, zoom, (320, 180)), alpha=gain, beta=120 * (1 - gain))
         frame[150:170, 20:50] = 255 * (number % 2)
         frames.append(cv2.cvtColor(frame, cv2.COLOR_GRAY2RGB))
     return frames
 
 
-@pytest.mark.parametrize("gain_per_frame", [0, 0.006])
+@pytest.mark.parametrize("gain_per_frame", [0, 0.02])
 def test_a_stream_stands_after_half_a_second_and_has_the_flow_of_a_stop_before(gain_per_frame):
     steps = observe(film_wall(17, gain_per_frame=gain_per_frame))
     assert all(step.hints.is_stationary for step in steps[1:])

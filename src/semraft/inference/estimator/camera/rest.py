@@ -15,6 +15,7 @@ from semraft.inference.estimator.scene.correspondence.matching import Gray
 
 REST_S = 0.5
 TEST_EVERY_S = 0.16
+LEVEL_BANDS = 16
 REST_PX = 1.0
 MIN_RESTING_FRAC = 0.4
 """This fraction of the corners must stay within `REST_PX`. Traffic moves up to half of them at a stop."""
@@ -53,8 +54,12 @@ def observe_rest(
 def _has_rested(old: Gray, pair: GrayPair, heading: Values, was_resting: bool, has_driven: bool) -> bool:
     """Compare the end of a pair with an old frame. A vehicle that was seen to brake needs no landmarks."""
     new = pair.grays[1]
-    gain = np.median((new[::8, ::8] + 1.0) / (old[::8, ::8] + 1.0))  # The exposure may have changed.
-    old = cv2.convertScaleAbs(old, alpha=float(gain))
+    # The exposure or the standard levels may have changed, so each band of gray levels gets its own offset.
+    samples = np.stack([old[::4, ::4].ravel(), new[::4, ::4].ravel()]).astype(np.float32)
+    samples[1] -= samples[0]
+    bands = np.array_split(samples[:, samples[0].argsort()], LEVEL_BANDS, axis=1)
+    levels, offsets = np.transpose([np.median(band, axis=1) for band in bands])
+    old = cv2.LUT(old, cv2.convertScaleAbs(np.arange(256) + np.interp(np.arange(256), levels, offsets)))
     pair = pair._replace(grays=[old, new], tracks=track_corners(old, new, pair.ignored))
     rotation, residuals_px = fit_rotation(pair)
     landmarks = count_landmarks(pair, rotation, residuals_px, heading)
