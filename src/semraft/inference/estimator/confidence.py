@@ -36,13 +36,15 @@ MIN_DISTANCE_PX = 1.0
 """A nearer rival is the same motion."""
 GAP_PX = 21
 """Narrower gaps between contradicted pixels are the blank parts of the same thing."""
-BLANK_SIDE_PX = 9
+BLANK_SIDE_PX = 15
 BLANK_LEVELS = 6
 """A window of that side is blank if its gray levels have a smaller range."""
+MAX_GUESSED = 0.5
+"""The highest confidence of a blank pixel that no surface explains. Nothing refutes it, so it is not 0."""
 
 
 def lower_confidence(scene: Scene, image1: Image, image2: Image, fixed: Mask | None = None) -> Scene:
-    """Set the confidence to 0 where zero flow or DIS matches clearly better, and on blank unexplained pixels.
+    """Set the confidence to 0 where zero flow or DIS matches clearly better, and limit it on blank pixels.
 
     `fixed` marks the pixels that the user has declared as fixed, which keep their confidence.
     """
@@ -62,12 +64,13 @@ def lower_confidence(scene: Scene, image1: Image, image2: Image, fixed: Mask | N
     wins = [(measure_error(rival) < limit) & (length(rival - own) > MIN_DISTANCE_PX) for rival in rivals]
     is_blank = cv2.morphologyEx(gray1, cv2.MORPH_GRADIENT, np.ones((BLANK_SIDE_PX,) * 2)) < BLANK_LEVELS
     is_guessed = is_blank & ~_is_road_or_sky(scene, pixels, own)
-    is_refuted = resize_mask(
-        dilate(close_gaps(np.logical_or(*wins), GAP_PX), 3) | is_guessed, scene.moving.shape
-    )
+    is_refuted = dilate(close_gaps(np.logical_or(*wins), GAP_PX), 3)
+    is_guessed, is_refuted = (resize_mask(mask, scene.moving.shape) for mask in (is_guessed, is_refuted))
+    confidence = np.where(is_guessed, np.minimum(scene.confidence, MAX_GUESSED), scene.confidence)
+    confidence *= ~is_refuted
     if fixed is not None:
-        is_refuted = is_refuted & ~resize_mask(fixed, is_refuted.shape)
-    return replace(scene, confidence=scene.confidence * ~is_refuted)
+        confidence = np.where(resize_mask(fixed, confidence.shape), scene.confidence, confidence)
+    return replace(scene, confidence=confidence)
 
 
 def _is_road_or_sky(scene: Scene, pixels: Positions, targets: Positions) -> Mask:

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from semraft.inference.estimator.camera.agreement import adopt_travel
-from semraft.inference.estimator.confidence import lower_confidence
+from semraft.inference.estimator.confidence import MIN_CONFIDENCE, lower_confidence
 from semraft.inference.estimator.tracking.motions import confirm_motions
 from semraft.inference.writers.tables import TABLES, MeanSpeed
 from tests.unit.inference.jobs.pair_facts import car, facts_of
@@ -35,8 +35,8 @@ def test_a_blank_pixel_is_confident_only_as_sky_or_road(flow_px, has_road, sky, 
     image = np.zeros((40, 60, 3), np.uint8)
     scene = facts_of().scene
     scene = replace(scene, flow=scene.flow + flow_px, confidence=scene.confidence + 1, has_road=has_road)
-    confidence = lower_confidence(scene, image, image).confidence
-    assert (confidence[:18].mean(), confidence[22:].mean()) == (sky, ground)
+    is_confident = lower_confidence(scene, image, image).confidence > MIN_CONFIDENCE
+    assert (is_confident[:18].mean(), is_confident[22:].mean()) == (sky, ground)
 
 
 def test_the_table_has_the_confident_fraction():
