@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from semraft.storage.atomic import follow_link, is_device, trial_folder
-from semraft.storage.checksums import content_checksum, is_text
+from semraft.storage.checksums import content_checksum
 from semraft.storage.identity import Identity, identify_inputs, state_request
 from semraft.storage.output_folder import AN_INPUT, OutputFolder, read_stamp
 from semraft.storage.output_places import require_output_folder, require_writable_folder, suggest_writable
@@ -17,7 +17,6 @@ from semraft.storage.own_code import Edits
 from semraft.storage.paths import PathName, absolute_path, is_same_path
 from semraft.storage.protected import describe_protected
 from semraft.storage.shipped import hugging_face
-from semraft.storage.suffixes import FILE_SUFFIXES
 from semraft.system.files import as_only_writer
 from semraft.system.notices import switch, warn
 
@@ -65,10 +64,6 @@ class OutputFile(NamedTuple):
         for place in (absolute_path(self.path), self.path.parent.resolve() / self.path.name, path.resolve()):
             if description := describe_protected(place):
                 raise folder.final_refusal(path.name, description)
-        # A dataset or a folder of flow has too many files to list them all as inputs.
-        is_data = path.suffix.lower() in FILE_SUFFIXES and not is_text(path)
-        if self.overwrite and is_data and self.kind == "scores":
-            raise folder.final_refusal(path.name, "named like an image, flow or weights")
         if not self.overwrite and (obstacle := self.describe_obstacle()):
             raise folder.refusal(path.name, obstacle)
 
