@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from semraft.storage.paths import user_path
+
 _WORD = r'[^\s/\\"`,;=]+'
 _START = r"""(?<![^\s"'`=(,\[])"""
 _FOLDERS = re.compile(
@@ -30,7 +32,7 @@ def hide_places(value: Any) -> Any:
 
 def hide_in_command(command: str) -> str:
     """Shorten the paths of a command. Those in the working folder or the home folder can still be pasted."""
-    here, home = Path.cwd(), Path(os.path.expanduser("~"))
+    here, home = Path.cwd(), user_path("~")
     # A path that starts above the home folder would hold the user's name.
     starts = {home: "~/"} if here in home.parents else {here: "", home: "~/"}
     for folder, start in starts.items():
