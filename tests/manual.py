@@ -68,7 +68,9 @@ def mentioned_in(page: Path) -> list[list[str]]:
     return [command for command in found if " ".join(command) not in main.COMMANDS]
 
 
-def commands_in_table(page: Path) -> list[list[str]]:
-    """Return the commands in the table of a page. test_docs.py parses them."""
-    cells = re.findall(r"(?m)\| `(semraft .*)` \|$", page.read_text("utf-8"))
-    return [command for cell in cells for command in commands_in(cell)]
+def selections_of_guide() -> list[tuple[str, str]]:
+    """Return each study and value of `--only` in the guide. Its table lists those of the study `viper`."""
+    in_table = re.findall(r"(?m)^\| `([\w-]+(?:,[\w-]+)+)` \|", GUIDE.read_text("utf-8"))
+    commands = [command for command in commands_of(GUIDE) + mentioned_in(GUIDE) if "--only" in command]
+    selections = [(command[2], command[command.index("--only") + 1]) for command in commands]
+    return sorted({*selections, *(("viper", only) for only in in_table)})

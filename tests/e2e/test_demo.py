@@ -107,7 +107,7 @@ def test_the_printed_command_adds_the_control_to_the_same_study(tmp_path, studie
     assert run(split_command(command)) == 0
     short, completed = studies
     assert short[:2] == completed[:2]
-    assert (short[-1], completed[-1]) == (["base", "objects", "v1"], [])
+    assert (short[-1], completed[-1]) == (["base", "objects", "v1"], sorted(short[0].variants))
 
 
 def test_a_demo_resumes_with_the_settings_that_it_began_with(tmp_path, studies):

@@ -20,14 +20,14 @@ from semraft.results.report.report import write_page
 from semraft.results.report.text_forms import full_text, short_summary
 from semraft.runs.study_layout import START
 from semraft.studies.built_in.catalog import STUDIES
-from tests.manual import GUIDE, commands_in_table
+from tests.manual import selections_of_guide
 from tests.property.drawn_studies import SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
 from tests.unit.results.summaries import summarize_study
 
 pytestmark = pytest.mark.extended
 
 SEEDS = range(*map(int, os.environ.get("SEMRAFT_ANSWER_SEEDS", "0:1").split(":")))
-OF_THE_GUIDE = [(one[2], one[one.index("--only") + 1]) for one in commands_in_table(GUIDE) if "--only" in one]
+OF_THE_GUIDE = selections_of_guide()
 """These selections include the README's."""
 SELECTIONS = [
     *((name, "") for name in STUDIES),

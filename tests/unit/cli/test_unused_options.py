@@ -25,7 +25,7 @@ def frames(tmp_path, monkeypatch):
         raise ValueError("stopped")
 
     monkeypatch.setattr(Job, "_check", stop)
-    monkeypatch.setattr("semraft.cli.study_commands._run", stop)
+    monkeypatch.setattr("semraft.studies.runner.run_study", stop)
     monkeypatch.chdir(tmp_path)
     Path("frames").mkdir()
     for number in range(5):

@@ -110,7 +110,8 @@ CUT_OFF = """[...document.querySelectorAll(".scroll")]
 @pytest.mark.parametrize("variants", [1, 9])
 def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path: Path, variants: int) -> None:
     effects = {
-        f"signed-distance-with-a-long-name-{n}": (-0.3 - n, -0.28 - n, -0.31 - n) for n in range(variants)
+        f"signed-distance-with-a-long-name-{n}": tuple(-px - n / 4 for px in (0.3, 0.28, 0.31))
+        for n in range(variants)
     }
     study = make_study(tmp_path, {"base": (0.0,) * 3, **effects})
     question = "Does a semantic loss improve the flow of moving objects that have no ground truth?"

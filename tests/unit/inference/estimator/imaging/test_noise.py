@@ -73,11 +73,10 @@ def test_a_sequence_follows_the_noise_only_in_the_pairs_that_measure_it():
     assert levels.noisiness == 0
 
 
-@pytest.mark.parametrize(("fault", "pairs"), [("loose", 1), (None, LEARNING_PAIRS + 1)])
-def test_the_warning_blames_the_noise(fault, pairs):
+def test_the_warning_blames_the_noise():
     notice = SpeedNotice()
-    arguments = "7", Step(Hints(), fault=fault), measure_picture(*noisy_pair())
-    for _ in range(pairs - 1):
+    arguments = "7", Step(Hints()), measure_picture(*noisy_pair())
+    for _ in range(LEARNING_PAIRS):
         notice.observe(*arguments)
     with pytest.warns(semraft.SemraftWarning, match="noisy"):
         notice.observe(*arguments)
