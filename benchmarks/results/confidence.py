@@ -2,7 +2,7 @@
 
     python -m benchmarks.results.confidence --data FOLDER
 
-A dashcam's pair ends a range of four pairs with `--fast`, and its error is the mean EPE of its planes.
+A dashcam's pair ends a range of four pairs, and its error is the mean EPE of its planes.
 KITTI's pairs are predicted one by one. A correlation of -1 would mean that the share orders them perfectly.
 """
 
@@ -29,10 +29,10 @@ type Score = tuple[float, float]
 """The share of confident pixels, and the EPE in pixels."""
 
 
-def score_dashcam(model: FlowNetwork, pair: PlanePair) -> Score:
+def score_dashcam(model: FlowNetwork, pair: PlanePair, fast: bool) -> Score:
     cut = Cut(pair.frame + 1 - RANGE_PAIRS, pair.frame + 1)
     with tempfile.TemporaryDirectory() as out:
-        semraft.predict_files(model, pair.clip, out, formats=["npy", "pairs"], cut=cut, fast=True)
+        semraft.predict_files(model, pair.clip, out, formats=["npy", "pairs"], cut=cut, fast=fast)
         flow = np.load(max(Path(out).glob("*.npy")))
         *_, row = csv.DictReader(next(Path(out).glob("*_pairs.csv")).read_text("utf-8").splitlines())
     return float(row["confident_frac"] or "nan"), fmean(region.score(flow)[1] for region in pair.regions)
@@ -51,15 +51,14 @@ def main() -> None:
     data = parser.parse_args().data
     warnings.simplefilter("ignore", semraft.SemraftWarning)
     model = semraft.load()
-    by_clip = defaultdict(list)
-    for pair in read_pairs(data):
-        by_clip[pair.clip].append(score_dashcam(model, pair))
     kitti = semraft.open_dataset("kitti-2012", data / "kitti2012_rebuilt", "val")
-    groups = {
-        "dashcam pairs": [score for scores in by_clip.values() for score in scores],
-        "clips": [np.nanmean(scores, axis=0) for scores in by_clip.values()],
-        "pairs of KITTI 2012": [score_kitti(model, kitti[index]) for index in range(len(kitti))],
-    }
+    groups = {"pairs of KITTI 2012": [score_kitti(model, kitti[index]) for index in range(len(kitti))]}
+    for method, fast in (("by default", False), ("with --fast", True)):
+        by_clip = defaultdict(list)
+        for pair in read_pairs(data):
+            by_clip[pair.clip].append(score_dashcam(model, pair, fast))
+        groups[f"dashcam pairs {method}"] = [score for scores in by_clip.values() for score in scores]
+        groups[f"clips {method}"] = [np.nanmean(scores, axis=0) for scores in by_clip.values()]
     for name, scores in groups.items():
         correlation = spearmanr(scores, nan_policy="omit").statistic
         print(f"{len(scores)} {name}: rank correlation {correlation:.2f}")

@@ -13,7 +13,6 @@ ROW = np.dtype(
         ("right_m", "<f4"),  # The step over the ground, in the axes of the pair's first frame.
         ("ahead_m", "<f4"),
         ("turn_rad", "<f4"),  # To the right.
-        ("confident_frac", "<f4"),  # NaN for a repeated frame.
         ("cause", "u1"),  # The index in `CAUSES`.
         ("motion", "u1"),  # The index in `MOTIONS`.
         ("is_timed", "?"),

@@ -220,7 +220,6 @@ def _summarize(
         mean_m_s = np.average(rows["speed_m_s"][has_speed], weights=rows["duration"][has_speed])
         mean_km_h = KM_H_PER_M_S * float(mean_m_s)
         top_km_h = KM_H_PER_M_S * _top_speed_m_s(rows)
-    confident = rows["confident_frac"][np.isfinite(rows["confident_frac"])]
     return DriveSummary(
         name=printable(name),
         pairs=len(rows),
@@ -233,6 +232,5 @@ def _summarize(
         ),
         closest_m=encounters[0].distance_m if encounters else None,
         speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
-        confident_frac=round(float(confident.mean()), 4) if confident.size else None,
         lacks_road=bool(np.isin(rows["cause"], [_CAUSE["no road"], _CAUSE["unknown"]]).mean() > 0.5),
     )

@@ -72,7 +72,6 @@ def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, 
     row["speed_m_s"] = travel.speed_m_s if cause == "measured" else math.nan
     row["speed_std_m_s"] = travel.speed_std_m_s or 0
     row["right_m"], row["ahead_m"], row["turn_rad"] = _step_over_ground(facts, before, after)
-    row["confident_frac"] = facts.confident_frac  # None becomes NaN.
     row["cause"] = list(CAUSES).index(cause)
     row["motion"] = MOTIONS.index(facts.status) if facts.status in MOTIONS else 0
     row["is_bridged"] = "bridged" in guesses

@@ -45,11 +45,6 @@ class PairFacts(NamedTuple):
         return measured_travel(self.step, self.scene)
 
     @property
-    def confident_frac(self) -> float | None:
-        """The fraction of the pixels whose flow is confident."""
-        return None if self.step.is_repeated else float(np.mean(self.scene.confidence > MIN_CONFIDENCE))
-
-    @property
     def has_scale(self) -> bool:
         """Whether the pair can have results in meters."""
         return self.lens is None or self.lens.has_scale
@@ -153,7 +148,8 @@ def _pair_rows(facts: PairFacts) -> list[Row]:
     mean_px = cv2.mean(cv2.magnitude(*cv2.split(scene.flow)))[0]
     moving_frac = None if scene.is_rejected else np.count_nonzero(scene.moving) / scene.moving.size
     reason = REPEATED if facts.step.is_repeated else scene.reason
-    ending = travel.speed_m_s, travel.speed_std_m_s, facts.confident_frac
+    confident_frac = None if facts.step.is_repeated else np.mean(scene.confidence > MIN_CONFIDENCE)
+    ending = travel.speed_m_s, travel.speed_std_m_s, confident_frac
     return [[facts.status, scene.has_road, *focus, *angles, mean_px, moving_frac, reason, *ending]]
 
 

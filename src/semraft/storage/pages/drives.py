@@ -25,10 +25,8 @@ class DriveSummary(msgspec.Struct, frozen=True):
     closest_m: float | None
     speeds_km_h: list[int | None]
     """A few speeds from the start to the end."""
-    confident_frac: float | None = None
-    """The mean fraction of the pixels whose flow is confident."""
     lacks_road: bool = False
-    """Whether most pairs show neither a road nor a stop. Raindrops can then be confident in its place."""
+    """Whether most pairs show neither a road nor a stop."""
 
 
 def record_failure(out: Path, name: str, problem: str) -> None:
