@@ -64,6 +64,8 @@ def fit_onsets(curves: Sequence[tuple[Sequence[int], Values]]) -> list[Onset]:
     onsets = []
     for (steps, *_), indices, of_curve in zip(fits, begun, misfits, strict=True):
         _, best, latest = min((of_curve[best], best, latest) for best, latest in dates)
+        # The later rise of another curve must not postpone one that this curve shows clearly.
+        latest = int(np.flatnonzero(of_curve[: latest + 1] <= of_curve[best] + MAX_MISFIT)[-1])
         onsets.append(Onset(int(steps[indices[best] - 1]), int(steps[min(indices[latest], len(steps) - 1)])))
     return onsets
 

@@ -61,3 +61,9 @@ def test_a_share_that_scatters_has_risen_only_if_it_falls(rng):
 def test_a_spike_that_has_passed_does_not_hide_the_fall_of_a_share():
     errors = [40, 38, 37, 37.5, 36.5, 37, 80, 36, 37, 36.5, 46, 47, 46.5, 47]
     assert find_course(Curve(range(1, 15), errors, metric="1px")).onset == 11
+
+
+def test_a_later_rise_of_another_curve_does_not_postpone_a_clear_one():
+    early, late = [3.1, 7.0, 5.0, 3.8, 5.9, 5.6, 5.9], [3.1, 2.6, 2.3, 2.2, 4.2, 3.3, 2.7]
+    onsets = fit_onsets([(range(0, 700, 100), np.log(errors)) for errors in (early, late)])
+    assert onsets == [(0, 100), (300, 400)]
