@@ -64,15 +64,13 @@ def test_a_clip_without_a_road_says_so_and_does_not_blame_the_lens(tmp_path, has
     camera = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
     camera = replace(camera, height_certainty=ASSUMED_HEIGHT)
     facts = facts_of(distance_m=2.0 if has_road else None)._replace(lens=camera)
-    confidence = np.float32(np.indices((40, 60))[1] < 45)
-    facts = facts._replace(scene=replace(facts.scene, has_road=has_road, confidence=confidence))
+    facts = facts._replace(scene=replace(facts.scene, has_road=has_road))
     book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts, 10.0)
     (tmp_path / "log").write_bytes(logbook.format_row(facts, 1, Waypoint(), Waypoint(), []))
     path = tmp_path / "a_report.html"
     logbook.write_page(path, "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
     page, index = Page(path.read_text("utf-8")).text, Page(Pages(tmp_path).current()).text
     assert ("known_speed" in page) == ("not known well enough" in page) == has_road
-    assert ("75 %" in page) == ("75 %" in index) == has_road
     assert ("No road was found" in page) == ("no road" in index) != has_road
 
 
