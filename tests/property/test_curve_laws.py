@@ -90,7 +90,11 @@ def check_steps(answer, variants, kinds):
         step = int(printed[1])
         assert all(step < onset for onset in onsets)
         assert all(ratios_to_best(errors)[step // INTERVAL] < 1.3 for errors in curves)
-    if onsets and (dated := re.findall(r"(?:from|by) step (\d+)", answer)) and "than the start" not in answer:
+    if (
+        onsets
+        and (dated := re.findall(r"(?:from|by) steps? (\d+)", answer))
+        and "than the start" not in answer
+    ):
         assert min(map(int, dated)) <= min(onsets)
     for split, *values in re.findall(r"error on (\S+): start (\S+), best (\S+), last ([\d.]+)", answer):
         of_split = [run[split] for runs in variants.values() for run in runs if run]
