@@ -69,7 +69,7 @@ def mentioned_in(page: Path) -> list[list[str]]:
 
 
 def selections_of_guide() -> list[tuple[str, str]]:
-    """Return each study and value of `--only` in the guide. Its table lists those of the study `viper`."""
+    """Return the guide's values of `--only` with their studies. The values in its table belong to `viper`."""
     in_table = re.findall(r"(?m)^\| `([\w-]+(?:,[\w-]+)+)` \|", GUIDE.read_text("utf-8"))
     commands = [command for command in commands_of(GUIDE) + mentioned_in(GUIDE) if "--only" in command]
     selections = [(command[2], command[command.index("--only") + 1]) for command in commands]

@@ -5,10 +5,14 @@ import shutil
 from pathlib import Path
 
 
+def existing_parent(path: Path) -> Path:
+    """Return a path if it exists, and otherwise its nearest parent that does."""
+    return next(place for place in (path, *path.absolute().parents) if place.exists())
+
+
 def free_disk_bytes(path: Path) -> float:
     """Return the free bytes on the disk of a path, which need not exist yet."""
-    existing = next(place for place in (path, *path.absolute().parents) if place.exists())
-    disk = shutil.disk_usage(existing)
+    disk = shutil.disk_usage(existing_parent(path))
     return disk.free if disk.total else math.inf  # Some network file systems report no size.
 
 

@@ -32,7 +32,8 @@ def hide_places(value: Any) -> Any:
 
 def hide_in_command(command: str) -> str:
     """Shorten the paths of a command. Those in the working folder or the home folder can still be pasted."""
-    here, home = Path.cwd(), user_path("~")
+    here = Path.cwd()
+    home = user_path("~")
     # A path that starts above the home folder would hold the user's name.
     starts = {home: "~/"} if here in home.parents else {here: "", home: "~/"}
     for folder, start in starts.items():

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from semraft.config.formats import FORMATS
 from semraft.inference.job_options import JobOptions
 from semraft.storage.output_folder import RECORD, name_starts, written_before
-from semraft.system.disks import format_bytes, free_disk_bytes
+from semraft.system.disks import existing_parent, format_bytes, free_disk_bytes
 from semraft.system.notices import inform, option, warn
 
 OVERLAY_BYTES_PER_PIXEL = {".mp4": 0.05, ".webm": 0.05, ".avi": 0.2}
@@ -56,9 +56,9 @@ def _estimate_needs(extents: Sequence[Extent], options: JobOptions) -> dict[Path
     overlays = [_estimate_overlay(extent) for extent in extents]
     needs: dict[Path, Counter[str]] = {}
     if options.out is not None:
-        needs[_existing_parent(options.out)] = _estimate_files(extents, options.out, options)
+        needs[existing_parent(options.out)] = _estimate_files(extents, options.out, options)
     if options.overlay is not None and any(overlays):
-        place = _existing_parent(options.overlay.parent)
+        place = existing_parent(options.overlay.parent)
         place = next((other for other in needs if other.stat().st_dev == place.stat().st_dev), place)
         needs.setdefault(place, Counter())["overlay"] = sum(overlays) + (OVERLAY_COPIES - 1) * max(overlays)
     return needs
@@ -109,7 +109,3 @@ def _check(place: Path, sizes: Counter[str]) -> None:
     if exact > free and os.environ.get(DISK_CHECK) != "0":
         raise OSError(f"the job would write {amounts} {advice}; {DISK_CHECK}=0 starts it anyway")
     warn(f"the disk may become full: the job writes {amounts} {advice}")
-
-
-def _existing_parent(path: Path) -> Path:
-    return next(folder for folder in (path, *path.absolute().parents) if folder.exists())

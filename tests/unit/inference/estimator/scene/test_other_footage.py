@@ -147,6 +147,13 @@ def test_a_truck_that_hides_most_of_the_view_does_not_start_a_stopped_camera(rng
     assert [step.travel.distance_m for step in steps[12:]] == [0] * 28
 
 
+@pytest.mark.extended
+def test_a_truck_that_hides_the_view_from_the_first_frame_gives_no_speed():
+    frames = [film([(wall(9), 130 - WIDTH, 0, 12)], time)[0] for time in range(15)]
+    follower = CameraFollower()
+    assert not any(follower.observe(*images, True, 0.1).travel.distance_m for images in pairwise(frames))
+
+
 @pytest.mark.parametrize(
     ("rows", "is_masked"), [(np.s_[:24], False), (np.s_[-36:], False), (np.s_[70:95], True)]
 )
