@@ -158,6 +158,29 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
     assert list((tmp_path / "flow").iterdir())
 
 
+@pytest.mark.slow
+def test_float16_enters_a_schedule_as_float32_does(told: Told, tmp_path: Path) -> None:
+    command = ("train", "world-base", *SMALL, "--weights", "small", "--data.workers", "0")
+    command += ("--loss.terms", "semantic-v1:share=0.2", "--optim.steps", "1000")
+    command += ("--start-step", "600", "--stop-after", "602")
+    semraft(*command, "--device", "cpu", "--precision", "float32", "--out", str(tmp_path / "here"))
+    in_half = ("--device", "standin", "--precision", "float16", "--out", str(tmp_path / "there"))
+    semraft_there(told, (*command, *in_half))
+    runs = tmp_path / "here", tmp_path / "there"
+    here, there = ({line["step"]: line for line in lines(run) if line["split"] == "train"} for run in runs)
+    assert list(there) == [601, 602]
+    for name in ("semantic_loss_weight", "total_loss", "gradient_norm"):
+        assert there[602][name] == pytest.approx(here[602][name], rel=0.1)
+    # The rehearsal has lowered the loss scale, so neither step has overflowed.
+    here, there = (torch.load(run / "checkpoints" / "last.pt", weights_only=True) for run in runs)
+    assert there["scaler"]["scale"] < 2**16
+    here, there = (
+        sum(float(moments["exp_avg_sq"].sum()) for moments in saved["optimizer"]["state"].values())
+        for saved in (here, there)
+    )
+    assert there == pytest.approx(here, rel=0.1)
+
+
 def test_the_default_prediction_and_a_stream_equal_those_of_a_cpu(told: Told) -> None:
     differences_px = told(
         """
