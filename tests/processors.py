@@ -73,7 +73,7 @@ def run(chosen: dict[str, str]) -> tuple[int, str]:
     """Run the tests with the given variables, echo their output, and return the exit code and last line."""
     command = [sys.executable, "-m", "pytest", "-n", "logical", "--maxprocesses", "8", "--dist", "loadfile"]
     process = subprocess.Popen(
-        [*command, "-k", COUNTING, *ARITHMETIC],
+        [*command, "-m", "slow or not slow", "-k", COUNTING, *ARITHMETIC],
         env={**os.environ, "OMP_NUM_THREADS": "1", **chosen},
         stdout=subprocess.PIPE,
         text=True,

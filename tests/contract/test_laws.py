@@ -132,7 +132,9 @@ def test_a_repetition_needs_no_option_even_in_a_copy_with_other_line_endings(cal
     assert not list(Path().rglob(EARLIER))
 
 
-@holds_for(call for call in WRITERS if call.command not in ("train", "adapt", "study run", "submit"))
+@holds_for(
+    (call for call in WRITERS if call.command not in ("train", "adapt", "study run", "submit")), slow=TWINS
+)
 def test_an_edited_output_stays_until_it_is_overwritten(call, home, expected, capfd):
     """The other commands never write a finished file again."""
     for pattern in call.entry.edited or call.entry.results:
@@ -149,7 +151,7 @@ def test_an_edited_output_stays_until_it_is_overwritten(call, home, expected, ca
         assert path.read_bytes() != edited
 
 
-@holds_for(WRITERS, slow=TWINS)
+@holds_for(WRITERS, slow=(*TWINS, "export"))
 def test_the_result_of_another_input_stays_until_it_is_overwritten(call, home, expected, capfd):
     home.restore(call.command)
     workspace.write_other_inputs()

@@ -127,6 +127,7 @@ def test_the_recipe_with_both_heads_trains_and_predicts_in_half_precision(told, 
     assert shapes[0] == shapes[1]
 
 
+@pytest.mark.slow
 def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: Path) -> None:
     run, resumed = tmp_path / "run", tmp_path / "resumed"
     options = (*SMALL, "--optim.steps", "3", "--health-every", "3", "--precision", "float16")
@@ -181,6 +182,7 @@ def test_float16_enters_a_schedule_as_float32_does(told: Told, tmp_path: Path) -
     assert there == pytest.approx(here, rel=0.1)
 
 
+@pytest.mark.slow
 def test_the_default_prediction_and_a_stream_equal_those_of_a_cpu(told: Told) -> None:
     differences_px = told(
         """
@@ -204,6 +206,7 @@ def test_the_default_prediction_and_a_stream_equal_those_of_a_cpu(told: Told) ->
     assert max(differences_px) < 0.1  # Rounding can change the choices of the refinement.
 
 
+@pytest.mark.slow
 def test_detection_finds_the_boxes_of_a_cpu_and_serves_a_stream(told: Told, tmp_path: Path) -> None:
     save_tiny_models(tmp_path)
     here, there = told(
@@ -230,6 +233,7 @@ def test_detection_finds_the_boxes_of_a_cpu_and_serves_a_stream(told: Told, tmp_
     np.testing.assert_allclose(there, here, atol=0.01)
 
 
+@pytest.mark.slow
 def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) -> None:
     """In half precision, convolutions return channels_last gradients for contiguous weights."""
     options = (*SMALL, "--optim.steps", "1", "--precision", "bfloat16", "--device", "standin")
@@ -313,6 +317,7 @@ def test_a_step_gives_a_device_fewer_operations_than_torchvisions(told: Told) ->
     assert counts["full"] < 2850
 
 
+@pytest.mark.slow
 def test_terms_ask_a_device_for_little(told: Told) -> None:
     counts = told(
         """
@@ -330,7 +335,7 @@ def test_terms_ask_a_device_for_little(told: Told) -> None:
     assert not too_many
 
 
-@pytest.mark.parametrize("precision", ["float32", "float16"])
+@pytest.mark.parametrize("precision", [pytest.param("float32", marks=pytest.mark.slow), "float16"])
 def test_an_ordinary_step_never_waits_for_its_device(told: Told, precision: str, tmp_path: Path) -> None:
     """The steps 2 to 5 are ordinary. The host reads each row behind the operations of the next step."""
     options = (*SMALL, "--model.heads", "occlusion", "segmentation", "--loss.terms", *TERMS[1:])
@@ -392,6 +397,7 @@ def test_a_step_stays_compiled_if_its_graph_cannot_be_used(told: Told, call: str
     assert reason in failures
 
 
+@pytest.mark.slow
 def test_a_device_skips_all_updates_after_a_failed_step(told: Told, tmp_path: Path) -> None:
     options = (
         *SMALL,
@@ -443,6 +449,7 @@ def test_a_device_skips_all_updates_after_a_failed_step(told: Told, tmp_path: Pa
     assert not (tmp_path / "checkpoints" / "last.pt").exists()
 
 
+@pytest.mark.slow
 def test_an_interrupted_device_saves_the_step_whose_row_was_not_read(told: Told, tmp_path: Path) -> None:
     options = (
         *SMALL,
@@ -481,9 +488,8 @@ def test_an_interrupted_device_saves_the_step_whose_row_was_not_read(told: Told,
         assert lines(cut, name) == lines(whole, name)
 
 
-@pytest.mark.parametrize(
-    "archs", [("tiny", "small"), pytest.param(("large", "sea-raft-s", "sea-raft-m"), marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("archs", [("tiny", "small"), ("large", "sea-raft-s", "sea-raft-m")])
 def test_the_estimate_of_activation_memory_is_right(told: Told, archs: tuple[str, ...]) -> None:
     """The weights are not counted, because they do not grow with the image. Neither is the lookup."""
     kept = told(

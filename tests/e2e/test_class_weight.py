@@ -39,7 +39,7 @@ def train(tmp_path, rng):
     return train
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("classes", "expected_px"), [("", 150), (",classes=bus", 100), (",classes=left-wing:2+bus", 350)]
 )

@@ -226,6 +226,7 @@ def test_harmless_work_changes_neither_the_weights_nor_the_verdict(seed, undistu
     assert "different versions" not in printed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", first_then_slow(*HARMFUL))
 def test_a_harmful_change_is_named_in_the_terminal_and_in_the_report(action, tmp_path, capsys):
     with desk_in(tmp_path, action.__name__, with_page=True) as desk:

@@ -101,6 +101,7 @@ def test_the_weights_of_a_plugin_depend_only_on_the_files_of_their_network():
         semraft.load("run", plugins="parts.py")
 
 
+@pytest.mark.slow
 def test_an_edit_outdates_only_the_variants_that_run_it(monkeypatch):
     assert run_study() == 0
     edits = {

@@ -54,6 +54,7 @@ def test_a_paused_study_is_compared_at_its_pause_and_continues_exactly():
     assert run_study(*OPTIONS, "--start-step", "1") == 2
 
 
+@pytest.mark.slow
 def test_the_curves_begin_with_the_network_that_the_runs_continue():
     assert run_study(*OPTIONS, "--altered", "unscaled-mask", "--only", "base", "--stop-after", "3") == 0
     run = load_run(RUN)

@@ -86,6 +86,7 @@ def test_a_late_fault_is_repeated_exactly_and_only_from_its_start(tmp_path, caps
     assert len(submitted) == count
 
 
+@pytest.mark.slow
 def test_an_early_failure_of_a_long_plan_resumes_after_an_interruption(
     tmp_path, capsys, monkeypatch, submitted
 ):

@@ -79,6 +79,7 @@ def test_a_heavy_term_fails_the_run_and_has_one_name_everywhere(tmp_path, capsys
     assert "trains nothing" not in text
 
 
+@pytest.mark.slow
 def test_the_fixed_pairs_change_no_weight_and_are_no_validation_set(tmp_path, monkeypatch):
     def train(name):
         short = ["--optim.steps", "4", "--validate-every", "2", "--no-validate-start"]

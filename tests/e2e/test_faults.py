@@ -46,6 +46,7 @@ def test_a_fault_in_the_data_is_named_while_it_trains(tmp_path: Path) -> None:
     assert [line["step"] for line in pulses] == list(range(1, 61))
 
 
+@pytest.mark.slow
 def test_an_overflow_ends_the_run_with_its_cause(tmp_path: Path) -> None:
     run = tmp_path / "run"
     options = [*SMALL, "--optim.steps", "30", "--altered", "half-overflow@12", "--output", str(run)]
@@ -67,6 +68,7 @@ def test_a_run_stops_when_rollbacks_do_not_help(tmp_path: Path) -> None:
     assert [(line["step"], line["rate_frac"]) for line in rollbacks] == [(10, 0.5)] * 3
 
 
+@pytest.mark.slow
 def test_it_stops_where_it_should(tmp_path: Path) -> None:
     run = tmp_path / "run"
     options = [*SMALL, "--optim.steps", "60", "--altered", "learning-rate@21", "--when-worse", "stop"]

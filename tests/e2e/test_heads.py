@@ -45,6 +45,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return run
 
 
+@pytest.mark.slow
 def test_heads_are_trained_and_scored(run: Path, tmp_path: Path) -> None:
     *_, last = [line for line in lines(run) if line["split"] == "train"]
     scalars = {"segmentation_loss", "temporal_consistency_loss", "occlusion_loss", "label_warp_loss"}

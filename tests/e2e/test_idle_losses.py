@@ -35,6 +35,7 @@ def summary_at(step=None):
     return " ".join(short_summary(summarize_study(Path("st"), step)[1]).split())
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("late_study")
 def test_the_study_the_report_and_the_diagnosis_name_an_idle_loss(capsys):
     assert run_study() == 0
@@ -50,6 +51,7 @@ def test_the_study_the_report_and_the_diagnosis_name_an_idle_loss(capsys):
     assert len(summary["dead_terms"]) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("late_study")
 def test_a_loss_that_acts_in_an_extension_is_idle_only_at_the_earlier_step():
     Path("mine.py").write_text(STUDY.replace(":0.2,", ":share=0.2,"), "utf-8")
@@ -60,6 +62,7 @@ def test_a_loss_that_acts_in_an_extension_is_idle_only_at_the_earlier_step():
     assert "never acted" in summary_at(2)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("late_study")
 def test_without_the_warmup_every_loss_acts_and_a_begun_variant_keeps_its_own(capsys):
     assert run_study("--skip-loss-warmup", "--only", "weighted", "--log-every", "1") == 0
@@ -102,6 +105,7 @@ def test_a_term_is_untested_until_it_has_a_tenth_of_its_weight(steps, expected):
     assert all(words in line for words, line in zip(expected, lines, strict=True))
 
 
+@pytest.mark.slow
 def test_the_guides_toy_options_apply_every_loss(tmp_path, monkeypatch):
     configs = []
     monkeypatch.setattr(

@@ -64,6 +64,7 @@ def test_the_example_network_trains_resumes_freezes_and_exports_with_both_heads(
     assert (occlusion - expected.occlusion).abs().mean() < 0.01
 
 
+@pytest.mark.slow
 def test_a_plugin_that_returns_a_built_in_network_gets_its_heads(call):
     Path("net.py").write_text("import semraft\nARCHITECTURES = {'mine': semraft.raft_tiny}\n")
     for arch in ("mine", "tiny"):
@@ -72,6 +73,7 @@ def test_a_plugin_that_returns_a_built_in_network_gets_its_heads(call):
     assert semraft.load("mine", plugins="net.py").module.heads == ("warp-occlusion", "segmentation")
 
 
+@pytest.mark.slow
 def test_a_plugin_keeps_a_name_that_is_now_built_in(call):
     Path("net.py").write_text(EXAMPLE.replace("small-net", "sea-raft-s"))
     call(f"{TRAIN} --plugin net.py --model.arch sea-raft-s --optim.steps 1 --out run")
@@ -81,6 +83,7 @@ def test_a_plugin_keeps_a_name_that_is_now_built_in(call):
     call("predict a.png b.png --weights run --out found --plugin net.py")
 
 
+@pytest.mark.slow
 def test_a_plain_module_gets_the_occlusion_head_on_its_frozen_flow(call):
     train = f"{TRAIN} --plugin mine.py --model.arch mynet --optim.steps 2"
     call(f"{train} --out flow")

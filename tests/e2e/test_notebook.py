@@ -15,7 +15,7 @@ NOTEBOOK = Path(__file__).parents[2] / "docs" / "notebooks" / "two-images.ipynb"
 SMALLER = {"SIZE": (64, 96), "STEPS": 2, "PAIRS": 1}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_the_notebook_trains_and_shows_three_versions(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

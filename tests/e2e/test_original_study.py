@@ -124,6 +124,7 @@ def read(path):
     return json.loads(path.read_text("utf-8"))
 
 
+@pytest.mark.slow
 def test_the_archives_unpack_to_valid_datasets(tmp_path, monkeypatch):
     if not shutil.which("unzip"):
         pytest.skip("needs unzip")

@@ -146,7 +146,7 @@ def test_the_ids_stay_on_their_pixels_in_a_pack_and_in_the_augmentation(root):
         assert np.array_equal(sample.labels1, np.where(sample.class_ids1 == 2, 10, 255))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_fine_tuning_on_150_classes_keeps_the_known_outputs(root, tmp_path, capsys):
     model = random_network("segmentation")
     model.decoder.set_classes(named("Speed-Bump cone background"), seed=5)
@@ -209,7 +209,7 @@ def test_the_decoders_objects_follow_the_common_classes(root):
         DecoderSource(color_network(classes=named("background cone")), settings)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_terms_of_the_flow_do_not_need_common_classes(root, tmp_path):
     semraft.write_flow(root / "0.flo", np.ones((64, 96, 2), np.float32))
     table = "image1,image2,labels1,labels2,flow\n0.png,1.png,mask0.png,mask1.png,0.flo"

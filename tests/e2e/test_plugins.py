@@ -187,6 +187,7 @@ def test_what_a_custom_network_lacks_is_rejected_before_the_first_step(call, opt
     assert not Path("run").exists()
 
 
+@pytest.mark.slow
 def test_a_dataset_reaches_loader_workers(call):
     options = f"{SHORT} --model.arch mynet --data.train shifted --data.validation shifted --optim.steps 2"
     for workers in (0, 1):
@@ -245,6 +246,7 @@ def test_the_example_dataset(call, rng):
     assert result.metrics["epe"] == 2
 
 
+@pytest.mark.slow
 def test_the_example_of_a_plain_module(call):
     file, arch = "torchvision_raft.py", "tv-raft"
     sizes = "--data.world.size 128 128 --data.crop 128 128 --optim.batch 1 --optim.steps 1"
@@ -287,7 +289,7 @@ def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):
     assert "edge_loss" in Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text("utf-8")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:The .grad attribute")
 @pytest.mark.parametrize(
     "plain_calls", [pytest.param(0, marks=pytest.mark.slow), 4], ids=["in the trial", "in the first step"]

@@ -44,7 +44,7 @@ def read_logs(folder):
     return {path.parent.name: path.read_bytes() for path in Path(folder).glob("runs/*/metrics.jsonl")}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_edit_withdraws_the_answer_until_its_variant_has_trained_again(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     run_jobs_in_this_process(monkeypatch)

@@ -47,9 +47,8 @@ def paused(command, run, step, output, hangup=signal.SIG_DFL):
         process.wait()
 
 
-@pytest.mark.parametrize(
-    "kind", [pytest.param("train", marks=pytest.mark.extended), pytest.param("study", marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["train", "study"])
 def test_no_step_is_lost_to_a_signal_or_a_terminal(kind, tmp_path):
     run = tmp_path / "run"
     start = ["train", "world-base", *OPTIONS.split(), "--out", run]

@@ -113,6 +113,7 @@ def test_a_changed_sign_in_one_file_stops_the_study_and_the_run(pair, name, caps
     assert run_study("--data.root", "same") == 0
 
 
+@pytest.mark.slow
 def test_zero_flow_reveals_other_ground_truth_than_a_run_without_checksums_had(capsys):
     assert run_study("--only", "base") == 0
     environment = read(RUN / "environment.json")
@@ -160,6 +161,7 @@ def test_a_study_reports_its_plan_until_all_runs_are_extended():
     assert {entry["step"] for entry in summarize_study(Path("st"), 2)[1]["runs"]} == {2}
 
 
+@pytest.mark.slow
 def test_a_study_of_an_earlier_release_continues_under_the_present_rules(monkeypatch, capsys):
     with monkeypatch.context() as patch:
         patch.setattr(semraft, "__version__", "0.7.0")

@@ -124,7 +124,7 @@ def test_a_run_can_be_repeated_from_its_folder(undisturbed: Path, tmp_path: Path
     assert lines(other)[0]["epe"] != lines(undisturbed)[0]["epe"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_two_processes_train_as_one(tmp_path: Path) -> None:
     terms = ("semantic-v1:0.5", "matching:0.5", "zero-forcing:0.2", "transform-consistency:0.2,where=things")
     runs = on_one_and_two(tmp_path, "--optim.steps", "2", "--loss.terms", *terms)
@@ -267,7 +267,7 @@ def test_a_report_of_real_runs(undisturbed: Path, tmp_path: Path) -> None:
     assert f"{epe:.3f}" in page.read_text("utf-8")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_half_precision_trains(tmp_path: Path) -> None:
     """bfloat16 has 8 significant bits, and the first loss accumulates about ten roundings."""
     curves = []

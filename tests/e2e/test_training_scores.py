@@ -89,6 +89,7 @@ def test_load_takes_a_run_folder_but_not_a_folder_of_runs(trained):
         semraft.load(run.parent)
 
 
+@pytest.mark.slow
 def test_a_ruined_run_is_not_healthy(tmp_path):
     options = ["--optim.steps", 12, "--optim.learning-rate", 3, "--output", tmp_path / "run"]
     out, _ = run_command("train", "world-base", *WORLD, *options)

@@ -79,6 +79,7 @@ def test_a_rounded_softmax_shows_before_its_collapse_and_a_later_run_inherits_it
     assert diagnose(capsys, "tuned/checkpoints/last.pt")["checkpoints"][0]["causes"] == ["initial-weights"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rate", "causes"), [(1e-5, ["untrained-mask"]), (0.02, []), (1.0, ["rate-too-high"])]
 )
@@ -87,6 +88,7 @@ def test_the_same_training_in_float32_is_not_blamed_on_the_softmax(capsys, rate,
     assert diagnose(capsys, ".")["checkpoints"][-1]["causes"] == causes
 
 
+@pytest.mark.slow
 def test_a_high_rate_is_not_blamed_on_a_rounded_softmax(capsys):
     hot = train(capsys, "hot", "--optim.steps 12 --optim.learning-rate 0.2 --altered half-softmax")
     assert (hot["symptoms"][0]["name"], hot["causes"]) == ("oversized-updates", [])

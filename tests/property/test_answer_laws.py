@@ -253,6 +253,7 @@ def test_the_answer_is_true_for_any_outcome(name, only, seed, tmp_path):
     check_outcome(draw_outcome(study, variants, rng), tmp_path, rng)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("errors", [(1.3, 1.2), (1.3, 1.3), (0.8, 0.8)])
 @pytest.mark.parametrize("steps", [("segmentation", "temporal"), ("warp-flow", "warp-backward")])
 def test_a_step_that_builds_on_another_shows_nothing_about_labels(steps, errors, tmp_path, rng):

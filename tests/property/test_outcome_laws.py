@@ -254,6 +254,7 @@ def check_study(seed: int, folder, pages: list[str], counts: Counter) -> None:
         check_renaming(study, folder, numbers, rng)
 
 
+@pytest.mark.slow
 def test_every_form_is_true_for_any_courses_of_the_runs(tmp_path, monkeypatch):
     pages: list[str] = []
     monkeypatch.setattr(report, "write_html", lambda _, *parts, **__: pages.append(render_html(*parts)))

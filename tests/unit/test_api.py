@@ -154,7 +154,7 @@ def test_evaluate_flow_pools_a_batch_of_tensors(rng):
 
 
 @pytest.mark.parametrize("workers", [0, 1])
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_dataset_works_in_a_plain_data_loader(world, workers):
     gc.collect()  # A forked worker would hang in the destructor of a video decoder that another test left.
     batch = next(iter(DataLoader(world, batch_size=2, num_workers=workers))).to("cpu")

@@ -289,7 +289,7 @@ def test_the_record_has_only_semrafts_own_command(monkeypatch) -> None:
     assert runtime.environment_record(CPU, "float32", distributed.Processes())["command"] == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_freed_memory_is_kept() -> None:
     code = (
         "import resource, torch; from semraft import runtime\n"

@@ -69,7 +69,7 @@ def test_an_output_is_replaced_until_it_is_changed(command, name, monkeypatch):
     check_own_output(command, name, monkeypatch)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     [

@@ -59,7 +59,7 @@ def test_custom_ids_are_listed_and_not_guessed(ids, tmp_path):
     assert (guess.sure, set(guess.unsure)) == ("guess", set(ids) - {255})
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_random_tables_are_almost_never_misread():
     """Seven random ids below 20 can match a public table by chance, so the bound is not zero."""
     rng, misread = np.random.default_rng(0), 0

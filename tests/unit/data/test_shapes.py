@@ -118,6 +118,7 @@ def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
         assert np.percentile(error_px, 50) < 0.01
 
 
+@pytest.mark.slow
 def test_scenes_are_slow_and_fast_and_have_many_and_few_objects() -> None:
     means, counts = [], []
     for index in range(30):

@@ -41,7 +41,7 @@ def spawned() -> Iterator[None]:
     multiprocessing.set_start_method(before, force=True)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_every_kind_of_data_set_goes_to_a_spawned_worker(tmp_path: Path, spawned: None) -> None:
     """Spawned workers must pickle the dataset, so they fail on closures that forked workers accept."""
     root, world = tmp_path / "viper", WorldConfig(size=(64, 72), scenes=3)

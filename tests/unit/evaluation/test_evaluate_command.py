@@ -95,7 +95,7 @@ def test_a_missing_second_frame_is_skipped(broken: Path) -> None:
     assert [problem.kind for problem in result.skipped] == ["missing"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("native", [True, False])
 def test_a_checkpoint_is_scored_as_its_run_validated_it(
     native: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -114,6 +114,7 @@ def test_a_mistake_is_named_before_anything_is_written(options, named, capsys):
     assert set(Path().iterdir()) == before
 
 
+@pytest.mark.slow
 @needs_latex
 def test_the_table_and_the_figure_fit_a_paper(tmp_path):
     pytest.importorskip("matplotlib")

@@ -18,7 +18,7 @@ def shapes_of(values):
     return [tuple(value.shape) for value in values]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arch", "precision"),
     combinations_of(

@@ -16,7 +16,7 @@ def unaligned(values):
     return torch.frombuffer(content, dtype=values.dtype, offset=1).view(values.shape)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @NETWORKS
 def test_the_count_on_a_cpu_equals_the_count_on_the_meta_device(arch):
     def count(device):

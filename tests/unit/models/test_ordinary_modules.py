@@ -91,14 +91,14 @@ CHANGES = [by_hook, by_pruning, by_parametrization, by_subclass, by_assigned_for
 CHANGES_IN_CI = [("sea-raft-s", by_replacement), *(("tiny", change) for change in CHANGES)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @MODES
 @pytest.mark.parametrize(("arch", "change"), combinations_of(ARCHITECTURES, CHANGES, short=CHANGES_IN_CI))
 def test_every_way_to_scale_the_layers_equals_scaled_weights(arch, trains, change):
     assert_same(results(scaled(arch, change), trains), with_scaled_weights(arch, trains))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @NETWORKS
 @pytest.mark.parametrize("is_global", [False, True], ids=["own", "global"])
 @pytest.mark.parametrize(

@@ -112,7 +112,7 @@ def test_heads_are_restored_from_a_state_dict_in_their_order(kind):
     kind().load_state_dict(loaded.drop_heads().state_dict())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.usefixtures("with_networks")
 @pytest.mark.parametrize(
     "arch", [pytest.param("features", marks=pytest.mark.slow), "wrapper --model.freeze flow"]

@@ -248,7 +248,7 @@ def test_cell_positions_are_x_then_y() -> None:
     assert cells[0, :, 1, 0].tolist() == [0, 1]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arch", "kind"),
     combinations_of(
@@ -271,7 +271,7 @@ def test_recomputation_gives_the_same_gradients(arch: str, kind: CorrelationKind
         assert all(torch.equal(first, second) for first, second in zip(results[0], result, strict=True))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arch", "dtype"),
     combinations_of(RAFTS, (HALF, DOUBLE), short=[("small", HALF), ("tiny", DOUBLE)]),
@@ -337,7 +337,7 @@ class _Layouts(TorchDispatchMode):
         return made
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @ALL_ARCHS
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_features_stay_in_one_memory_format(arch: str, dtype: torch.dtype) -> None:

@@ -66,7 +66,7 @@ def test_vmap_equals_a_batch(arch):
 
 
 @NETWORKS
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_gradients_per_sample_equal_those_of_autograd(arch):
     network = Outputs(arch)
     weights = dict(network.named_parameters())

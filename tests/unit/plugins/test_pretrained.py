@@ -138,7 +138,7 @@ def test_a_study_may_compare_a_pretrained_network_with_a_random_one():
     assert [config.model.weights for config in study.variants.values()] == ["", "plugin:pretrained"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_pretrained_plugin_trains_like_the_same_weights_from_a_file():
     torch.save(networks.ARCHITECTURES["pretrained"]().state_dict(), "weights.pth")
     train("file", {"arch": "random", "weights": "weights.pth"}, steps=2)
@@ -177,7 +177,7 @@ def test_the_warnings_follow_the_weights_that_a_plugin_loads(options, expected):
     assert all(part in warning for part, warning in zip(expected, found, strict=True))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_new_weights_decide_about_the_batch_norm_of_a_repeated_run(capsys):
     def batch_norm_of(options):
         capsys.readouterr()

@@ -43,7 +43,7 @@ def test_a_noisy_curve_follows_the_precise_ones_but_a_clear_one_keeps_its_date()
     assert onsets == [(55_000, 60_000), (55_000, 60_000), (20_000, 25_000)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("train_every", [1000, 5000])
 def test_simulated_event_files_are_dated_and_raise_no_alarm(train_every):
     simulation = Simulation(0.04, train_every)

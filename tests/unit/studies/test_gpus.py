@@ -78,6 +78,7 @@ def listed(name):
     return sorted(tuple(entry.split()[:2]) for entry in os.listdir(name))
 
 
+@pytest.mark.slow
 def test_a_broken_gpu_is_named_and_replaced(run_on, capsys):
     assert run_on("broken,1", "--only", "base", "--seeds", "0", "1", "--jobs", "1") == 0
     assert listed("tried") == [("base-seed0", "1"), ("base-seed0", "broken"), ("base-seed1", "1")]
@@ -97,6 +98,7 @@ def test_a_study_says_once_that_its_runs_wait_for_data(run_on, capsys, monkeypat
     assert capsys.readouterr().err.count(": training waits") == 1
 
 
+@pytest.mark.slow
 def test_a_batch_that_is_too_large_retires_no_gpu(run_on, capsys):
     assert run_on("0,1", "--jobs", "1") == 1
     assert listed("tried") == [("base-seed0", "0"), ("large-seed0", "0"), ("large-seed0", "1")]

@@ -107,7 +107,7 @@ def test_a_gpu_that_is_hidden_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
         assert hardware.visible_gpus() == names
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_failed_job_is_reported_and_does_not_stop_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -336,7 +336,7 @@ def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypat
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_variant_that_a_built_in_study_has_gained_runs_only_on_request(tmp_path, monkeypatch):
     def started_after(variants, *options):
         configs = {name: with_terms(STUDY.variants["base"], f"census:{len(name)}") for name in variants}

@@ -65,6 +65,7 @@ def assert_same_samples(folder):
             )
 
 
+@pytest.mark.slow
 def test_another_seed_renders_nothing_and_gets_the_same_samples(tmp_path, rendered):
     rendering = plan(tmp_path)
     scenes.render_scenes(rendering)

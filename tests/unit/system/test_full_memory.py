@@ -56,7 +56,7 @@ def test_other_errors_pass(error):
     assert raised.value is error
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.mark.parametrize("error", [CUDA, pytest.param(MPS, marks=pytest.mark.slow)], ids=["cuda", "mps"])
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ def rows_of(out):
     return list(csv.DictReader((out / "targets/pairs.csv").read_text("utf-8").splitlines()))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_drive_becomes_a_run_that_resumes(tmp_path, capsys):
     drive, masks, out = write_folder(tmp_path / "drive", drive_frames()), tmp_path / "masks", tmp_path / "run"
     masks.mkdir()

@@ -109,7 +109,7 @@ def test_passes_are_made_where_terms_ask() -> None:
             assert (image1.shape[-2:], updates) == ((64, 64), UPDATES)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_batch_norm_learns_nothing_and_all_else_does() -> None:
     torch.manual_seed(0)
     model = raft_large().train()

@@ -42,7 +42,7 @@ def test_each_field_can_be_read_alone(tmp_path: Path, name: str, is_packed: bool
             assert np.array_equal(getattr(found, kept), getattr(expected, kept))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @torch.no_grad()
 def test_no_term_depends_on_a_field_that_is_left_out() -> None:
     base = changed(CONFIG, model={"heads": ("occlusion", "decoder")})

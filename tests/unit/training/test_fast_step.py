@@ -37,6 +37,7 @@ def results_of(*arguments):
     return results
 
 
+@pytest.mark.slow
 def test_a_new_rate_and_a_new_weight_act_without_another_compilation():
     results = results_of("new_scalars")
     first, second = results["graphs"]

@@ -84,7 +84,9 @@ def groups_of_names(model):
     "model",
     [
         {"arch": "tiny", "heads": ("decoder-down", "occlusion"), "conditioning": "truth"},
-        {"arch": "shallow-sea-raft", "heads": ("decoder", "warp-occlusion")},
+        pytest.param(
+            {"arch": "shallow-sea-raft", "heads": ("decoder", "warp-occlusion")}, marks=pytest.mark.slow
+        ),
         PLAIN,
     ],
     ids=lambda model: model["arch"],

@@ -61,7 +61,7 @@ def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
     assert np.array_equal(semraft.predict(after, *pair), semraft.predict(before, *pair))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
 def test_a_checkpoint_with_heads_passes_on_its_kind_of_pass(is_of_earlier_release, tmp_path):
     config = resolve_config(ALONE, CPU)

@@ -72,7 +72,7 @@ def test_other_ranks_do_not_accumulate_statistics(tmp_path: Path, monkeypatch: p
     assert not (tmp_path / "run").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: Path) -> None:
     weights, run = tmp_path / "start.pt", tmp_path / "run"
     begun = build_model(CONFIG.model, 0).state_dict()

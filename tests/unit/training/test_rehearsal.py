@@ -81,7 +81,9 @@ def test_the_moments_are_estimated_without_changing_the_weights(runs):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("batches", [12, 21], ids=["in the rehearsal", "after it"])
+@pytest.mark.parametrize(
+    "batches", [12, pytest.param(21, marks=pytest.mark.slow)], ids=["in the rehearsal", "after it"]
+)
 def test_an_entered_run_resumes_exactly(runs, tmp_path, batches):
     _, entered, config, _ = runs
     remaining = iter(range(batches))

@@ -23,6 +23,7 @@ def lines(path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("as_command")
 def test_a_share_is_measured_and_recorded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     config = config_of("smoothness:share=0.3,ramp=2", steps=STEPS)
@@ -40,6 +41,7 @@ def test_a_share_is_measured_and_recorded(tmp_path: Path, capsys: pytest.Capture
         assert line["total_loss"] == pytest.approx(total, rel=1e-5)
 
 
+@pytest.mark.slow
 def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
     config = config_of("label-warp:share=0.3", steps=STEPS)
     untrusted = replace(config, loss=replace(config.loss, max_flow_px=1e-9))

@@ -185,6 +185,7 @@ def with_heads(small: Path) -> Path:
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [

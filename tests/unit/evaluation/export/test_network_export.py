@@ -67,7 +67,7 @@ class Lookup(nn.Module):
         return make_lookup(features1, features2, levels=2, radius=1, num_updates=1)(points)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_graph_of_a_lookup() -> None:
     """The lookup is the part of the graph that depends most on the frame size."""
     rng = torch.Generator().manual_seed(0)

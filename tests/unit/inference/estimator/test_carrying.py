@@ -68,7 +68,7 @@ def test_a_pair_is_due_after_a_sixth_of_a_second_or_a_dropped_frame(durations_s,
     assert [index for index, latest in enumerate(schedules[1:]) if latest.must_solve] == solved
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_out", "expected"),
     [pytest.param(True, [0, 1, 2, 7, 12], marks=pytest.mark.slow), (False, [0, 1, 2, 9])],

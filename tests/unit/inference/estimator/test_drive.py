@@ -41,7 +41,7 @@ def road_error(step, pair):
     return np.median(np.linalg.norm(flow[road] - truth, axis=1) / np.linalg.norm(truth, axis=1))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["flat", "turning", "rear"])
 def test_the_road_gets_its_motion(kind):
     pairs, frames = film(kind)

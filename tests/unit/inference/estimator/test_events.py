@@ -55,7 +55,7 @@ def test_a_padded_video_has_the_speed_of_its_original():
     assert follow_film("turn", padded, rate=15)[-1].travel.speed_m_s == pytest.approx(8, rel=0.2)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_camera_that_stops_tells_its_pairs_and_can_back_up():
     frames = film("stop")[1]
     steps = follow_film("stop", [*frames[4:], *frames[-2:3:-1]])

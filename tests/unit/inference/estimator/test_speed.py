@@ -21,7 +21,7 @@ from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.estimator.known_speeds import believe, film, follow, follow_film
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["turn", "hill"])
 def test_the_speed_the_rotation_and_the_direction_are_those_of_the_drive(kind):
     for step, pair in zip(follow_film(kind), film(kind)[0], strict=True):

@@ -44,6 +44,7 @@ def mean_error(results, select):
     return np.mean(list(errors)[2:])
 
 
+@pytest.mark.slow
 def test_a_stream_beats_independent_pairs_on_pixels_that_leave_the_image(monkeypatch):
     def leaving(sample):
         return sample.valid & ~sample.valid_noc & ~sample.moving1

@@ -274,7 +274,7 @@ def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypa
     assert key_of(later_job(out=tmp_path, shutter=0.5)).settings != before.settings
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_job_reports_an_unknown_frame_rate(tmp_path, capsys):
     frames = write_folder(tmp_path / "in", drive_frames()[:3])
     command = f"predict {frames} --out {tmp_path}/out --fast --field-of-view 75 --formats trajectory"
@@ -448,7 +448,7 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
     assert [path.name for path in find_frames(tmp_path)[0]] == ["f0.png", "f1.png"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
     roads, propose = [], step.propose
 
@@ -470,7 +470,7 @@ def test_the_overlay_may_lie_in_the_new_output_folder(pan, tmp_path):
     assert "flow.mp4" in visible(tmp_path / "new")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.mark.parametrize(("name", "repeated_calls"), [("npy", 0), ("backward", 4)])
 def test_the_labels_of_the_last_frame_matter_only_to_the_backward_flow(name, repeated_calls, tmp_path):

@@ -100,6 +100,7 @@ def assert_refused(predict, cause, **options):
     assert contents(Path()) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "is_killed"),
     combinations_of(

@@ -136,7 +136,7 @@ def test_a_job_calibrates_itself_once_and_its_file_gives_the_same_speeds(tmp_pat
     np.testing.assert_allclose(read_speeds(tmp_path / "file"), read_speeds(tmp_path / "own"), atol=1e-3)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_straight_drive_leaves_the_lens_open_and_a_known_speed_gives_its_scale(tmp_path, capsys):
     frames = film("hill")[1]
     folder = write_folder(tmp_path / "in", frames[:8])

@@ -70,7 +70,7 @@ def follow(**options):
     return [stream.push(pair.sample.image1, pair.sample.instances1) for pair in turning_pairs()][-1]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("independent", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_stream_keeps_all_but_the_meters_without_a_scale(independent):
     known, unknown = follow(**STATED, independent=independent), follow(independent=independent)
@@ -189,7 +189,7 @@ def test_a_job_that_would_write_only_empty_files_is_refused(frames, tmp_path, ca
     assert not (tmp_path / "out").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(frames, tmp_path, capsys):
     assert predict(frames, tmp_path, "--known-speed 0.2 45 --frames 4 8") == 0
     measured_km_h = speeds_km_h(tmp_path / "in_pairs.csv")

@@ -281,6 +281,7 @@ def load_unreduced():
     return model
 
 
+@pytest.mark.slow
 def test_the_geometry_refines_the_flow_that_a_full_pass_has_on_the_distorted_frames():
     frames = corridor("lens120").frames[:2]
     model, camera = load_unreduced(), with_bending(assumed(frames[0]), 16)

@@ -145,7 +145,7 @@ def test_evaluate_refines_flow_files_and_uses_labels_only_on_request(tmp_path, m
     assert "objects: the labels of kitti" in labeled_table
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_demo_shows_a_gain_at_each_step(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(sys, "argv", ["scene_geometry.py", "--out", str(tmp_path)])
     runpy.run_path(str(Path(__file__).parents[4] / "examples" / "scene_geometry.py"), run_name="__main__")

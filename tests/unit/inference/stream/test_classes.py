@@ -68,7 +68,7 @@ def test_the_average_starts_again_at_a_cut_and_after_a_reset(monkeypatch):
     np.testing.assert_array_equal(stream.push(frames[5]).labels1, alone[4])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "options", [pytest.param({}, marks=pytest.mark.slow), {"objects": "decoder", "fast": True}]

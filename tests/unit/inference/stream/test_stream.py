@@ -16,7 +16,7 @@ from tests.unit.data.frames.clips import frame
 from tests.unit.inference.jobs.drives import SIZE, drive_frames, drive_pairs
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_stream_follows_objects_in_one_reused_buffer_and_keeps_no_old_results():
     stream, buffer = (
         semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0),

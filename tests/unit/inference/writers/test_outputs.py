@@ -161,7 +161,7 @@ def test_a_ckpt_file_may_come_first(tmp_path: Path, weights: Path, rng: np.rando
     np.testing.assert_array_equal(read_flow(tmp_path / "out" / "f1.flo")[0], expected)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
     images = picture(rng), picture(rng)
     for name, image in zip(("f1.png", "f2.png"), images, strict=True):

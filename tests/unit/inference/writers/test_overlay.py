@@ -173,7 +173,7 @@ PLAY_TO_THE_END = """async () => {
 
 
 @pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium (apt-get install chromium)")
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
     from playwright.sync_api import sync_playwright
 
@@ -223,7 +223,7 @@ def test_the_planes_keep_the_brightness_and_the_colors_in_each_format(tmp_path, 
     np.testing.assert_allclose(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)[:24, :97], frame[:24, :, 0], atol=4)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_an_overlay_alone_equals_that_of_a_stored_flow_and_resumes_to_the_same_bytes(tmp_path, monkeypatch):
     monkeypatch.setattr("semraft.inference.writers.overlay.PART_FRAMES", 3)

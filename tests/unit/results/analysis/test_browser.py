@@ -139,6 +139,7 @@ def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path:
         assert page.evaluate(CUT_OFF) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("variants", [2, 6])
 def test_the_first_screen_shows_the_trade(browser: Any, tmp_path: Path, variants: int) -> None:
     effects = {f"objects-no-labels-{n}": (0.3 + n, 0.28 + n, 0.31 + n) for n in range(variants - 1)}
@@ -156,6 +157,7 @@ def test_the_first_screen_shows_the_trade(browser: Any, tmp_path: Path, variants
         assert page.locator(".changes").evaluate("(table) => table.getBoundingClientRect().right") <= 390
 
 
+@pytest.mark.slow
 def test_a_chart_zooms_by_touch_and_keeps_its_step_on_a_key(browser: Any, tmp_path: Path) -> None:
     steps = tuple(range(20, 401, 20))
     write_report(
@@ -219,6 +221,7 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
     assert page.evaluate("JSON.parse(document.getElementById('summary').textContent)") == numbers
 
 
+@pytest.mark.slow
 def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, report: Path) -> None:
     numbers = json.loads((report.parent / "summary.json").read_text("utf-8"))
     for entry in numbers["comparisons"]:
@@ -230,6 +233,7 @@ def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, repor
         assert "\N{MINUS SIGN}66.6" in texts
 
 
+@pytest.mark.slow
 def test_the_slider_and_the_flicker(page: Any) -> None:
     viewer = page.locator(".viewer").first
     slide = viewer.locator(".slide")
@@ -311,6 +315,7 @@ def split_in_x(points: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
     return points[points[:, 0] < middle], points[points[:, 0] >= middle]
 
 
+@pytest.mark.slow
 def test_without_scripts_tables_hold_the_numbers_of_the_curves(browser: Any, marked_report: Path) -> None:
     context = browser.new_context(java_script_enabled=False)
     page = context.new_page()
@@ -323,6 +328,7 @@ def test_without_scripts_tables_hold_the_numbers_of_the_curves(browser: Any, mar
     context.close()
 
 
+@pytest.mark.slow
 def test_curves_are_read_and_looked_at_closely(page: Any) -> None:
     chart = page.locator(".chart").first
     chart.scroll_into_view_if_needed()
@@ -407,6 +413,7 @@ def test_bands_lie_around_means_of_seeds(page: Any) -> None:
     assert with_bands > page.evaluate(light, figure) + 50
 
 
+@pytest.mark.slow
 def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any, marked_report: Path) -> None:
     page.goto(marked_report.as_uri())
     rows = [" ".join(row.split()) for row in page.locator("#health > div tbody tr").all_inner_texts()]
@@ -427,6 +434,7 @@ def marks_of(page: Any) -> int:
     return int(page.evaluate("charts.filter((chart) => chart.marks.length).length"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "scheme"), [(1440, "light"), (390, "dark")])
 def test_the_page_of_a_diagnosis(browser: Any, tmp_path: Path, width: int, scheme: str) -> None:
     pulses = set_from(pulse({"epe_px": 8.0, "first_epe_px": 8.0}), rate_ratio=30.0)

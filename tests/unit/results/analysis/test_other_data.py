@@ -29,7 +29,7 @@ def own_scores(chosen):
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("fields", [{}, {"against": {"both": "census"}, "metric": "fl"}])
 def test_the_same_scores_give_the_statistics_of_the_report(tmp_path, fields):
     study = add_checkpoints(plant(tmp_path, 0, base=0, census=-0.1, both=-0.3, v1=-0.2, control=0), "last.pt")

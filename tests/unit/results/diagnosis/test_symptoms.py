@@ -158,7 +158,7 @@ def test_sound_runs_of_days_are_healthy(case: str) -> None:
     assert sum(long_runs.is_accused(long_runs.SOUND[case](rng)) for _ in range(40)) <= 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("case", long_runs.HARMFUL)
 def test_harm_in_runs_of_days_is_found(case: str) -> None:
     rng = np.random.default_rng(2)

@@ -65,6 +65,7 @@ def read_tip(chart, presses):
     return {label: [float(number) for number in re.findall(r"[\d.]+", text)] for label, text in rows}
 
 
+@pytest.mark.slow
 def test_smoothed_means_and_bands_are_those_of_the_smoothed_seeds(browser, report):
     for page in opened(browser, report):
         charts = [
@@ -87,6 +88,7 @@ def test_smoothed_means_and_bands_are_those_of_the_smoothed_seeds(browser, repor
             assert band == pytest.approx([max(seeds), min(seeds)], abs=2e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "height"), [(1280, 800), (390, 700)])
 def test_the_values_lie_outside_their_plot_and_inside_the_window(browser, report, width, height):
     for page in opened(browser, report, width, height=height):
@@ -149,6 +151,7 @@ def poll(page):
     return answer.value.headers["etag"].strip('"')
 
 
+@pytest.mark.slow
 def test_the_viewer_updates_only_after_a_change_and_keeps_the_state(browser, tmp_path):
     study = make_noisy_study(tmp_path, ("base", "v1", "v2"))
     for run in (study / "runs").glob("v2-*"):
@@ -185,6 +188,7 @@ def test_the_viewer_updates_only_after_a_change_and_keeps_the_state(browser, tmp
             assert page.evaluate(state) == before | {"top": pytest.approx(before["top"], abs=0.99)}
 
 
+@pytest.mark.slow
 def test_a_stored_page_keeps_its_zoom_updates_and_links_home(browser, tmp_path):
     study = make_noisy_study(tmp_path)
     stored = study / "report.html"
@@ -203,6 +207,7 @@ def test_a_stored_page_keeps_its_zoom_updates_and_links_home(browser, tmp_path):
             expect(page).to_have_url(f"{site}/")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", [1280, 390])
 def test_health_lists_a_stopped_run_and_links_to_its_diagnosis(browser, tmp_path, width):
     study = make_noisy_study(tmp_path, seeds=3)

@@ -83,6 +83,7 @@ def test_a_variants_name_may_have_single_inner_spaces(name):
         Study(variants={name: make_config()}, base=name, **fields)
 
 
+@pytest.mark.slow
 def test_generated_frames_are_called_so_in_every_form(tmp_path):
     study = make_study(tmp_path, EFFECTS)
     for path in study.glob("runs/*/environment.json"):
@@ -93,6 +94,7 @@ def test_generated_frames_are_called_so_in_every_form(tmp_path):
     assert "On generated frames" in written(tmp_path / "t.csv", study / "runs")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["html", "md", "tex", "csv"])
 def test_no_form_holds_an_absolute_path(tmp_path, suffix):
     place = tmp_path / "Ann Lee"
@@ -109,6 +111,7 @@ def test_no_form_holds_an_absolute_path(tmp_path, suffix):
     assert "a/last.pt" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(1366, 650), (390, 700)])
 def test_the_first_screen_has_the_interval_the_seeds_and_the_scenes(browser, tmp_path, size):
     study = make_study(tmp_path, EFFECTS)

@@ -45,6 +45,7 @@ def logged(study, variant, split, metric):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("suffix", "start"), [("pdf", b"%PDF"), ("svg", b"<?xml"), ("PNG", b"\x89PNG")])
 def test_the_same_command_gives_the_same_figure(tmp_path, suffix, start):
     study = make_study(tmp_path, {"base": [0], "other": [-0.5]})

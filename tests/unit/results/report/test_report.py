@@ -260,7 +260,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert re.search(r"(?s)\n! cut: unfinished.*No validation", text)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
     """The size is extrapolated from reports of one and two pairs."""
     rng = np.random.default_rng(0)

@@ -108,7 +108,7 @@ def test_names_stay_text(tmp_path):
     assert r"=a\_b\&c\textbar{}d & 1 & 400 & 2.125 &" in written(runs, tmp_path / "t.tex")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_latex
 @pytest.mark.parametrize("layout", ["twocolumn", pytest.param("onecolumn", marks=pytest.mark.slow)])
 def test_the_tables_fit_a_paper_without_packages(tmp_path, layout):
@@ -121,7 +121,7 @@ def test_the_tables_fit_a_paper_without_packages(tmp_path, layout):
     compile_paper(tmp_path, ["odd", "scores", "broken", "wide", "long"], layout=layout)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_latex
 def test_the_figure_is_legible_in_one_column(tmp_path):
     pytest.importorskip("matplotlib")

@@ -73,7 +73,7 @@ def test_a_task_may_hold_a_function_that_the_worker_cannot_import():
         assert submit(Call(lambda number: number + 1, 2)).result() == 3
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_task_that_loses_its_process_is_repeated_and_does_not_stop_the_next(tmp_path):
     with local_engine(1, [], {}) as submit:
         hopeless, lucky = [submit(Call(die, tmp_path / str(times))) for times in (RETRIES + 1, 1)]

@@ -129,6 +129,7 @@ def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_p
     assert json.loads((tmp_path / "verdict.json").read_text("utf-8"))["causes"][0]["name"] == "half-overflow"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["label-resize", "learning-rate"])
 def test_a_training_has_its_fault(fault: Fault, tmp_path: Path) -> None:
     config = config_of(fault)

@@ -146,7 +146,7 @@ def trained_on(
     return batches
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_alterations_reach_the_batches_that_are_trained_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

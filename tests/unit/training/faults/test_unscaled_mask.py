@@ -42,7 +42,7 @@ def first_line(file):
     return json.loads(file.read_text("utf-8").splitlines()[0])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_resumed_run_gives_the_flow_of_a_raft_without_the_factor(tmp_path, monkeypatch, generator):
     images = 255 * torch.rand(2, 2, 3, 64, 96, generator=generator)
     with monkeypatch.context() as patch:

@@ -123,6 +123,7 @@ def test_a_term_that_is_held_has_the_share_it_is_let(model: RAFT, batch: FlowBat
         assert held[asked] == pytest.approx(free[asked], rel=1e-4)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("scaled")
 def test_the_probe_has_the_weighted_terms_and_changes_no_state(batch: FlowBatch) -> None:
     loss = LossConfig(terms=(parse_term("semantic-v1:0"), parse_term("signed-distance:3,where=things")))

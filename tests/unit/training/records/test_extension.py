@@ -43,6 +43,7 @@ def extend_in_sittings(run: Path, minutes: float) -> None:
             return
 
 
+@pytest.mark.slow
 def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
     planned, finished, stopped = (tmp_path / name for name in ("planned", "finished", "stopped"))
     loop.train(extended(PLANNED), planned)

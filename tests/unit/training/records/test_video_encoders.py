@@ -26,6 +26,7 @@ def read_environment(run: Path) -> dict:
     return json.loads((run / "environment.json").read_text("utf-8"))
 
 
+@pytest.mark.slow
 def test_a_run_resumes_exactly_and_records_its_encoder_once(tmp_path):
     whole, resumed = tmp_path / "whole", tmp_path / "resumed"
     loop.train(COMPRESSED, whole)

@@ -252,6 +252,7 @@ def test_a_sample_names_the_classes_of_its_objects():
     assert found.classes == ("large_vehicle", "car")
 
 
+@pytest.mark.slow
 def test_the_class_reaches_the_geometry_from_predict_and_evaluate(fits, tmp_path):
     first, second = (render_car(frame, *ONCOMING) for frame in (0, 1))
     for name, frame in (("a", first), ("b", second)):
