@@ -172,7 +172,6 @@ def test_float16_enters_a_schedule_as_float32_does(told: Told, tmp_path: Path) -
     assert list(there) == [601, 602]
     for name in ("semantic_loss_weight", "total_loss", "gradient_norm"):
         assert there[602][name] == pytest.approx(here[602][name], rel=0.1)
-    # The rehearsal has lowered the loss scale, so neither step has overflowed.
     here, there = (torch.load(run / "checkpoints" / "last.pt", weights_only=True) for run in runs)
     assert there["scaler"]["scale"] < 2**16
     here, there = (
