@@ -25,7 +25,7 @@ from semraft.results.analysis.conclusion import (
 )
 from semraft.results.analysis.initial import NAME, direction
 from semraft.results.analysis.joint_tests import describe_decided
-from semraft.results.analysis.metric_names import main_metric, metric_label
+from semraft.results.analysis.metric_names import main_metric, metric_label, name_curve
 from semraft.results.analysis.records import (
     CurveFacts,
     JointComparison,
@@ -322,13 +322,6 @@ def _find_at_best(outcome: RunOutcome) -> list[CurveFacts]:
 def _list_curves(curves: Sequence[CurveFacts], runs: int, titles: Mapping[str, str]) -> list[str]:
     counts = Counter(f"the {name_curve(facts['curve'], facts['metric'], titles)}" for facts in curves)
     return [name + f" (in {counted(count, 'run')})" * (count < runs) for name, count in counts.items()]
-
-
-def name_curve(split: str, metric: str, titles: Mapping[str, str]) -> str:
-    """Name a curve in a sentence, as in "EPE on kitti"."""
-    label = metric if metric.endswith("loss") else metric_label(metric)
-    place = "training batches" if split == "train" else titles.get(split, split)
-    return f"{label.removeprefix('overall ').removeprefix('per-image ')} on {place}"
 
 
 def _group_runs(runs: Sequence[RunOutcome]) -> Iterator[tuple[str, list[RunOutcome]]]:

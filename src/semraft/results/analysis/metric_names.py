@@ -88,6 +88,13 @@ def metric_label(metric: str) -> str:
     return f"{label} {region_phrase(metric)}"
 
 
+def name_curve(split: str, metric: str, titles: Mapping[str, str]) -> str:
+    """Name a curve in a sentence, as in "EPE on kitti"."""
+    label = metric if metric.endswith("loss") else metric_label(metric)
+    place = "training batches" if split == "train" else titles.get(split, split)
+    return f"{label.removeprefix('overall ').removeprefix('per-image ')} on {place}"
+
+
 def region_phrase(metric: str) -> str:
     """Say which pixels a metric of the flow covers, as in "on moving objects" or "on all pixels"."""
     region = split_metric_name(metric)[1]

@@ -37,6 +37,8 @@ class StudyFile(TypedDict):
     metric: NotRequired[str]
     base: str
     against: NotRequired[dict[str, str]]
+    controls: NotRequired[dict[str, str]]
+    """The control that the study's file names for a variant."""
     optional_references: NotRequired[bool]
     """Whether the base replaces a reference that is skipped."""
     required_references: NotRequired[list[str]]

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Any
 
-from semraft.results.analysis.answer import name_curve
 from semraft.results.analysis.conclusion import counted
 from semraft.results.analysis.curve_facts import find_facts
+from semraft.results.analysis.metric_names import name_curve
 from semraft.results.analysis.records import CurveFacts
 from semraft.results.analysis.run_outcomes import describe_facts
 from semraft.results.analysis.runs import Run

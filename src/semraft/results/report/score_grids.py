@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
-from semraft.results.analysis.answer import name_curve, shared_reason, table_rows
+from semraft.results.analysis.answer import shared_reason, table_rows
 from semraft.results.analysis.conclusion import (
     counted,
     format_change,
@@ -13,7 +13,7 @@ from semraft.results.analysis.conclusion import (
     list_words,
     verdict_of,
 )
-from semraft.results.analysis.metric_names import main_metric, metric_label, usual_epe
+from semraft.results.analysis.metric_names import main_metric, metric_label, name_curve, usual_epe
 from semraft.results.analysis.records import Change, CurveFacts, JointComparison, Reason, RunOutcome, Summary
 from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.results.analysis.variants import definition, format_value
