@@ -19,7 +19,7 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
     monkeypatch.setattr(
         "semraft.studies.runner.run_study", lambda study, *_: trained.extend(study.variants.values())
     )
-    monkeypatch.setattr("semraft.training.loop.train", lambda config, *_, **__: trained.append(config))
+    monkeypatch.setattr("semraft.training.loop.train", lambda request: trained.append(request.config))
     original = [
         strength(VIPER.variants[name]) for name in ("v1", "v1-no-labels", "as-it-was", "as-committed")
     ]

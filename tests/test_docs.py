@@ -218,7 +218,7 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     trained = ("train", "study run")  # Their options depend on their first argument.
     commands = {name: run if name in trained else idle(run) for name, run in main.COMMANDS.items()}
     monkeypatch.setattr(main, "COMMANDS", commands)
-    monkeypatch.setattr("semraft.training.loop.train", lambda config, run, *_, **__: run)
+    monkeypatch.setattr("semraft.training.loop.train", lambda request: request.run)
     monkeypatch.setattr(train_command, "_profile", lambda *_: None)
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints" / "last.pt").touch()

@@ -27,7 +27,8 @@ from semraft.results.analysis.runs import is_finished, load_without_pairs
 from semraft.runs.evidence import read_evidence
 from semraft.runs.outcome import BROKEN, DOUBTFUL, KINDS, find_outcome
 from semraft.training.faults.altered_recipes import ALTERED_RECIPES
-from semraft.training.faults.altered_training import train
+from semraft.training.loop import train
+from semraft.training.request import RunRequest
 
 WITHOUT_FAULT = ("sound", "overfitting")
 COURSES = (*WITHOUT_FAULT, "high-rate", "heavy-term", "late-rate")
@@ -74,7 +75,7 @@ def train_once(config: RunConfig, run: Path) -> None:
     torch.set_num_threads(1)
     shutil.rmtree(run, ignore_errors=True)
     try:
-        train(config, run)
+        train(RunRequest(config, run))
     except TrainingStopped as error:
         print(error)
         if read_evidence(run).halt is None:

@@ -6,7 +6,6 @@ Start the same command with RANK=1 as well. Each rank writes how `loop.train` en
 The cases need separate processes, because they end them.
 """
 
-import inspect
 import os
 import signal
 import sys
@@ -37,6 +36,7 @@ from semraft.results.diagnosis.verdict import Verdict
 from semraft.sample import DamagedFile
 from semraft.training import loop, run_data, step
 from semraft.training.monitor import monitor
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState
 from tests.systems import kill_this_process
 
@@ -113,7 +113,7 @@ def damaged(patch: Patch) -> None:
                 raise DamagedFile("/data/003.png", "is truncated")
             yield batch
 
-    patch.setitem(inspect.unwrap(loop.train).__kwdefaults__, "open_batches", batches)
+    patch.setitem(RunRequest.__init__.__kwdefaults__, "open_batches", batches)
 
 
 def no_data(patch: Patch) -> None:
@@ -189,7 +189,7 @@ def main() -> None:
             case(patch)
             try:
                 run = folder / (asked if case is resumed else case).__name__
-                loop.train(config_of(case), run, resume=case is resumed)
+                loop.train(RunRequest(config_of(case), run, resume=case is resumed))
                 ended = "done"
             except Exception as error:
                 ended = f"{type(error).__name__}: {error}"

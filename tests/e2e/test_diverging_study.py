@@ -12,6 +12,7 @@ from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.study import override, with_seeds
 from semraft.training.loop import train
+from semraft.training.request import RunRequest
 from semraft.training.step import training_step
 from tests.unit.results.summaries import summarize_study
 
@@ -43,8 +44,12 @@ def trained(tmp_path_factory):
 
     study = with_seeds(override(STUDIES["viper-demo"], shrink), SEEDS)
     for name, seed in product(VARIANTS, SEEDS):
-        train(study.job_config(name, seed), folder / "stable" / f"{name}-seed{seed}")
-        train(study.job_config(name, seed), folder / "drifting" / f"{name}-seed{seed}", step=drifting_step)
+        train(RunRequest(study.job_config(name, seed), folder / "stable" / f"{name}-seed{seed}"))
+        train(
+            RunRequest(
+                study.job_config(name, seed), folder / "drifting" / f"{name}-seed{seed}", step=drifting_step
+            )
+        )
     return study, folder
 
 

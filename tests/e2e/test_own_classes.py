@@ -28,6 +28,7 @@ from semraft.sample import Prediction
 from semraft.storage.spreadsheet import format_csv
 from semraft.training.loop import train
 from semraft.training.muon import is_hidden_matrix
+from semraft.training.request import RunRequest
 from tests.helpers import collate, make_sample
 from tests.unit.inference.decoders import color_network, random_network
 from tests.unit.ops.class_lists import named, numbered
@@ -78,7 +79,7 @@ def configure(root, steps=1, weights="small", **data):
 
 @pytest.mark.extended
 def test_the_classes_are_learned_and_named_in_every_output(root, tmp_path, capsys):
-    train(configure(root, steps=25), tmp_path / "run")
+    train(RunRequest(configure(root, steps=25), tmp_path / "run"))
     assert run(["convert", "run", "own.safetensors"]) == 0
     model = semraft.load("own.safetensors")
     assert model.class_names == semraft.Stream(model).class_names == NAMES
@@ -163,7 +164,7 @@ def test_fine_tuning_on_150_classes_keeps_the_known_outputs(root, tmp_path, caps
     assert len(tuned.class_names) == 150
     for before, after in zip(model.decoder.output_layers(), tuned.decoder.output_layers(), strict=True):
         torch.testing.assert_close(after.weight[[3, 0]], before.weight[[0, 2]])
-    again = train(configure(root, weights="run"), tmp_path / "again")
+    again = train(RunRequest(configure(root, weights="run"), tmp_path / "again"))
     assert semraft.load(again).class_list == tuned.class_list
 
 
@@ -171,9 +172,9 @@ def test_fine_tuning_on_150_classes_keeps_the_known_outputs(root, tmp_path, caps
 def test_a_mixture_resumes_and_gains_an_added_class(root, tmp_path):
     config = configure(root, steps=3, train="files,world", world={"size": (64, 96), "scenes": 2})
     with pytest.raises(OutOfTime):
-        train(config, tmp_path / "run", max_minutes=1, clock=itertools.count(0.0, 100.0).__next__)
+        train(RunRequest(config, tmp_path / "run", max_minutes=1, clock=itertools.count(0.0, 100.0).__next__))
     write_classes(root, more=[(3, "cone", "", "")])
-    train(load_config(tmp_path / "run/config.json"), tmp_path / "run", resume=True)
+    train(RunRequest(load_config(tmp_path / "run/config.json"), tmp_path / "run", resume=True))
     assert semraft.load("run").class_names == (*NAMES, "cone")
 
 
@@ -224,7 +225,7 @@ def test_the_terms_of_the_flow_do_not_need_common_classes(root, tmp_path):
     losses = {}
     for name, commons in {"own": ("", "car", "", ""), "common": ("road", "car", "sky", "person")}.items():
         write_classes(root, commons)
-        train(config, tmp_path / name)
+        train(RunRequest(config, tmp_path / name))
         line = json.loads((tmp_path / name / "metrics.jsonl").read_text("utf-8").splitlines()[0])
         losses[name] = {key: value for key, value in line.items() if key.endswith("_loss")}
     assert losses["common"]["semantic_loss"] > 0

@@ -72,7 +72,7 @@ def test_all_three_entrances_pass_on_the_same_settings(monkeypatch):
     assert REMEDIES.keys() == set(RESUMABLE_FIELDS)
     stop_base("--model.batch-norm", "freeze")
     configs = []
-    monkeypatch.setattr(loop, "train", lambda config, *_, **__: configs.append(config))
+    monkeypatch.setattr(loop, "train", lambda request: configs.append(request.config))
     flags = [f"{flag_of(name)}={value}" for name, value in REMEDIES.items()]
     keywords = {}
     for name, value in REMEDIES.items():

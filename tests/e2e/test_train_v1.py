@@ -18,6 +18,7 @@ from semraft.config import changed
 from semraft.config.recipes import RECIPES
 from semraft.losses.objective import objective
 from semraft.training import loop
+from semraft.training.request import RunRequest
 from semraft.training.step import training_step
 from tests.helpers import collate, make_sample
 from tests.unit.evaluation.checkpoints import steps_of
@@ -83,7 +84,7 @@ def test_the_same_batches_give_the_weights_of_the_recipe(toy, tmp_path):
         batches.append(deepcopy(batch))
         return training_step(state, batch, *others)
 
-    expected = read_weights(loop.train(config, tmp_path / "run", step=recording_step))
+    expected = read_weights(loop.train(RunRequest(config, tmp_path / "run", step=recording_step)))
     out = tmp_path / "script.pth"
     SCRIPT.train(SCRIPT.parse_args(arguments(toy, out, "--weights", initial, "--steps", 3)), batches)
     change = (expected - read_weights(initial)).norm()

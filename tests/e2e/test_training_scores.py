@@ -22,6 +22,7 @@ from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.quoting import split_command
 from semraft.training.loop import train
+from semraft.training.request import RunRequest
 from semraft.training.state import link_checkpoint
 
 pytestmark = pytest.mark.extended
@@ -161,5 +162,5 @@ def test_returning_to_an_earlier_checkpoint_drops_the_later_scores(trained, tmp_
     run = shutil.copytree(trained[0], tmp_path / "run")
     link_checkpoint(run / "checkpoints" / "step-000002.pt", "last.pt")
     with pytest.raises(OutOfTime):
-        train(load_config(run / "config.json"), run, resume=True, max_minutes=0.0)
+        train(RunRequest(load_config(run / "config.json"), run, resume=True, max_minutes=0.0))
     assert scored_steps(run) == [2]

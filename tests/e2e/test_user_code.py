@@ -20,6 +20,7 @@ from semraft.runs.device_log import DEVICE_LOG
 from semraft.studies import runner
 from semraft.studies.study import load_study
 from semraft.training import loop
+from semraft.training.request import RunRequest
 from semraft.training.step import training_step
 from tests.e2e.small_study import STUDY, enter, environment, report_of, run_study, train, write_inputs
 from tests.unit.storage.edited_source import UPDATE, edit_source
@@ -133,7 +134,7 @@ def test_a_term_without_a_gradient_is_named_first_and_a_zero_term_at_the_end(cap
     names = ("detached", "rounded", "absent", "sound")
     config = with_terms(load_study(Path("mine.py")).variants["base"], *(f"{name}:1" for name in names))
     with use_plugins("terms.py"):
-        loop.train(config, "run", step=step)
+        loop.train(RunRequest(config, Path("run"), step=step))
     assert [name for name in names if f"'{name}' has no gradient" in printed[0]] == ["detached", "rounded"]
     assert "absent was 0 in every step" in capsys.readouterr().err
     verdict = json.loads(Path("run/verdict.json").read_text("utf-8"))
@@ -181,7 +182,11 @@ def test_a_callers_step_gets_the_fields_that_the_run_does_not_read():
     header, *rows = Path("yard/pairs.csv").read_text("utf-8").splitlines()
     rows = [f"{header},labels2", *(f"{row},{number}.png" for number, row in enumerate(rows))]
     Path("yard/pairs.csv").write_text("\n".join(rows), "utf-8")
-    loop.train(changed(load_study(Path("mine.py")).variants["base"], optim={"steps": 1}), "run", step=step)
+    loop.train(
+        RunRequest(
+            changed(load_study(Path("mine.py")).variants["base"], optim={"steps": 1}), Path("run"), step=step
+        )
+    )
     assert isinstance(seen[0], torch.Tensor)
 
 

@@ -137,12 +137,11 @@ def train(arguments: Sequence[str]) -> None:
     max_minutes = math.inf if minutes is None else minutes
     with fast_imports():
         from semraft.training import loop
-        from semraft.training.faults import altered_training
-    train_run = altered_training.train if config.altered else loop.train
+        from semraft.training.request import RunRequest
     if validate_only:
-        train_run(config, run, validate_only=True)
+        loop.train(RunRequest(config, run, validate_only=True))
         return
-    train_run(config, run, resume, max_minutes, stop_after)
+    loop.train(RunRequest(config, run, resume=resume, max_minutes=max_minutes, stop_after=stop_after))
     if is_main:
         from semraft.training.progress.score_lines import summary_lines
 

@@ -30,10 +30,10 @@ from semraft.storage.protected import RUN_ENTRIES
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.training import loop
 from semraft.training.failure import require_success
-from semraft.training.faults import altered_training
 from semraft.training.faults.altered_recipes import ALTERED_RECIPES
 from semraft.training.records.initial_weights import has_started_from
 from semraft.training.records.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
+from semraft.training.request import RunRequest
 
 
 @cpu_by_default()
@@ -120,8 +120,7 @@ def train(
             warn_of_unused_options([config])
         require_parts(config, recorded_plugins(source or run))
         if resumption != "finished":
-            train_run = altered_training.train if config.altered else loop.train
-            train_run(config, run, resumption == "continue", max_minutes)
+            loop.train(RunRequest(config, run, resume=resumption == "continue", max_minutes=max_minutes))
     require_success(run)
     return run
 

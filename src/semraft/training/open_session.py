@@ -46,6 +46,9 @@ from semraft.training.checks.validation_pairs import separate_validation
 from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.decoded_fields import for_training, for_validation
 from semraft.training.fast_step import FastStep
+from semraft.training.faults.altered_training import draw_seed
+from semraft.training.faults.fault_config import UNSCALED_MASK
+from semraft.training.faults.unscaled_mask import remove_factor
 from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.monitor.monitor import Monitor
@@ -73,33 +76,23 @@ from semraft.training.records.resuming import restore_last_checkpoint
 from semraft.training.records.video_encoders import record_video_encoder
 from semraft.training.recovery import keep_start
 from semraft.training.rehearsal import with_rehearsed_batches
+from semraft.training.request import RunRequest
 from semraft.training.required_roles import roles_of_run
-from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
+from semraft.training.session import Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
 from semraft.training.state import TrainingState, initial_state, resolve_config, resumed_model
 
 
 @contextmanager
 def open_session(
-    asked: RunConfig,
-    run: Path,
-    resume: bool,
+    request: RunRequest,
     device: torch.device,
     processes: distributed.Processes,
     is_late: Callable[[], bool],
-    open_batches: OpenBatches,
-    draw_seed: int | None,
-    has_own_loop: bool = False,
-    alter_start: Callable[[TrainingState], None] | None = None,
     device_warnings: Sequence[str] = (),
-    stop_after: int | None = None,
 ) -> Iterator[Session]:
-    """Open a new or resumed run for training. See `loop.train` for the other arguments.
-
-    Args:
-        has_own_loop: Whether the caller's code runs the steps or opens the loader. It gets all fields.
-        device_warnings: The warnings of the device's trial, which are recorded with the session's.
-    """
+    """Open a new or resumed run for training. The warnings of the device's trial join the run's record."""
+    asked, run, resume = request.config, request.run, request.resume
     with ExitStack() as held, ExitStack() as starting:
         issued = starting.enter_context(collect_warnings())
         is_locked = processes.is_main and (resume or (run / LOCK).exists())
@@ -109,11 +102,9 @@ def open_session(
             if resume and processes.is_main:
                 restore_last_checkpoint(run)
         with by_all(processes):
-            session, record, changes = _prepare(
-                asked, run, resume, device, processes, is_late, open_batches, draw_seed, has_own_loop, held
-            )
-            if alter_start and not resume:
-                alter_start(session.state)
+            session, record, changes = _prepare(request, device, processes, is_late, held)
+            if UNSCALED_MASK in asked.altered and not resume:
+                remove_factor(asked.model.weights, session.state)
         with by_all(processes):
             without_gradient = _try_first_batch(session)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
@@ -125,7 +116,6 @@ def open_session(
                 _write_records(session, asked, device, record, changes, without_gradient)
             _open_outputs(session, device, held)
         share_batch_norm(session.state, session.config, device, processes.is_main)
-        session.last_step = min(stop_after or asked.optim.steps, asked.optim.steps)
         steps_left = session.last_step - session.state.step
         plan = session.state.plan = plan_steps(session.state, session.config, device, steps_left)
         session.fast_step = FastStep(form=plan["form"], loss=session.config.loss)
@@ -152,15 +142,10 @@ def open_session(
 
 
 def _prepare(
-    asked: RunConfig,
-    run: Path,
-    resume: bool,
+    request: RunRequest,
     device: torch.device,
     processes: distributed.Processes,
     is_late: Callable[[], bool],
-    open_batches: OpenBatches,
-    draw_seed: int | None,
-    has_own_loop: bool,
     held: ExitStack,
 ) -> tuple[Session, dict[str, Any] | None, list[str]]:
     """Read the data, the weights and the first batch, and run every check that can reject the run.
@@ -171,7 +156,8 @@ def _prepare(
         A session that has written nothing yet, the content of environment.json if this process begins the
             run, and the changes of its data with which a run resumes.
     """
-    config = _checked_config(asked, run, resume, device, processes.is_main)
+    asked, run, resume = request.config, request.run, request.resume
+    config = _checked_config(request, device, processes.is_main)
     required = roles_of_run(run, config, resume)
     scenes = find_scenes(run)
     training, weights = run_data.checked_training_data(config, required, scenes)
@@ -191,7 +177,7 @@ def _prepare(
         if notice := describe_other_release(release):
             warn(notice)
             changes.append(notice)
-    seed = config.seed if draw_seed is None else draw_seed
+    seed = draw_seed(config)
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     workers = usable_workers(training, data, config.optim.batch // processes.count)
     data = replace(data, workers=workers)
@@ -221,14 +207,14 @@ def _prepare(
         record["data"]["trained_scenes"] = scene_records(config.data, training)
         record["warnings"] += label_warnings(config, training)
         _add_setup(record, config, state, validation)
-    if not has_own_loop:
+    if not request.has_own_loop:
         training = for_training(training, config)
     validation = for_validation(validation, config)
     # From here on a signal must stop the session cleanly, because loader workers must be shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
 
     def batches_after(optim: OptimConfig, step: int) -> Generator[TrainingBatch]:
-        return open_batches(
+        return request.open_batches(
             training, weights, data, seed, optim, step, processes.rank, processes.count, device
         )
 
@@ -250,6 +236,7 @@ def _prepare(
         is_late=is_late,
         is_asked=is_asked,
         saved_step=state.step,
+        last_step=request.last_step,
     )
     return session, record, changes
 
@@ -318,10 +305,9 @@ def _open_outputs(session: Session, device: torch.device, held: ExitStack) -> No
     session.progress = held.enter_context(progress)
 
 
-def _checked_config(
-    asked: RunConfig, run: Path, resume: bool, device: torch.device, is_main: bool
-) -> RunConfig:
+def _checked_config(request: RunRequest, device: torch.device, is_main: bool) -> RunConfig:
     """Resolve a configuration, and check its plugins, its folder and its tracker."""
+    asked, run, resume = request.config, request.run, request.resume
     require_start_step(asked)
     require_parts(asked, recorded_plugins(run) if resume else ())
     if resume:

@@ -18,12 +18,10 @@ from semraft.runs.schema import Entry
 from semraft.storage.atomic import append_line
 from semraft.system.notices import inform
 from semraft.training.records.environment import editing_environment
+from semraft.training.request import Step
 from semraft.training.session import Session
 from semraft.training.step import StepResult
 from semraft.training.trials import keeping_values
-
-type Step = Callable[..., StepResult]
-"""`training_step`, or a function with the same arguments."""
 
 
 def with_rehearsed_batches(

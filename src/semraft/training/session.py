@@ -48,8 +48,6 @@ from semraft.training.step import StepResult
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
-type OpenBatches = Callable[..., Generator[TrainingBatch]]
-"""`data.loader.training_batches`, or a function with the same arguments."""
 
 
 class UnreadStep(NamedTuple):
@@ -81,7 +79,7 @@ class Session:
     """The metric files. None in all processes except the main one."""
     monitor: Monitor = field(init=False)
     progress: Any = field(init=False)
-    last_step: int = field(init=False)
+    last_step: int
     """The step after which the session ends, which may precede the end of the schedule."""
     fast_step: FastStep = field(init=False)
     unread: deque[UnreadStep] = field(default_factory=deque)

@@ -30,7 +30,7 @@ def parse(monkeypatch, tmp_path):
     for name in main.COMMANDS.keys() - {"train", "study run"}:
         monkeypatch.setitem(main.COMMANDS, name, recorder(main.COMMANDS[name]))
     monkeypatch.setattr(
-        "semraft.training.loop.train", lambda config, run, *_, **__: calls.append((config, run))
+        "semraft.training.loop.train", lambda request: calls.append((request.config, request.run))
     )
     monkeypatch.setattr(
         "semraft.studies.runner.run_study", lambda study, out, *_: calls.append((study.variants, out))

@@ -135,7 +135,7 @@ def test_a_dataset_that_cannot_be_sent_is_loaded_without_workers(spawned: None) 
 
 @pytest.mark.extended
 def test_a_module_that_trains_when_it_is_imported_gets_no_workers(tmp_path, spawned, monkeypatch) -> None:
-    code = "from semraft.training.loop import train\ntrain(None, 'run')\n"
+    code = "from semraft.training.loop import train\ntrain(None)\n"
     (tmp_path / "trains_at_once.py").write_text(code, encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
     module = ModuleType("trains_at_once")

@@ -20,6 +20,7 @@ from semraft.models.raft import raft_tiny
 from semraft.storage.shipped import public, weights_file
 from semraft.training import loop
 from semraft.training.checks.weight_warnings import weight_warnings
+from semraft.training.request import RunRequest
 from tests.unit.data.fake_trees import enlarge_frames, write_sintel
 from tests.unit.evaluation.checkpoints import named, write_run
 from tests.unit.training.tiny_run import CONFIG
@@ -102,7 +103,7 @@ def test_evaluate_counts_the_trained_pairs_after_the_data_has_moved(
         "validation": (),
         "small_frames": "enlarge",
     }
-    loop.train(changed(CONFIG, data=data, optim={"steps": 1}), "run")
+    loop.train(RunRequest(changed(CONFIG, data=data, optim={"steps": 1}), Path("run")))
     monkeypatch.chdir(sintel)
     moved = shutil.copytree(sintel, tmp_path / "moved")
 

@@ -17,14 +17,14 @@ pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
 @pytest.fixture
 def trained(tmp_path, monkeypatch):
-    """Store a run of a plugin's network, and collect the arguments of the loop instead of training."""
+    """Store a run of a plugin's network, and collect the requests of the loop instead of training."""
     monkeypatch.chdir(tmp_path)
     torch.save(networks.WithBatchNorm().state_dict(), "plain.pth")
     Path("stored").mkdir()
     stored = changed(RECIPES["world-base"].config, model={"arch": "random", "weights": "plain.pth"})
     Path("stored/config.json").write_text(to_json(stored), "utf-8")
     calls = []
-    monkeypatch.setattr("semraft.training.loop.train", lambda *arguments, **__: calls.append(arguments[:4]))
+    monkeypatch.setattr("semraft.training.loop.train", calls.append)
     monkeypatch.setattr("semraft.training.progress.score_lines.summary_lines", lambda *_: [])
     with use_plugins(networks):
         yield calls
@@ -44,7 +44,7 @@ def test_the_command_and_the_function_keep_stated_weights(base, model, expected,
     assert run(["train", *base.split(), *(f"--model.{name}={value}" for name, value in model.items())]) == 0
     semraft.train(base.split()[-1], model=model)
     assert trained[0] == trained[1]
-    assert (trained[0][0].model.arch, trained[0][0].model.weights) == expected
+    assert (trained[0].config.model.arch, trained[0].config.model.weights) == expected
 
 
 @pytest.mark.parametrize("source", ["--from", "--resume"])
@@ -57,7 +57,7 @@ def test_options_without_a_field_take_an_equal_sign_and_underscores(source, trai
 def test_a_run_resumes_with_another_spelling_of_its_weights(trained):
     model = {"arch": "random", "weights": Path("plain.pth").absolute()}
     semraft.train("world-base", "stored", resume=True, model=model)
-    assert trained[0][0].model.weights == "plain.pth"
+    assert trained[0].config.model.weights == "plain.pth"
 
 
 @pytest.mark.usefixtures("trained")

@@ -17,6 +17,7 @@ from semraft.studies.preview import find_stages
 from semraft.studies.runner import Execution, run_study
 from semraft.system.notices import SemraftWarning
 from semraft.training import loop, run_data
+from semraft.training.request import RunRequest
 
 pytestmark = pytest.mark.extended
 
@@ -75,7 +76,7 @@ def test_another_seed_renders_nothing_and_gets_the_same_samples(tmp_path, render
     assert_same_samples(tmp_path)
     rendered.clear()
     (tmp_path / "study.json").write_text("{}", "utf-8")
-    loop.train(replace(BASE, seed=1), tmp_path / "runs" / "base-seed1")
+    loop.train(RunRequest(replace(BASE, seed=1), tmp_path / "runs" / "base-seed1"))
     assert rendered == []
 
 

@@ -43,7 +43,7 @@ def test_weights_in_a_file_give_the_settings_of_the_option(weights, monkeypatch)
     written = changed(V1, model={"weights": weights})
     assert configure(base=written)["base"] == expected
     trained = []
-    monkeypatch.setattr("semraft.training.loop.train", lambda config, *_, **__: trained.append(config))
+    monkeypatch.setattr("semraft.training.loop.train", lambda request: trained.append(request.config))
     semraft.train(written, "run")
     assert trained == [expected]
 

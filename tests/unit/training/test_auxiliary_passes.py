@@ -15,6 +15,7 @@ from semraft.losses.objective import Objective, objective
 from semraft.sample import FlowBatch, Prediction
 from semraft.training import loop, step
 from semraft.training.auxiliary_passes import UPDATES, add_passes, draw_step_view
+from semraft.training.request import RunRequest
 from tests.unit.training.tiny_run import config_of
 
 HEIGHT, WIDTH = 80, 112
@@ -173,7 +174,7 @@ def test_a_run_with_further_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     config = config_of(
         "zero-forcing:0.1", "transform-consistency:0.2,where=things,mask=forward-backward", steps=2
     )
-    loop.train(config, tmp_path / "run")
+    loop.train(RunRequest(config, tmp_path / "run"))
     views = [prediction.viewed.view for prediction, _ in seen]
     assert len(set(views)) == 2
     prediction, batch = seen[0]

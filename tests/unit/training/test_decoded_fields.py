@@ -18,6 +18,7 @@ from semraft.losses.terms import TERMS
 from semraft.training import loop, run_data
 from semraft.training.decoded_fields import for_training
 from semraft.training.read_fields import source_roles
+from semraft.training.request import RunRequest
 from semraft.training.state import initial_state
 from semraft.training.step import predict
 from tests.unit.training.tiny_run import CONFIG, last
@@ -70,4 +71,4 @@ def test_a_run_with_v1_never_decodes_instance_maps(tmp_path: Path) -> None:
         path.write_bytes(b"not an image")
     data = {"train": "viper", "validation": ("viper",), "root": str(tmp_path / "viper")}
     config = changed(CONFIG, data=data, optim={"steps": 1}, loss={"terms": (parse_term("semantic-v1:0.5"),)})
-    assert last(loop.train(config, tmp_path / "run"))["step"] == 1
+    assert last(loop.train(RunRequest(config, tmp_path / "run")))["step"] == 1

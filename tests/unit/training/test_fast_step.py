@@ -17,6 +17,7 @@ from semraft.models import memory
 from semraft.ops.kernels import regions
 from semraft.system.notices import SemraftWarning
 from semraft.training import fast_step, loop, plan, step_trial
+from semraft.training.request import RunRequest
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
 from tests.unit.training.tiny_run import CONFIG, last
@@ -112,7 +113,9 @@ def without_compiler(function, *arguments, **options):
 
 @pytest.fixture(scope="module")
 def eager(tmp_path_factory):
-    return loop.train(changed(CONFIG, optim={"ema": 0.9}), tmp_path_factory.mktemp("eager") / "run")
+    return loop.train(
+        RunRequest(changed(CONFIG, optim={"ema": 0.9}), tmp_path_factory.mktemp("eager") / "run")
+    )
 
 
 @pytest.mark.parametrize(
@@ -126,7 +129,7 @@ def eager(tmp_path_factory):
 def test_a_run_continues_eagerly_as_if_nothing_had_been_tried(call, reason, eager, tmp_path, monkeypatch):
     monkeypatch.setattr(fast_step, "compile_regions", lambda: call)
     with pytest.warns(SemraftWarning, match=f"eager step.*{reason}"):
-        loop.train(changed(COMPILED, optim={"ema": 0.9}), tmp_path)
+        loop.train(RunRequest(changed(COMPILED, optim={"ema": 0.9}), tmp_path))
     assert forms_of(tmp_path) == [(0, "eager")]
     assert "eager step" in (tmp_path / "environment.json").read_text("utf-8")
     for part in ("model", "unaveraged"):
@@ -140,15 +143,17 @@ def test_the_fast_step_waits_until_every_term_has_its_weight(tmp_path, monkeypat
 
     compiled_steps = set()
     monkeypatch.setattr(fast_step, "compile_regions", lambda: call)
-    loop.train(changed(with_terms(COMPILED, "smoothness:share=0.2"), optim={"steps": 10}), tmp_path)
+    loop.train(
+        RunRequest(changed(with_terms(COMPILED, "smoothness:share=0.2"), optim={"steps": 10}), tmp_path)
+    )
     assert compiled_steps == {9, 10}
 
 
 def test_a_run_records_each_change_of_its_choices(tmp_path):
     config = replace(CONFIG, validate_every=1)
-    loop.train(config, tmp_path, stop_after=1)
-    loop.train(config, tmp_path, resume=True, stop_after=2)
-    loop.train(replace(config, kernels="plain"), tmp_path, resume=True)
+    loop.train(RunRequest(config, tmp_path, stop_after=1))
+    loop.train(RunRequest(config, tmp_path, resume=True, stop_after=2))
+    loop.train(RunRequest(replace(config, kernels="plain"), tmp_path, resume=True))
     choices = {"form": "eager", "recompute": "ends", "lookup": "all-pairs"}
     assert json.loads((tmp_path / "environment.json").read_text("utf-8"))["steps"] == [
         {"after_step": 0, **choices, "kernels": "numba"},

@@ -16,6 +16,7 @@ from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
 from semraft.training import loop
 from semraft.training.monitor.gradient_stats import terms_of_frozen_features
+from semraft.training.request import RunRequest
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
 from tests.helpers import collate, make_sample
@@ -154,7 +155,7 @@ def test_a_run_keeps_a_frozen_decoder_with_its_height_and_untrained(tmp_path):
     model = {"heads": ("segmentation",), "freeze": ("decoder",)}
     config = with_only(changed(BASE, model=model), "segmentation:1")
     with pytest.warns(semraft.SemraftWarning, match="segmentation keeps its random weights"):
-        saved = last(loop.train(config, tmp_path / "run"))
+        saved = last(loop.train(RunRequest(config, tmp_path / "run")))
     for name, tensor in build_model(config.model, config.seed).decoder.state_dict().items():
         assert torch.equal(saved["model"][f"decoder.{name}"], tensor), name
     assert saved["untrained_heads"] == ["segmentation"]

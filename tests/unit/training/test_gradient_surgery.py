@@ -12,6 +12,7 @@ import torch
 from semraft.config import LossConfig, RunConfig, changed, parse_term
 from semraft.distributed import TrainingStopped
 from semraft.training import loop, step
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult
 from tests.unit.training.tiny_run import CONFIG, last
@@ -53,7 +54,7 @@ def first_gradients(
 
     with monkeypatch.context() as patch:
         patch.setattr(step, "clip_gradients", watched)
-        loop.train(replace(config, optim=replace(config.optim, steps=1)), run)
+        loop.train(RunRequest(replace(config, optim=replace(config.optim, steps=1)), run))
     return seen
 
 
@@ -102,10 +103,10 @@ def test_a_head_learns_whatever_its_term_does_to_the_flow(
 
 
 def test_the_line_of_a_term_says_what_was_kept(tmp_path: Path) -> None:
-    loop.train(config_of("motion-model:50", share_cap=0.1, steps=3), tmp_path / "capped")
+    loop.train(RunRequest(config_of("motion-model:50", share_cap=0.1, steps=3), tmp_path / "capped"))
     (line,) = training_lines(tmp_path / "capped")
     assert 0 < line["motion_model_loss_kept_frac"] < 0.5
-    loop.train(config_of("motion-model:0.5", steps=3), tmp_path / "plain")
+    loop.train(RunRequest(config_of("motion-model:0.5", steps=3), tmp_path / "plain"))
     (line,) = training_lines(tmp_path / "plain")
     assert not any(name.endswith(("_kept_frac", "_log_variance", "_weight")) for name in line)
 
@@ -129,14 +130,16 @@ def test_every_kind_of_weight_resumes_exactly(loss: dict, optim: dict, tmp_path:
     )
     config = changed(config_of(*terms, **loss), optim=optim)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
-    loop.train(config, whole)
+    loop.train(RunRequest(config, whole))
 
     # The first stop lies within the steps that measure the share and the flow loss, the second after them.
     for last_step in (4, 9):
         with pytest.raises(TrainingStopped):
-            loop.train(config, cut_short, resume=cut_short.exists(), step=partial(step_until, last_step))
+            loop.train(
+                RunRequest(config, cut_short, resume=cut_short.exists(), step=partial(step_until, last_step))
+            )
         assert last(cut_short)["step"] == last_step
-    loop.train(config, cut_short, resume=True)
+    loop.train(RunRequest(config, cut_short, resume=True))
     for name in ("weights.jsonl", "metrics.jsonl"):
         assert (cut_short / name).read_text("utf-8") == (whole / name).read_text("utf-8")
     expected, resumed = last(whole), last(cut_short)
@@ -153,7 +156,7 @@ def test_every_kind_of_weight_resumes_exactly(loss: dict, optim: dict, tmp_path:
 
 def test_a_modulated_weight_is_applied_and_its_variance_alone_is_added(tmp_path: Path) -> None:
     config = config_of("semantic-v1:2,modulation=uncertainty", steps=3)
-    loop.train(replace(config, log_every=1), tmp_path / "run")
+    loop.train(RunRequest(replace(config, log_every=1), tmp_path / "run"))
     for line in training_lines(tmp_path / "run"):
         weight = 2 * torch.exp(-torch.tensor(line["semantic_loss_log_variance"])).item()
         assert line["semantic_loss_weight"] == pytest.approx(weight)

@@ -22,6 +22,7 @@ from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.loop import train
 from semraft.training.records.resuming import extend_run
+from semraft.training.request import RunRequest
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
 from tests.e2e.commands import lines, weights
@@ -42,7 +43,7 @@ def take_step(config, pairs=2):
 def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
     """A constant class scores an mIoU below 5 %."""
     config = changed(ALONE, optim={"steps": 100}, data={"validation_pairs": 8}, validate_every=50)
-    run = train(config, tmp_path / "run")
+    run = train(RunRequest(config, tmp_path / "run"))
     best = max((line for line in lines(run) if "miou_pct" in line), key=lambda line: line["miou_pct"])
     assert best["miou_pct"] > 20
     assert best["iou_pct_road"] > 60
@@ -121,7 +122,7 @@ def test_the_heads_have_their_own_learning_rate():
 def test_an_untrained_head_is_reported_in_training_and_when_it_is_loaded(tmp_path):
     config = with_only(changed(ALONE, model={"freeze": ()}, optim={"steps": 1}), "temporal-consistency:1")
     with pytest.warns(UserWarning, match="segmentation keeps its random weights"):
-        run = train(config, tmp_path / "run")
+        run = train(RunRequest(config, tmp_path / "run"))
     with pytest.warns(UserWarning, match="segmentation .* untrained"):
         network = semraft.load(run)
     with pytest.raises(ValueError, match="segment needs a trained decoder"):
@@ -146,7 +147,7 @@ def test_a_missing_backbone_folder_is_not_looked_up_on_the_hub(tmp_path):
 @pytest.mark.parametrize(("term", "named"), [("census:1", "nothing"), ("segmentation:share=1", "weight")])
 def test_frozen_flow_rejects_losses_that_cannot_train_a_head(term, named, tmp_path):
     with pytest.raises(ValueError, match=named):
-        train(with_only(ALONE, term), tmp_path / "run")
+        train(RunRequest(with_only(ALONE, term), tmp_path / "run"))
 
 
 @pytest.mark.extended
@@ -161,12 +162,12 @@ def test_a_run_with_a_backbone_resumes_exactly_without_its_folder(family, tmp_pa
         original = library.AutoModel.from_config(library.AutoConfig.for_model(family, **sizes[family]))
         original.save_pretrained(folder)
     config = changed(ALONE, model={"backbone": str(folder)})
-    whole = train(config, tmp_path / "whole")
+    whole = train(RunRequest(config, tmp_path / "whole"))
     stopped = tmp_path / "stopped"
     with pytest.raises(OutOfTime):
-        train(config, stopped, max_minutes=1, clock=itertools.count(0.0, 100.0).__next__)
+        train(RunRequest(config, stopped, max_minutes=1, clock=itertools.count(0.0, 100.0).__next__))
     shutil.rmtree(folder)
-    train(load_config(stopped / "config.json"), stopped, resume=True)
+    train(RunRequest(load_config(stopped / "config.json"), stopped, resume=True))
     torch.testing.assert_close(weights(stopped), weights(whole), atol=0, rtol=0)
     model = semraft.load(stopped)
     assert inference_settings(model) == inference_settings(semraft.load())
@@ -226,7 +227,7 @@ def test_the_peak_of_a_frozen_flow_is_the_rate_of_the_heads(tmp_path):
 @pytest.mark.extended
 def test_a_decoder_records_the_height_of_the_reduced_frames(tmp_path):
     data = {"augment": {"min_log2_scale": -1.0, "max_log2_scale": -1.0}, "validation": ()}
-    run = train(changed(ALONE, data=data, optim={"steps": 1}), tmp_path / "run")
+    run = train(RunRequest(changed(ALONE, data=data, optim={"steps": 1}), tmp_path / "run"))
     saved = torch.load(run / "checkpoints/last.pt")
     assert saved["model"]["decoder.frame_height"] == 64
     assert saved["short_pass"] == "auto"

@@ -22,6 +22,7 @@ from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
+from semraft.training.request import RunRequest
 from semraft.training.step import StepResult
 from tests.systems import handling
 from tests.unit.training.tiny_run import CONFIG, Killed, last, two_batches, validated_at
@@ -33,12 +34,12 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
 ) -> None:
     monkeypatch.setattr(step_stats, "LINES", 1)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
-    loop.train(CONFIG, whole)
+    loop.train(RunRequest(CONFIG, whole))
 
     with pytest.raises(Killed):
-        loop.train(CONFIG, cut_short, open_batches=two_batches)
+        loop.train(RunRequest(CONFIG, cut_short, open_batches=two_batches))
     assert last(cut_short)["step"] == 2
-    loop.train(CONFIG, cut_short, resume=True)
+    loop.train(RunRequest(CONFIG, cut_short, resume=True))
 
     expected, found = last(whole), last(cut_short)
     assert expected["scaler"]["scale"] == 2.0**9  # The scale doubled once, at step 3.
@@ -67,7 +68,7 @@ def test_other_ranks_do_not_accumulate_statistics(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(distributed, "join_processes", lambda device: Processes(rank=1, count=2))
     data = replace(CONFIG.data, validation_pairs=2)
     config = replace(CONFIG, data=data, optim=replace(CONFIG.optim, batch=2))
-    loop.train(config, tmp_path / "run", step=counted)
+    loop.train(RunRequest(config, tmp_path / "run", step=counted))
     assert kept == [0, 0, 0, 0]
     assert not (tmp_path / "run").exists()
 
@@ -78,8 +79,8 @@ def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: P
     begun = build_model(CONFIG.model, 0).state_dict()
     torch.save({"semraft": 1, "arch": "tiny", "model": begun}, weights)
     config = replace(CONFIG, model=replace(CONFIG.model, weights=str(weights)))
-    loop.train(config, run)
-    loop.train(replace(config, validate_start=False), tmp_path / "one-of-many")
+    loop.train(RunRequest(config, run))
+    loop.train(RunRequest(replace(config, validate_start=False), tmp_path / "one-of-many"))
     weights.unlink()
     assert validated_at(run) == [0, 4]
     assert validated_at(tmp_path / "one-of-many") == [4]
@@ -87,10 +88,10 @@ def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: P
     assert all(torch.equal(value, begun[name]) for name, value in kept["model"].items())
     recorded = load_config(run / "config.json")
     assert recorded.model.batch_norm == "freeze"
-    loop.train(replace(recorded, optim=replace(recorded.optim, steps=5)), run, resume=True)
+    loop.train(RunRequest(replace(recorded, optim=replace(recorded.optim, steps=5)), run, resume=True))
     assert last(run)["step"] == 5
     assert validated_at(run) == [0, 4, 5]
-    loop.train(replace(CONFIG, optim=replace(CONFIG.optim, steps=1)), tmp_path / "from-scratch")
+    loop.train(RunRequest(replace(CONFIG, optim=replace(CONFIG.optim, steps=1)), tmp_path / "from-scratch"))
     assert validated_at(tmp_path / "from-scratch") == [1]
 
 
@@ -108,7 +109,7 @@ def test_a_loss_that_is_not_finite_moves_nothing(
 
     monkeypatch.setattr(step, "objective", broken)
     with pytest.raises(TrainingStopped, match="not finite at step 1, samples train/"):
-        loop.train(CONFIG, tmp_path / "run")
+        loop.train(RunRequest(CONFIG, tmp_path / "run"))
     assert not (tmp_path / "run" / "checkpoints" / "last.pt").exists()
 
 
@@ -132,7 +133,7 @@ def test_the_network_is_trained_from_frame_1_to_frame_2(
         return model
 
     monkeypatch.setattr(state, "build_model", watched)
-    loop.train(CONFIG, tmp_path / "run", open_batches=kept)
+    loop.train(RunRequest(CONFIG, tmp_path / "run", open_batches=kept))
     assert len(seen) == len(loaded) == 4
     for (first, second), (batch, _) in zip(seen, loaded, strict=True):
         assert torch.equal(first, batch.image1)
@@ -147,7 +148,7 @@ def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> N
     for name, heads, conditioning in (("without", (), "none"), ("with", ("occlusion", "decoder"), "decoder")):
         model = replace(CONFIG.model, heads=heads, conditioning=conditioning)
         config = replace(CONFIG, model=model, optim=replace(CONFIG.optim, steps=1))
-        loop.train(config, tmp_path / name)
+        loop.train(RunRequest(config, tmp_path / name))
         records.append(json.loads((tmp_path / name / "environment.json").read_text("utf-8"))["fingerprints"])
     assert records[0] == records[1]
     assert set(records[0]) == {"initial_weights", "sample_order", "first_batches"}
@@ -157,12 +158,12 @@ def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> N
 def test_resuming_after_every_step_equals_an_uninterrupted_run(tmp_path: Path) -> None:
     config = replace(CONFIG, optim=replace(CONFIG.optim, steps=3, ema=0.9), validate_every=2, log_every=2)
     whole, sittings = tmp_path / "whole", tmp_path / "sittings"
-    loop.train(config, whole)
+    loop.train(RunRequest(config, whole))
     for step_number in (1, 2):
         with pytest.raises(OutOfTime, match=rf"after step {step_number} .*--resume {sittings}`$"):
-            loop.train(config, sittings, resume=step_number > 1, max_minutes=0.0)
+            loop.train(RunRequest(config, sittings, resume=step_number > 1, max_minutes=0.0))
         assert last(sittings)["step"] == step_number
-    loop.train(config, sittings, resume=True, max_minutes=0.0)
+    loop.train(RunRequest(config, sittings, resume=True, max_minutes=0.0))
     expected, found = last(whole), last(sittings)
     for key in ("model", "unaveraged"):
         assert expected[key].keys() == found[key].keys() != set()
@@ -175,7 +176,7 @@ def test_a_run_stops_at_its_time_limit(tmp_path: Path) -> None:
     """Each step takes 20 seconds on the fake clock."""
     times_s = iter([100.0, 120.0, 140.0, 160.0, 180.0])
     with pytest.raises(OutOfTime, match=r"stopped after step 3"):
-        loop.train(CONFIG, tmp_path / "run", max_minutes=1.0, clock=lambda: next(times_s))
+        loop.train(RunRequest(CONFIG, tmp_path / "run", max_minutes=1.0, clock=lambda: next(times_s)))
 
 
 @pytest.mark.extended
@@ -189,7 +190,7 @@ def test_the_averaged_weights_are_validated_and_saved(
         return {}
 
     monkeypatch.setattr(session, "validate", watched)
-    loop.train(replace(CONFIG, optim=replace(CONFIG.optim, ema=0.9)), tmp_path / "run")
+    loop.train(RunRequest(replace(CONFIG, optim=replace(CONFIG.optim, ema=0.9)), tmp_path / "run"))
     checkpoint = last(tmp_path / "run")
     loaded = semraft.load(tmp_path / "run" / "checkpoints" / "last.pt").state_dict()
     for name, value in scored[-1].items():
@@ -204,7 +205,11 @@ def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Pa
     start = build_model(CONFIG.model, 5).state_dict()
     torch.save({"semraft": 1, "arch": CONFIG.model.arch, "model": start}, tmp_path / "start.pt")
     given = replace(CONFIG.model, weights=str(tmp_path / "start.pt"))
-    loop.train(replace(CONFIG, model=given, optim=replace(CONFIG.optim, steps=1, ema=0.9)), tmp_path / "run")
+    loop.train(
+        RunRequest(
+            replace(CONFIG, model=given, optim=replace(CONFIG.optim, steps=1, ema=0.9)), tmp_path / "run"
+        )
+    )
     checkpoint = last(tmp_path / "run")
     for name, value in checkpoint["unaveraged"].items():
         if value.is_floating_point():

@@ -19,6 +19,7 @@ from semraft.results.diagnosis.record import RecordReader
 from semraft.results.diagnosis.term_symptoms import dead_term
 from semraft.sample import FlowBatch
 from semraft.training import loop
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState, initial_state
 from semraft.training.step import StepResult, training_step
 from tests.helpers import collate, make_sample
@@ -186,7 +187,7 @@ def test_batch_norm_that_learns_is_reported_and_updated_once_per_micro_batch(tmp
         data={"validation": ()},
     )
     with pytest.warns(semraft.SemraftWarning, match="micro_batch=1.*batch norm"):
-        loop.train(config, tmp_path)
+        loop.train(RunRequest(config, tmp_path))
     tracked = {int(value) for name, value in last(tmp_path)["model"].items() if "num_batches" in name}
     assert tracked == {2}
 
@@ -276,7 +277,7 @@ def test_the_monitor_finds_no_fault_in_frozen_encoders(tmp_path: Path) -> None:
     config = changed(with_terms(CONFIG, "matching:0.5", "segmentation:0.5"), model=model, health_every=1)
     start = initial_state(config, torch.device("cpu")).model.state_dict()
     with pytest.warns(semraft.SemraftWarning, match="'matching' has no effect"):
-        loop.train(config, tmp_path)
+        loop.train(RunRequest(config, tmp_path))
     moved = {name for name, value in last(tmp_path)["model"].items() if not torch.equal(value, start[name])}
     assert {name.split(".")[0] for name in moved} == {"update_block", "mask_head", "decoder"}
     assert list(dead_term(RecordReader(tmp_path).read())) == []

@@ -18,6 +18,7 @@ from semraft.storage.atomic import append_line
 from semraft.training import loop
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.recovery import goes_back, keep_sound, keep_start
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState, link_checkpoint
 from tests.unit.training import tiny_run
 from tests.unit.training.monitor import monitored
@@ -130,13 +131,13 @@ def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> No
         when_worse="drop-term",
     )
     with pytest.raises(OutOfTime):
-        loop.train(config, run, max_minutes=0.0)
+        loop.train(RunRequest(config, run, max_minutes=0.0))
     for term in ("occlusion", "semantic-v1"):
         rollback = Rollback(step=1, seen_at=2, first_step=2, cause="spike", evidence="", dropped=term)
         append_line(run / "rollbacks.jsonl", asdict(rollback))
     with pytest.raises(OutOfTime):
-        loop.train(config, run, resume=True, max_minutes=0.0)
-    loop.train(config, run, resume=True)
+        loop.train(RunRequest(config, run, resume=True, max_minutes=0.0))
+    loop.train(RunRequest(config, run, resume=True))
     line, _ = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     assert (line["step"], line["split"]) == (3, "train")
     assert not [name for name in line if "occlusion" in name or "semantic" in name]
@@ -145,10 +146,10 @@ def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> No
 def test_a_run_that_went_back_to_its_start_is_not_validated_there(tmp_path: Path) -> None:
     run, config = tmp_path / "run", replace(tiny_run.CONFIG, when_worse="lower-rate")
     with pytest.raises(OutOfTime):
-        loop.train(config, run, max_minutes=0.0)
+        loop.train(RunRequest(config, run, max_minutes=0.0))
     link_checkpoint(run / "checkpoints" / "sound-000000.pt", "last.pt")
     with pytest.raises(OutOfTime):
-        loop.train(config, run, resume=True, max_minutes=0.0)
+        loop.train(RunRequest(config, run, resume=True, max_minutes=0.0))
     assert not (run / "metrics.jsonl").exists()
 
 

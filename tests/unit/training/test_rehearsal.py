@@ -12,6 +12,7 @@ from semraft.config.loss_warmup import without_loss_warmup
 from semraft.data.loader import training_batches
 from semraft.results.diagnosis.record import read_record
 from semraft.training import loop
+from semraft.training.request import RunRequest
 from semraft.training.step import training_step
 from tests.unit.training.tiny_run import Killed, config_of, last, validated_at
 
@@ -35,7 +36,7 @@ def training_lines(folder):
 def runs(tmp_path_factory):
     """Train a whole run, and one that enters at START with only its weights."""
     folder = tmp_path_factory.mktemp("entering")
-    whole = loop.train(WHOLE, folder / "whole")
+    whole = loop.train(RunRequest(WHOLE, folder / "whole"))
     weights = folder / "weights.safetensors"
     checkpoint = whole / "checkpoints" / f"step-{START:06d}.pt"
     assert run(["convert", str(checkpoint), str(weights)]) == 0
@@ -48,7 +49,7 @@ def runs(tmp_path_factory):
         seen.append((state.step + 1, sums, [weight.detach().clone() for weight in state.trained]))
         return training_step(state, batch, *arguments)
 
-    return whole, loop.train(config, folder / "entered", step=step), config, seen
+    return whole, loop.train(RunRequest(config, folder / "entered", step=step)), config, seen
 
 
 @pytest.mark.extended
@@ -95,8 +96,8 @@ def test_an_entered_run_resumes_exactly(runs, tmp_path, batches):
             yield batch
 
     with pytest.raises(Killed):
-        loop.train(config, tmp_path, open_batches=until_killed)
-    loop.train(config, tmp_path, resume=True)
+        loop.train(RunRequest(config, tmp_path, open_batches=until_killed))
+    loop.train(RunRequest(config, tmp_path, resume=True))
     for name in ("model", "unaveraged"):
         torch.testing.assert_close(last(tmp_path)[name], last(entered)[name], rtol=0, atol=0)
     for name in ("metrics.jsonl", "weights.jsonl"):
@@ -106,7 +107,7 @@ def test_an_entered_run_resumes_exactly(runs, tmp_path, batches):
 @pytest.mark.extended
 def test_without_its_warmup_a_share_acts_in_the_first_step(tmp_path):
     config = without_loss_warmup(config_of("smoothness:share=0.2,measure-after=500,ramp=100", steps=1))
-    loop.train(replace(config, validate_start=False), tmp_path)
+    loop.train(RunRequest(replace(config, validate_start=False), tmp_path))
     (measured,) = lines_of(tmp_path / "weights.jsonl")
     assert training_lines(tmp_path)[1]["smoothness_loss_weight"] == pytest.approx(measured["weight"])
     assert measured["weight"] > 0

@@ -13,7 +13,7 @@ import torch
 import semraft
 from semraft.cli import main
 from semraft.cli.options import run_config
-from semraft.config import DataConfig, ModelConfig, RunConfig, changed, load_config, to_json
+from semraft.config import DataConfig, ModelConfig, changed, load_config, to_json
 from semraft.config.recipes import RECIPES
 from semraft.data import shared_memory
 from semraft.distributed import Processes
@@ -23,6 +23,8 @@ from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
 from semraft.training.records.data_changes import require_same_data
+from semraft.training.request import RunRequest
+from semraft.training.step import training_step
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
 from tests.unit.training.tiny_run import CONFIG
@@ -81,10 +83,9 @@ def test_a_study_reads_its_weights_before_it_writes(tmp_path: Path) -> None:
 def test_a_batch_that_processes_cannot_share_writes_nothing(tmp_path: Path) -> None:
     """Otherwise a requeue script resumes with the rejected batch size after the user has corrected it."""
     config, cpu = changed(CONFIG, optim={"batch": 6}), loop.runtime.choose_device("cpu")
-    arguments = (False, cpu, Processes(0, 4), lambda: False, loop.training_batches, None)
     with (
         pytest.raises(ValueError, match="4 processes"),
-        open_session.open_session(config, tmp_path / "run", *arguments),
+        open_session.open_session(RunRequest(config, tmp_path / "run"), cpu, Processes(0, 4), lambda: False),
     ):
         pass
     assert not list(tmp_path.iterdir())
@@ -96,7 +97,7 @@ def test_an_unreadable_first_batch_writes_nothing(tmp_path: Path) -> None:
         yield
 
     with pytest.raises(DamagedFile):
-        loop.train(CONFIG, tmp_path / "run", open_batches=corrupt)
+        loop.train(RunRequest(CONFIG, tmp_path / "run", open_batches=corrupt))
     assert not list(tmp_path.iterdir())
 
 
@@ -106,7 +107,7 @@ def test_a_small_shared_memory_trains_without_workers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(shared_memory, "free_shared_bytes", lambda: 1e5)
-    run = loop.train(changed(CONFIG, data={"workers": 3}, optim={"steps": 1}), tmp_path)
+    run = loop.train(RunRequest(changed(CONFIG, data={"workers": 3}, optim={"steps": 1}), tmp_path))
     assert capsys.readouterr().err.count("--shm-size") == 1
     assert '"loader_workers": 0' in (run / "environment.json").read_text("utf-8")
 
@@ -123,10 +124,10 @@ def test_the_device_is_printed_and_the_options_of_the_arithmetic_act(
 
     def step(*arguments: Any) -> Any:
         seen.append(state())
-        return loop.training_step(*arguments)
+        return training_step(*arguments)
 
     for name, fields in {"default": {}, "chosen": {"deterministic": True, "kernels": "plain"}}.items():
-        loop.train(changed(CONFIG, optim={"steps": 1}, **fields), tmp_path / name, step=step)
+        loop.train(RunRequest(changed(CONFIG, optim={"steps": 1}, **fields), tmp_path / name, step=step))
         assert capsys.readouterr().err.startswith("device: cpu (")
     assert [*seen, state()] == [(False, False), (True, True), (False, False)]
     with pytest.raises(ValueError, match=r"model\.correlation"):
@@ -139,8 +140,8 @@ def test_a_resumed_run_may_change_its_device_and_kernels(
     class Started(Exception):
         pass
 
-    def train(config: RunConfig, *_: Any) -> None:
-        raise Started(config)
+    def train(request: RunRequest) -> None:
+        raise Started(request.config)
 
     (tmp_path / "config.json").write_text(to_json(changed(CONFIG, device="cuda")))
     monkeypatch.setattr(loop, "train", train)

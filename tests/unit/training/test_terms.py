@@ -12,6 +12,7 @@ from semraft.config.loss_warmup import MEASURED_STEPS
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import Objective, objective
 from semraft.training import loop, step
+from semraft.training.request import RunRequest
 from tests.unit.training.tiny_run import config_of
 
 pytestmark = pytest.mark.extended
@@ -28,7 +29,7 @@ def lines(path: Path) -> list[dict[str, Any]]:
 def test_a_share_is_measured_and_recorded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     config = config_of("smoothness:share=0.3,ramp=2", steps=STEPS)
     whole = tmp_path / "whole"
-    loop.train(config, whole)
+    loop.train(RunRequest(config, whole))
     (found,) = lines(whole / "weights.jsonl")
     assert (found["step"], found["term"]) == (MEASURED_STEPS, "smoothness")
     assert f"loss term smoothness: weight {found['weight']:.4g}" in capsys.readouterr().err
@@ -46,7 +47,7 @@ def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
     config = config_of("label-warp:share=0.3", steps=STEPS)
     untrusted = replace(config, loss=replace(config.loss, max_flow_px=1e-9))
     with pytest.raises(TrainingStopped, match="weighted by share"):
-        loop.train(untrusted, tmp_path / "run")
+        loop.train(RunRequest(untrusted, tmp_path / "run"))
 
 
 def test_backward_flow_is_computed_where_a_term_reads_it(
@@ -59,20 +60,20 @@ def test_backward_flow_is_computed_where_a_term_reads_it(
         return objective(*arguments)
 
     monkeypatch.setattr(step, "objective", watched)
-    loop.train(config_of("label-warp:1,mask=forward-backward", steps=2), tmp_path / "with")
+    loop.train(RunRequest(config_of("label-warp:1,mask=forward-backward", steps=2), tmp_path / "with"))
     for prediction, batch in seen:
         assert prediction.backward_flow.shape == batch.flow.shape
         assert not prediction.backward_flow.requires_grad
         there, back = prediction.flow.detach(), prediction.backward_flow
         assert (there - back).abs().mean() > 0.05 * there.abs().mean()
     seen.clear()
-    loop.train(config_of("label-warp:1", steps=2), tmp_path / "without")
+    loop.train(RunRequest(config_of("label-warp:1", steps=2), tmp_path / "without"))
     assert [prediction.backward_flow for prediction, _ in seen] == [None, None]
 
 
 def test_a_term_that_needs_a_head_is_refused_before_the_first_step(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match=r"'segmentation'.*segmentation1.*segmentation2.*network"):
-        loop.train(config_of("segmentation:1", steps=2), tmp_path / "run")
+        loop.train(RunRequest(config_of("segmentation:1", steps=2), tmp_path / "run"))
     assert not (tmp_path / "run").exists()
 
 
@@ -89,6 +90,6 @@ def test_a_head_stands_still_until_its_term_weighs(tmp_path: Path, monkeypatch: 
         return clip(state, clip_norm)
 
     monkeypatch.setattr(step, "clip_gradients", watched)
-    loop.train(config, tmp_path / "run")
+    loop.train(RunRequest(config, tmp_path / "run"))
     assert all(gradient is not None and not gradient.any() for gradient in seen[0])
     assert all(gradient is None for gradient in seen[1])

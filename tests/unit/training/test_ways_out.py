@@ -27,6 +27,7 @@ from semraft.sample import DamagedFile
 from semraft.system.notices import SemraftWarning
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
+from semraft.training.request import RunRequest
 from semraft.training.step import StepResult
 from tests.patience import PATIENCE_S
 from tests.systems import limit_files, needs_signals
@@ -50,7 +51,7 @@ def one_line_of_pulse(monkeypatch: pytest.MonkeyPatch) -> None:
 def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(step_stats, "LINES", 1)
-        return loop.train(CONFIG, tmp_path_factory.mktemp("ways-out") / "run")
+        return loop.train(RunRequest(CONFIG, tmp_path_factory.mktemp("ways-out") / "run"))
 
 
 def assert_same(run: Path, undisturbed: Path) -> None:
@@ -178,10 +179,10 @@ def test_the_last_whole_step_is_saved_whatever_ends_the_training(
     with monkeypatch.context() as patch:
         options = disturb(patch)
         with pytest.raises(TrainingStopped) as told, lost_processes_named(Processes(count=2), run):
-            loop.train(CONFIG, run, **options)
+            loop.train(RunRequest(CONFIG, run, **options))
     assert re.search(says, str(told.value))
     assert last(run)["step"] == saved
-    loop.train(CONFIG, run, resume=True)
+    loop.train(RunRequest(CONFIG, run, resume=True))
     assert_same(run, undisturbed)
 
 
@@ -193,14 +194,14 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
     with monkeypatch.context() as patch:
         asked_in_validation(patch)
         with pytest.raises(TrainingStopped):
-            loop.train(CONFIG, run)
+            loop.train(RunRequest(CONFIG, run))
     with monkeypatch.context() as patch:
         patch.setattr(session, "link_checkpoint", raising(TrainingFailed("killed")))
         with pytest.raises(TrainingFailed):
-            loop.train(CONFIG, run, resume=True)
+            loop.train(RunRequest(CONFIG, run, resume=True))
     assert last(run)["step"] == 2
     assert '"step": 2, "split": "world-val"' in (run / "metrics.jsonl").read_text("utf-8")
-    loop.train(CONFIG, run, resume=True)
+    loop.train(RunRequest(CONFIG, run, resume=True))
     assert_same(run, undisturbed)
 
 
@@ -209,7 +210,7 @@ def test_a_viewer_does_not_hold_up_the_training(
 ) -> None:
     monkeypatch.setattr(session, "stays_open", lambda path: True)
     with pytest.warns(SemraftWarning, match="is open in another program.* step 2") as said:
-        assert_same(loop.train(CONFIG, tmp_path / "run"), undisturbed)
+        assert_same(loop.train(RunRequest(CONFIG, tmp_path / "run")), undisturbed)
     assert re.findall(r"per_sample\.csv|last\.pt", str([one.message for one in said])) == [
         "per_sample.csv",
         "last.pt",
@@ -235,7 +236,7 @@ def test_a_failed_step_restores_the_state() -> None:
 def test_a_checkpoint_that_the_disk_has_no_room_for_is_named_and_leaves_nothing(tmp_path: Path) -> None:
     says = r"step-000002\.pt can't be written: .* \(the disk at .* MB free\)"
     with limit_files(100_000), pytest.raises(OSError, match=says):
-        loop.train(CONFIG, tmp_path / "run")
+        loop.train(RunRequest(CONFIG, tmp_path / "run"))
     assert list((tmp_path / "run" / "checkpoints").iterdir()) == []
 
 
@@ -253,7 +254,7 @@ def test_loader_processes_end_where_a_training_fails_before_its_first_step(
 
     monkeypatch.setattr(directory, "Tracker", raising(OSError("no room")))
     with pytest.raises(OSError, match="no room") as told:
-        loop.train(CONFIG, tmp_path / "run", open_batches=batches)
+        loop.train(RunRequest(CONFIG, tmp_path / "run", open_batches=batches))
     assert ended
     assert told.tb
 
@@ -262,7 +263,7 @@ def killed_before_a_checkpoint(run: Path, monkeypatch: pytest.MonkeyPatch) -> No
     with monkeypatch.context() as patch:
         in_step(2, raising(TrainingFailed("killed")), "predict")(patch)
         with pytest.raises(TrainingFailed):
-            loop.train(CONFIG, run)
+            loop.train(RunRequest(CONFIG, run))
     assert (run / "config.json").exists()
     assert not list((run / "checkpoints").iterdir())
 
@@ -277,12 +278,12 @@ def test_a_run_without_a_checkpoint_begins_again(
     killed_before_a_checkpoint(run, monkeypatch)
     other = replace(CONFIG, optim=replace(CONFIG.optim, learning_rate=2e-3))
     with pytest.raises(ValueError, match=r"another configuration.*without"):
-        loop.train(other, run)
+        loop.train(RunRequest(other, run))
     assert main.run(["train", "--resume", str(run)]) == 0
     assert "has no checkpoint" in capsys.readouterr().err
     assert_same(run, undisturbed)
     with pytest.raises(ValueError, match="`semraft train --resume"):
-        loop.train(CONFIG, run)
+        loop.train(RunRequest(CONFIG, run))
 
 
 def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
@@ -300,7 +301,7 @@ def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
     pid = int(process.stdout.readline())
     (tmp_path / "config.json").write_text(to_json(CONFIG))
     with pytest.raises(ValueError, match=f"process {pid} on"):
-        loop.train(CONFIG, tmp_path)
+        loop.train(RunRequest(CONFIG, tmp_path))
     process.kill()
     process.communicate(timeout=PATIENCE_S)
     lock_run(tmp_path).close()
@@ -327,7 +328,11 @@ def test_training_without_a_gradient_stops_with_an_error(tmp_path: Path) -> None
     seen: list[StepResult] = []
     with pytest.raises(TrainingFailed, match=r"gradient.* 4 steps.*step 4.* 0"):
         loop.train(
-            config, tmp_path / "run", step=lambda *given: seen.append(step.training_step(*given)) or seen[-1]
+            RunRequest(
+                config,
+                tmp_path / "run",
+                step=lambda *given: seen.append(step.training_step(*given)) or seen[-1],
+            )
         )
     assert len(seen) == 4
 
@@ -335,5 +340,5 @@ def test_training_without_a_gradient_stops_with_an_error(tmp_path: Path) -> None
 def test_a_run_whose_output_is_closed_saves_its_step(tmp_path, monkeypatch):
     monkeypatch.setattr("tqdm.tqdm.update", raising(BrokenPipeError()))
     with pytest.raises(BrokenPipeError):
-        loop.train(CONFIG, tmp_path)
+        loop.train(RunRequest(CONFIG, tmp_path))
     assert last(tmp_path)["step"] == 1

@@ -1,11 +1,9 @@
-"""The training loop with injected faults or with the bugs of the original study's code."""
+"""The batches and the step of a run with injected faults or with the bugs of the original study's code."""
 
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
-from typing import Any
 
 import torch
 from torch import Tensor
@@ -17,7 +15,6 @@ from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
 from semraft.sample import FlowBatch, Prediction
 from semraft.system.notices import option, warn
-from semraft.training import loop
 from semraft.training.fast_step import FastStep
 from semraft.training.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.training.faults.fault_config import (
@@ -33,10 +30,9 @@ from semraft.training.faults.half_softmax import (
     upsample_with_half_softmax,
     upsampling_with,
 )
-from semraft.training.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
+from semraft.training.faults.unscaled_mask import require_mask_head, without_factor
 from semraft.training.micro_batches import LossFunction
-from semraft.training.rehearsal import Step
-from semraft.training.session import OpenBatches
+from semraft.training.request import OpenBatches, RunRequest, Step
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult, select_loss_function, training_step
 
@@ -46,14 +42,13 @@ OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
 """The alterations whose losses cannot be computed from micro-batches."""
 
 
-def train(
-    config: RunConfig, run: Path, resume: bool = False, *arguments: Any, validate_only: bool = False
-) -> Path:
-    """Run `training.loop.train` with the alterations in `config.altered`.
+def with_alterations(request: RunRequest) -> RunRequest:
+    """Return a request whose batches and step have the alterations in `config.altered`.
 
     Raises:
         ValueError: An alteration is unknown or cannot be applied to this run.
     """
+    config, resume = request.config, request.resume
     altered, fault = frozenset(config.altered), fault_of(config.altered)
     learnt = config.model.conditioning == "truth" or "segmentation" in {t.name for t in config.loss.terms}
     if "grey-labels" in altered and learnt:
@@ -84,17 +79,7 @@ def train(
             f"{config.optim.steps}. Give an earlier step with {option('altered', f'{fault.kind}@STEP')}."
         )
     open_batches, step = alterations_of(config)
-    return loop.train(
-        config,
-        run,
-        resume,
-        *arguments,
-        draw_seed=draw_seed(config),
-        open_batches=open_batches,
-        step=step,
-        validate_only=validate_only,
-        alter_start=partial(remove_factor, config.model.weights) if UNSCALED_MASK in altered else None,
-    )
+    return replace(request, open_batches=open_batches, step=step)
 
 
 def alterations_of(config: RunConfig) -> tuple[OpenBatches, Step]:

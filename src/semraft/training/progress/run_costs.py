@@ -32,9 +32,8 @@ from semraft.training.faults.altered_training import alterations_of
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.progress.run_timer import MAX_WAITING_PCT, loading_remedy
-from semraft.training.rehearsal import Step
+from semraft.training.request import RunRequest, Step
 from semraft.training.session import Session
-from semraft.training.state import TrainingState
 from semraft.training.step import training_step
 
 type Clock = Callable[[], float]
@@ -148,27 +147,15 @@ def _open_trial(config: RunConfig, scratch: Path) -> Iterator[tuple[Session, Ste
         few = [replace(it, pairs=it.pairs[:SCENES]) if it.name == "world" else it for it in datasets]
         return open_batches(few, *arguments)
 
-    def skip_first_validation(state: TrainingState) -> None:
-        state.step = 1
-
     with ExitStack() as held:
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
         device = held.enter_context(training_device(config))
         runtime.keep_freed_memory()
         processes = held.enter_context(joined_processes(device, scratch))
-        session = open_session(
-            config,
-            scratch,
-            False,
-            device,
-            processes,
-            lambda: False,
-            open_few_scenes,
-            None,
-            has_own_loop=bool(config.altered),
-            alter_start=skip_first_validation,
-        )
+        begun = replace(config, validate_start=False)
+        request = RunRequest(begun, scratch, open_batches=open_few_scenes)
+        session = open_session(request, device, processes, lambda: False)
         yield held.enter_context(session), step
 
 

@@ -15,9 +15,11 @@ from semraft.data import open_dataset
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.training.faults.altered_recipes import ALTERED_RECIPES
-from semraft.training.faults.altered_training import altered_step, inject, train
+from semraft.training.faults.altered_training import altered_step, inject
 from semraft.training.faults.fault_config import Fault, FaultConfig, fault_of
+from semraft.training.loop import train
 from semraft.training.monitor.monitor import Monitor
+from semraft.training.request import RunRequest
 from semraft.training.state import initial_state
 from tests.helpers import collate
 
@@ -137,7 +139,7 @@ def test_a_training_has_its_fault(fault: Fault, tmp_path: Path) -> None:
     data = replace(config.data, workers=0, world=world, validation_pairs=1)
     optim = replace(config.optim, steps=2, batch=2)
     config = replace(config, data=data, optim=optim, saved_pairs=0, device="cpu")
-    train(config, tmp_path / "run")
+    train(RunRequest(config, tmp_path / "run"))
     lines = [json.loads(line) for line in (tmp_path / "run" / "pulse.jsonl").read_text("utf-8").splitlines()]
     name = "between_classes_frac" if fault == "label-resize" else "rate_ratio"
     assert lines[1][name] > 2 * lines[0][name]
@@ -162,4 +164,4 @@ def test_blended_labels_are_no_classes_to_learn(tmp_path: Path) -> None:
         replace(config, model=replace(config.model, conditioning="truth")),
     ):
         with pytest.raises(ValueError, match="does not learn classes"):
-            train(learns, tmp_path / "run")
+            train(RunRequest(learns, tmp_path / "run"))

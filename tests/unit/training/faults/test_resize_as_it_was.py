@@ -16,9 +16,11 @@ from semraft.data.augment import Resize, resize
 from semraft.data.labels.taxonomy import VIPER_CLASSES
 from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, FlowSample
+from semraft.training import loop
 from semraft.training.faults import altered_training
 from semraft.training.faults.altered_training import altered_step
 from semraft.training.faults.as_it_was import resize_as_it_was
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult
 from tests.helpers import make_sample
@@ -142,7 +144,7 @@ def trained_on(
 
     monkeypatch.setattr(altered_training, "altered_step", kept)
     config = replace(config, data=data, optim=optim, num_updates=1, validation_updates=1, saved_pairs=0)
-    altered_training.train(replace(config, device="cpu", precision="float32"), run)
+    loop.train(RunRequest(replace(config, device="cpu", precision="float32"), run))
     return batches
 
 

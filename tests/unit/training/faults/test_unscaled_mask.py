@@ -1,7 +1,6 @@
 """`--altered unscaled-mask` trains as if RAFT's factor 0.25 were missing, and stores an ordinary RAFT."""
 
 import json
-import math
 import shutil
 
 import pytest
@@ -15,8 +14,8 @@ from semraft.distributed import OutOfTime
 from semraft.models.update import MaskHead
 from semraft.studies.built_in.original import VIPER
 from semraft.training import loop
-from semraft.training.faults import altered_training
 from semraft.training.faults.unscaled_mask import remove_factor
+from semraft.training.request import RunRequest
 from semraft.training.state import initial_state
 
 # With these values, a wrong weight decay, epsilon or clipping of the last layer would change the flow.
@@ -48,11 +47,11 @@ def test_a_resumed_run_gives_the_flow_of_a_raft_without_the_factor(tmp_path, mon
     with monkeypatch.context() as patch:
         with_factor = MaskHead.forward
         patch.setattr(MaskHead, "forward", lambda *arguments: 4 * with_factor(*arguments))
-        plain = loop.train(PLAIN, tmp_path / "plain")
+        plain = loop.train(RunRequest(PLAIN, tmp_path / "plain"))
         expected = predict(plain, images)
     with pytest.raises(OutOfTime):
-        altered_training.train(UNSCALED, tmp_path / "altered", False, 0)
-    altered = altered_training.train(UNSCALED, tmp_path / "altered", True, math.inf)
+        loop.train(RunRequest(UNSCALED, tmp_path / "altered", max_minutes=0))
+    altered = loop.train(RunRequest(UNSCALED, tmp_path / "altered", resume=True))
 
     assert torch.equal(predict(altered, images), expected)
     assert not torch.allclose(predict(plain, images), expected)

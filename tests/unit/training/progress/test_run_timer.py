@@ -15,6 +15,7 @@ from semraft.training import loop, open_session, session
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.progress import run_timer
 from semraft.training.progress.run_timer import RunTimer, loading_remedy
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
 from tests.unit.training.tiny_run import CONFIG
@@ -50,10 +51,10 @@ def test_the_times_of_a_resumed_run_add_up(tmp_path: Path, monkeypatch, warn: Mo
     monkeypatch.setattr(Monitor, "observe", taking(0.25, Monitor.observe))
     monkeypatch.setattr(TrainingState, "save", taking(0.5, TrainingState.save))
     run = tmp_path / "run"
-    train = partial(loop.train, CONFIG, run, step=taking(1, training_step))
+    request = partial(RunRequest, CONFIG, run, step=taking(1, training_step))
     with pytest.raises(OutOfTime):
-        train(max_minutes=0)
-    train(resume=True)
+        loop.train(request(max_minutes=0))
+    loop.train(request(resume=True))
     times = read_times(run)
     assert times["seconds"] == {"data": 8, "step": 4, "statistics": 1, "validation": 5, "checkpoints": 2}
     warn.assert_called_once_with(times["notice"])

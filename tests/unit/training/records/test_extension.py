@@ -15,6 +15,7 @@ from semraft.config import RunConfig, load_config, parse_term
 from semraft.config.run import LossConfig
 from semraft.distributed import OutOfTime
 from semraft.training import loop
+from semraft.training.request import RunRequest
 from tests.unit.training.tiny_run import CONFIG, last, validated_at
 
 pytestmark = pytest.mark.extended
@@ -36,7 +37,7 @@ def extend_in_sittings(run: Path, minutes: float) -> None:
     config = extended(load_config(run / "config.json"))
     while True:
         try:
-            loop.train(config, run, resume=True, max_minutes=minutes)
+            loop.train(RunRequest(config, run, resume=True, max_minutes=minutes))
         except OutOfTime:
             config = load_config(run / "config.json")
         else:
@@ -46,10 +47,10 @@ def extend_in_sittings(run: Path, minutes: float) -> None:
 @pytest.mark.slow
 def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
     planned, finished, stopped = (tmp_path / name for name in ("planned", "finished", "stopped"))
-    loop.train(extended(PLANNED), planned)
-    loop.train(PLANNED, finished)
+    loop.train(RunRequest(extended(PLANNED), planned))
+    loop.train(RunRequest(PLANNED, finished))
     with pytest.raises(OutOfTime):
-        loop.train(PLANNED, stopped, max_minutes=0.0)
+        loop.train(RunRequest(PLANNED, stopped, max_minutes=0.0))
     for run, minutes in ((finished, math.inf), (stopped, 0.0)):
         extend_in_sittings(run, minutes)
         expected, found = last(planned), last(run)
@@ -66,7 +67,7 @@ def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
 
 def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     run = tmp_path / "run"
-    loop.train(replace(CONFIG, optim=replace(CONFIG.optim, steps=1), log_every=1), run)
+    loop.train(RunRequest(replace(CONFIG, optim=replace(CONFIG.optim, steps=1), log_every=1), run))
     extend = ["train", "--resume", str(run), "--extend"]
     assert main.run([*extend, "2", "--max-minutes", "0"]) == main.OUT_OF_TIME
     assert "from 1 to 3 steps" in capsys.readouterr().err
