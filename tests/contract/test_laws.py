@@ -210,14 +210,12 @@ def test_a_refused_replacement_leaves_the_earlier_output_in_place(call, home, ex
 
 
 @holds_for((call for call in CALLS if call.entry.changes), slow=(*TWINS, "export"))
-def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected, capfd):
+def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected):
     for change in call.entry.changes:
         home.restore(call.command)
         change()
         repeated = call.send()
-        # A finished study has nothing to refuse, so it keeps its results and reports the change.
-        is_reported = "the results belong to the earlier data" in capfd.readouterr().err
-        if is_reported or repeated.code not in call.entry.exit_codes:
+        if repeated.code not in call.entry.exit_codes:
             assert repeated.outcome == expected.outcome, change.__name__
             continue
         home.restore()

@@ -235,12 +235,54 @@ def test_extending_one_run_in_micro_batches_does_not_block_a_study_that_trains_b
     assert run_study(*options) == 0
 
 
-def test_a_finished_study_is_not_passed_off_as_the_result_of_changed_data(capsys):
-    assert run_study("--only", "base") == 0
-    np.save("yard/5.npy", -np.load("yard/5.npy"))
-    assert run_study("--only", "base") == 0
-    assert "5.npy" in capsys.readouterr().err
+def test_a_finished_study_answers_only_for_its_own_data(capsys):
+    def run_on(root, *options):
+        return run_study("--only", "base", "--data.root", root, *options)
+
+    assert run_on("yard") == 0
+    shutil.copytree("yard", "other")
+    np.save("other/5.npy", -np.load("yard/5.npy"))
+    assert run_on("other") == 2
     assert "5.npy" in read("st/summary.json")["changes"][0]
+    assert "--data.root yard" in capsys.readouterr().err
+    assert run_on("absent") == 2
+    Path("yard").rename("moved")
+    assert [run_on("yard"), run_on("moved")] == [0, 0]
+    assert read("st/summary.json")["changes"] == []
+    assert run_on("other", "--overwrite") == 0
+    assert read(RUN / "config.json")["data"]["root"] == "other"
+
+
+def write_own_term(file, variant, penalty, term="mine"):
+    definition = (
+        f"def rough(inputs):\n    return torch.stack([flow.{penalty}().mean() for flow in inputs.flows])\n"
+        f"TERMS = {{{term!r}: semraft.Term(values=rough)}}\n"
+    )
+    text = STUDY.replace("weighted=", f"{variant}=").replace("class-weight:0.2,classes=forklift", f"{term}:1")
+    Path(file).write_text(f"import torch\nimport semraft\n{definition}{text}", "utf-8")
+    return file
+
+
+def test_a_run_is_not_reused_for_a_term_with_other_code(capsys):
+    assert run_study("--only", "l1", file=write_own_term("first.py", "l1", "abs")) == 0
+    assert run_study("--only", "copy", file=write_own_term("second.py", "copy", "abs")) == 0
+    assert run_study("--only", "l1", file="first.py") == 0
+    capsys.readouterr()
+    for option in ([], ["--retrain"], ["--accept-edits"]):
+        assert run_study("--only", "l2", *option, file=write_own_term("second.py", "l2", "square")) == 2
+        assert "loss term mine in" in capsys.readouterr().err
+    assert run_study("--only", "l2", file=write_own_term("second.py", "l2", "square", "squared")) == 0
+    edited = write_own_term("first.py", "l3", "exp")
+    assert [run_study("--only", "l3", *option, file=edited) for option in ([], ["--retrain"])] == [2, 0]
+    assert list(states(Path("st"))) == ["l2-seed0", "l3-seed0"]
+    assert Path("st/earlier/1/runs/l1-seed0").exists()
+
+
+def test_a_plugin_that_replaces_a_built_in_term_does_not_inherit_its_runs(capsys):
+    built_in = edit_study("built_in.py", "class-weight:0.2,classes=forklift", "census:1")
+    assert run_study("--only", "weighted", file=built_in) == 0
+    assert run_study("--only", "own", file=write_own_term("own.py", "own", "abs", "census")) == 2
+    assert "census of semraft" in capsys.readouterr().err
 
 
 def test_a_started_study_records_no_extension_with_a_mistyped_root():

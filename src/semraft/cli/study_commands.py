@@ -21,6 +21,7 @@ from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
 from semraft.studies.join import find_folders_with_base, join_folder
+from semraft.studies.outdated import require_distinct_parts
 from semraft.studies.stored_study import started_variants
 from semraft.studies.study import Study, load_study
 from semraft.studies.variant_settings import configure_study, skip_loss_warmup
@@ -116,6 +117,7 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
             study = skip_loss_warmup(study, folder)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
         warn("--seed has no effect on a study: choose its seeds with --seeds")
+    require_distinct_parts(study, folder, options.retrain)
     study = join_folder(study, folder, Path(options.study).name, only, options.seeds)
     for other in [] if options.out else find_folders_with_base(study, folder):
         inform(f"{other} has runs of the same base, which `{shell_command('--out', other)}` would reuse")
@@ -191,6 +193,7 @@ def shipped(json: Json = False, all: All = False) -> None:
     """List the built-in studies, grouped by purpose."""
     from semraft.results.analysis.conclusion import counted
     from semraft.studies.built_in.catalog import SMOKE, STUDIES
+    from semraft.studies.built_in.divergence import VIPER_SOFTMAX
     from semraft.studies.built_in.original import ORIGINAL_STUDIES
 
     rows = {
@@ -220,4 +223,4 @@ def shipped(json: Json = False, all: All = False) -> None:
         print_table(rows, json)
     else:
         advice = "The original study needs --data.root. At full size, it starts from the weights raft-things."
-        print_groups(described, [study.name for study in ORIGINAL_STUDIES], all, advice)
+        print_groups(described, [study.name for study in (*ORIGINAL_STUDIES, VIPER_SOFTMAX)], all, advice)

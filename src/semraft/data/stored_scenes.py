@@ -7,6 +7,7 @@ the settings list the scenes. A dataset keeps its pairs, so a run does not depen
 """
 
 import hashlib
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -33,11 +34,11 @@ def folder_of(scenes: Path, world: WorldConfig) -> Path:
     return scenes / f"{settings[:8]}-{digest_imports(world_dataset.__name__)[:8]}"
 
 
-def remove_outdated(folder: Path) -> None:
-    """Delete the scenes that other code has rendered with the same settings."""
-    settings, _ = folder.name.split("-")
-    for other in set(folder.parent.glob(f"{settings}-????????")) - {folder}:
-        remove_folder(other)
+def remove_other_scenes(scenes: Path, worlds: Iterable[WorldConfig]) -> None:
+    """Delete the scenes of all other worlds, and those that other code has rendered."""
+    if stored := set(scenes.glob("-".join(["[0-9a-f]" * 8] * 2))):
+        for folder in stored - {folder_of(scenes, world) for world in worlds}:
+            remove_folder(folder)
 
 
 def is_stored(folder: Path, pair: Pair) -> bool:

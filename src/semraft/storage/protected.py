@@ -21,7 +21,7 @@ _OF_RUN = (
 )
 RUN_ENTRIES = rf"{_OF_RUN}|checkpoints|pairs|validations|clearml|experiments|diagnosis\.html"
 """The names in the folder of a run that belong to the run."""
-STUDY_ENTRIES = r"(study|summary)\.json|report\.html|runs|jobs|initial|start|earlier"
+STUDY_ENTRIES = r"(study|summary)\.json|report\.html|runs|jobs|initial|start|earlier|scenes"
 _OF_STUDY = (
     r"(study|summary)\.json|(initial/)?jobs/[^/]+-seed\d+\.(json|log|lock|state|device)"
     r"|jobs/study[^/]*\.(lock|inputs)"

@@ -1,7 +1,7 @@
 """Checks of a study against its data, before any run starts or resumes.
 
-Data that this process cannot open is left to the runs, because they may see other disks. Only a study that
-has to train on this machine is refused if none of its data opens.
+Data that this process cannot open is left to the runs, because they may see other disks. A study on this
+machine is refused if none of its data opens, unless it is finished and names the folders that it has read.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from semraft.config import DataConfig, RunConfig
+from semraft.config import DataConfig, RunConfig, load_config
 from semraft.config.per_dataset import parse_roots
 from semraft.data import needs_root
 from semraft.data.incomplete import describe_incomplete
@@ -17,12 +17,12 @@ from semraft.evaluation.availability import unavailable_on
 from semraft.evaluation.validate import Validation
 from semraft.plugins.records import require_parts
 from semraft.plugins.registry import use_plugins
-from semraft.runs.directory import ENVIRONMENT, has_results
+from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.schema import Environment, RequiredRoles
 from semraft.runs.study_layout import StudyInputs, scenes_of
 from semraft.sample import FlowDataset
 from semraft.storage.records import read_json
-from semraft.studies.inputs import InputsChanged
+from semraft.studies.inputs import OtherData
 from semraft.studies.job import Job
 from semraft.studies.plan import jobs_of
 from semraft.studies.preflight import started_jobs
@@ -57,7 +57,7 @@ def check_data(
 
     Raises:
         ValueError: A variant names a class or needs a field that the data lacks, or has no validation set.
-        InputsChanged: A run remains to be trained, and the data has changed since another one began.
+        OtherData: The data differs from what a run has read.
     """
     started = {}
     for job in started_jobs(jobs_of(study, folder)):
@@ -73,13 +73,8 @@ def check_data(
         has_begun = any(has_results(job.run) for job in started)
         # Another study's variant may need a plugin that this one lacks. Its data is compared after the start.
         started = {job: record for job, record in started.items() if _has_parts(study.variants[job.variant])}
-        opened = _open_variants(
-            study,
-            [*started, *unfinished],
-            required,
-            scenes_of(folder),
-            needs_one=is_local and bool(unfinished),
-        )
+        needs_one = is_local and (bool(unfinished) or any(_find_earlier_root(study, job) for job in started))
+        opened = _open_variants(study, [*started, *unfinished], required, scenes_of(folder), needs_one)
         if not validated_on_training_pairs(release):
             opened = _separate_validation(study, opened, new)
         changes = _find_changes(study, started, opened, unfinished)
@@ -105,6 +100,12 @@ def check_data(
     for reason in sorted(reasons):
         warn(f"the study's metric {reason}. The overall EPE will decide there")
     return StudyInputs(required=required, changes=changes)
+
+
+def _find_earlier_root(study: Study, job: Job) -> str:
+    """Return the `data.root` of a started run if the study names another one, or else an empty string."""
+    earlier = load_config(job.run / CONFIG).data.root
+    return "" if study.variants[job.variant].data.root in ("", earlier) else earlier
 
 
 def _has_parts(config: RunConfig) -> bool:
@@ -164,13 +165,15 @@ def _find_changes(
         data = opened[job.variant]
         training = adapt_to_heads(config, data.training)
         # A new run would record the corrupt files, and could then not be compared with the others.
-        only_resumes = bool(unfinished) and all(has_results(job.run) for job in unfinished)
+        only_resumes = all(has_results(job.run) for job in unfinished)
         allows_corrupt = config.data.damaged == "skip" and only_resumes
         for change in find_changes(recorded, training, data.validation, refused, allows_corrupt, config):
-            if unfinished and not selected_other_pairs(release_of_run(job.run)):
-                raise InputsChanged(
-                    f"{job.run} used different data: {change}; restore its files, or choose another "
-                    f"{option('out')} to train all runs on the new data"
+            if not selected_other_pairs(release_of_run(job.run)):
+                root = _find_earlier_root(study, job)
+                remedy = f"use its {option('data.root', root)}" if root else "restore its files"
+                raise OtherData(
+                    f"{job.run} used different data: {change}; {remedy}, choose another {option('out')} for "
+                    "the new data"
                 )
             changes.append(f"{change}; the results belong to the earlier data")
         changes += find_lost_scores(recorded, data.validation, config)

@@ -32,11 +32,12 @@ def describe_dry_run(study: Study, folder: Path, execution: Execution) -> Iterat
         ValueError: The command would be refused, or a variant fails on the machine that would train it.
     """
     imports_s = time.process_time()  # The command has so far only computed.
-    _, study, copies, variants, stop_after = resolve_request(study, folder, execution)
+    request = resolve_request(study, folder, execution)
+    _, study, _, _, copies, variants, stop_after, _ = request
     outdated = find_affected_runs(study, folder, variants, execution.retrain)
     with clock_without_compiling() as clock:
         began_s = clock()
-        extensions, _ = check_request(study, folder, variants, execution, copies, is_start=False)
+        extensions, _ = check_request(request)
         checks_s = imports_s + clock() - began_s
     if outdated and not (execution.retrain or ACCEPTS_EDITS.get()):
         raise ValueError(describe_outdated(folder, outdated))

@@ -5,10 +5,15 @@ from pathlib import Path
 
 from semraft.runs.study_layout import INPUTS, StudyInputs, read_inputs
 from semraft.storage.atomic import write_text
+from semraft.storage.output_tree import OutputExists
 
 
 class InputsChanged(ValueError):
     """Raised if a study cannot continue because a file that its runs have read has changed."""
+
+
+class OtherData(InputsChanged, OutputExists):
+    """Raised if the runs of a study have read other data than a command names."""
 
 
 def record_inputs(folder: Path, current_inputs: StudyInputs) -> None:

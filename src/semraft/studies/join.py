@@ -15,6 +15,7 @@ from semraft.config.resumable import differing_fields, protocol_changes, setting
 from semraft.results.analysis.study_file import planned_runs, read_study
 from semraft.runs.study_layout import START, STUDY
 from semraft.storage.output_tree import OutputExists
+from semraft.studies.outdated import has_other_code
 from semraft.studies.stored_study import (
     load_variants,
     on_machine_of,
@@ -140,7 +141,8 @@ def _find_stored_names(
         settings = settings_of(config)
         if config.model.weights == requested_base.model.weights:  # One file may have several spellings.
             settings["model.weights"] = stored_base.model.weights
-        if equal := next((n for n in unclaimed if not differing_fields(settings, unclaimed[n])), None):
+        equals = (other for other in unclaimed if not differing_fields(settings, unclaimed[other]))
+        if equal := next((other for other in equals if not has_other_code(study, folder, other)), None):
             names[name] = equal
             del unclaimed[equal]
     for name in sorted(names.keys() & {study.base, *study._requested}):
@@ -156,6 +158,7 @@ def _rename(study: Study, names: Mapping[str, str]) -> Study:
         variants={new[name]: config for name, config in study.variants.items()},
         base=new[study.base],
         against=OptionalReferences(against) if isinstance(study.against, OptionalReferences) else against,
+        controls={new[name]: new[control] for name, control in study.controls.items()},
         optional=tuple(new[name] for name in study.optional),
         _ignored=tuple(new[name] for name in study._ignored),
         _requested={new[name]: seeds for name, seeds in study._requested.items()},

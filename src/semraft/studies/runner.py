@@ -3,22 +3,21 @@
 What remains to do is derived only from the run directories, so a study can be resumed after any interruption.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import cache, partial
+from functools import cache
 from itertools import accumulate
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.code import accept_changes, describe_outdated
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
-from semraft.runs.study_layout import JOBS, START, StudyInputs
+from semraft.runs.study_layout import JOBS, RUNS, START, StudyInputs, scenes_of, variant_of
 from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.paths import relative_path
@@ -32,13 +31,17 @@ from semraft.studies.outdated import find_affected_runs, find_plugin_files, hold
 from semraft.studies.own_page import refresh_page
 from semraft.studies.pause import check_pause, paused_jobs, record_pause
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial, select_jobs
-from semraft.studies.preview import describe_plan, find_stages
+from semraft.studies.preview import Stage, describe_plan, find_stages
 from semraft.studies.progress import run_jobs
-from semraft.studies.study import Study, select_variants
+from semraft.studies.stored_study import started_variants
+from semraft.studies.study import Study, select_variants, without_variants
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.system.engine.tasks import Engine
 from semraft.system.notices import collect_warnings, inform, join_some, option, warn
 from semraft.training.records.resuming import restore_last_checkpoint
+
+if TYPE_CHECKING:
+    from semraft.studies.scenes import Rendering
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -64,13 +67,41 @@ class Request(NamedTuple):
     requested_study: Study
     study: Study
     """The study with the folder's names of equal weights."""
+    folder: Path
+    execution: Execution
     copies: dict[str, str]
     """The file to read for each of those names."""
     variants: set[str]
     stop_after: int | None
+    is_start: bool
+
+    @property
+    def needs_start(self) -> bool:
+        """Whether a selected variant continues the study's start."""
+        return not self.variants.isdisjoint(self.study.continuing)
 
 
-def resolve_request(study: Study, folder: Path, execution: Execution) -> Request:
+def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
+    """Run a study and any study that it starts from, and return the error message of each failed run."""
+    request = resolve_request(study, folder, execution, is_start)
+    with collect_warnings() as announced, _reporting_changes(request):
+        request = _settle_outdated_runs(request)
+        extensions, inputs = check_request(request)
+    stages, rendering = plan_work(request, extensions)
+    with lock_study(folder, request.variants, study_gpus(request.study)), _reporting_changes(request):
+        jobs = _store_request(request, extensions, inputs)
+        _print_plan(stages)
+        _update_scenes(request, rendering)
+        if failed := _run_start(request):
+            return failed
+        jobs = _complete_jobs(request, jobs)
+        failed = _train(request, jobs, extensions, announced)
+        _print_report(request)
+    _print_failures(failed, folder)
+    return failed
+
+
+def resolve_request(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> Request:
     """Resolve the weights and the selection of a command, and check its options."""
     requested_study = _with_architectures(study)
     study = _with_stored_spellings(requested_study, folder)
@@ -78,66 +109,104 @@ def resolve_request(study: Study, folder: Path, execution: Execution) -> Request
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
     stop_after = check_pause(study, folder, variants, execution.stop_after, execution.extend)
     require_output_folder(folder)
-    return Request(requested_study, study, copied_weights(requested_study, study), variants, stop_after)
+    copies = copied_weights(requested_study, study)
+    return Request(requested_study, study, folder, execution, copies, variants, stop_after, is_start)
 
 
-def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
-    """Run a study and any study that it starts from, and return the error message of each failed run."""
-    requested_study, study, copies, variants, stop_after = resolve_request(study, folder, execution)
-    # The choice reads the data and may be announced, so it waits until a job needs it.
-    choose_engine: Callable[[], Engine] = cache(
-        partial(
-            engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher, folder=folder
+def plan_work(
+    request: Request, extensions: Sequence[int], outdated: Collection[Path] = ()
+) -> tuple[list[Stage], Rendering]:
+    """Return the runs to train and the scenes to render. The outermost study plans for its starts too."""
+    from semraft.studies.scenes import plan_rendering, require_disk_space  # It imports torch.
+
+    stages = []
+    if not request.is_start:
+        stages = find_stages(
+            request.study, request.folder, request.variants, sum(extensions), request.stop_after, outdated
         )
-    )
-    with collect_warnings() as announced, _reporting_changes(study, folder):
-        if not is_start:
-            _require_present_code(study, folder, variants, execution)
-        extensions, inputs = check_request(study, folder, variants, execution, copies, is_start)
-    from semraft.studies import scenes  # It imports torch.
+    rendering = plan_rendering(stages)
+    require_disk_space(rendering, request.folder)
+    return stages, rendering
 
-    # The outermost study also plans and renders for its start.
-    stages = [] if is_start else find_stages(study, folder, variants, sum(extensions), stop_after)
-    rendering = scenes.plan_rendering(stages)
-    scenes.require_disk_space(rendering, folder)
-    with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
-        jobs = prepare(study, folder, variants, extensions)
-        record_pause(folder, stop_after)
-        record_inputs(folder, inputs)
-        if stages:
-            print(*describe_plan(stages), sep="\n", flush=True)
-        scenes.render_scenes(rendering)
-        if requested_study.start and not variants.isdisjoint(study.continuing):
-            start_execution = replace(execution, only=["*"], extend=None, stop_after=None)
-            if failed := run_study(requested_study.start, folder / START, start_execution, True):
-                return failed
-        else:
-            _store_starts(study, folder)
-        jobs = [*prepare_initial(study, jobs), *jobs]
-        files = {name: copies.get(config.model.weights, "") for name, config in study.variants.items()}
-        jobs = [replace(job, _weights_file=files[job.variant]) for job in jobs]
-        _check_kept_files(jobs)
-        inform(f"Study {study.name}: {study.question or study.about}")
 
-        def run(part: Sequence[Job]) -> dict[str, str]:
-            return run_jobs(part, study.base, lambda: choose_engine()(), announced)
+def _store_request(request: Request, extensions: Sequence[int], inputs: StudyInputs) -> list[Job]:
+    jobs = prepare(request.study, request.folder, request.variants, extensions)
+    record_pause(request.folder, request.stop_after)
+    record_inputs(request.folder, inputs)
+    return jobs
 
-        refresh_page(folder)  # The process may be killed before it writes the next page.
-        try:
-            failed = (
-                run(paused_jobs(jobs, stop_after))
-                if stop_after
-                else _run_with_extensions(jobs, extensions, run)
-            )
-        except KeyboardInterrupt:
-            refresh_page(folder)
-            raise
-        record_started_runs(folder)
-        text = report(folder, study, execution.details, execution.overwrite)
-        # A start shows only the path of its report, so that the command prints one answer.
-        print(text.rpartition("\n")[2] if is_start else text)
-    _print_failures(failed, folder)
-    return failed
+
+def _print_plan(stages: Sequence[Stage]) -> None:
+    if stages:
+        print(*describe_plan(stages), sep="\n", flush=True)
+
+
+def _update_scenes(request: Request, rendering: Rendering) -> None:
+    from semraft.data.stored_scenes import remove_other_scenes  # They import torch.
+    from semraft.studies.scenes import render_scenes
+
+    if not request.is_start:
+        configs = (config for study in request.study.with_starts for config in study.variants.values())
+        remove_other_scenes(scenes_of(request.folder), {config.data.world for config in configs})
+        render_scenes(rendering)
+
+
+def _run_start(request: Request) -> dict[str, str]:
+    """Run the start if it is needed. Otherwise, store only its settings, which complete the stored study."""
+    folder = request.folder
+    if request.requested_study.start and request.needs_start:
+        execution = replace(request.execution, only=["*"], extend=None, stop_after=None)
+        return run_study(request.requested_study.start, folder / START, execution, is_start=True)
+    for start in request.study.with_starts[1:]:
+        folder /= START
+        prepare(start, folder, ())
+    return {}
+
+
+def _complete_jobs(request: Request, jobs: Sequence[Job]) -> list[Job]:
+    """Add the jobs that score the initial weights, and give each job the file to start from."""
+    study = request.study
+    jobs = [*prepare_initial(study, jobs), *jobs]
+    names = {job: study.job_config(job.variant, job.seed).model.weights for job in jobs}
+    _check_kept_files(jobs)
+    return [replace(job, _weights_file=request.copies.get(names[job], "")) for job in jobs]
+
+
+def _train(
+    request: Request, jobs: Sequence[Job], extensions: Sequence[int], announced: Sequence[str]
+) -> dict[str, str]:
+    """Train the planned steps and then each extension, so that an added run takes the path of the others."""
+    study, folder, execution = request.study, request.folder, request.execution
+
+    @cache  # The choice reads the data and may be announced, so it waits until a job needs it.
+    def choose_engine() -> Engine:
+        return engine(
+            study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher, folder=folder
+        )
+
+    def run(part: Sequence[Job]) -> dict[str, str]:
+        return run_jobs(part, study.base, lambda: choose_engine()(), announced)
+
+    inform(f"Study {study.name}: {study.question or study.about}")
+    refresh_page(folder)  # The process may be killed before it writes the next page.
+    try:
+        if request.stop_after:
+            return run(paused_jobs(jobs, request.stop_after))
+        failed = run(jobs)
+        for added in accumulate(extensions):
+            healthy = (job for job in jobs if job.steps and job.name not in failed)
+            failed |= run([replace(job, steps=job.steps + added) for job in healthy])
+        return failed
+    except KeyboardInterrupt:
+        refresh_page(folder)
+        raise
+
+
+def _print_report(request: Request) -> None:
+    record_started_runs(request.folder)
+    text = report(request.folder, request.study, request.execution.details, request.execution.overwrite)
+    # A start shows only the path of its report, so that the command prints one answer.
+    print(text.rpartition("\n")[2] if request.is_start else text)
 
 
 def _print_failures(failed: dict[str, str], folder: Path) -> None:
@@ -152,35 +221,37 @@ def _print_failures(failed: dict[str, str], folder: Path) -> None:
         )
 
 
-def _all_variants(study: Study) -> list[RunConfig]:
-    return [*study.used_variants.values(), *(_all_variants(study.start) if study.start else [])]
-
-
 @contextmanager
-def _reporting_changes(study: Study, folder: Path) -> Iterator[None]:
+def _reporting_changes(request: Request) -> Iterator[None]:
     """Let the report of the finished runs name a change that stops the study."""
     try:
         yield
     except InputsChanged as error:
         with suppress(OSError, ValueError):  # The change matters more.
-            record_inputs(folder, {"changes": [str(error)]})
-            report(folder, study)
+            record_inputs(request.folder, {"changes": [str(error)]})
+            report(request.folder, request.study)
         raise
 
 
-def _require_present_code(study: Study, folder: Path, variants: set[str], execution: Execution) -> None:
-    """Train again, accept or reject the runs of these variants that an edit has outdated."""
-    outdated = find_affected_runs(study, folder, variants, execution.retrain)
+def _settle_outdated_runs(request: Request) -> Request:
+    """Set aside, accept or refuse the runs that an edit has outdated, and return what remains to be done."""
+    study, folder, execution = request.study, request.folder, request.execution
+    outdated = (
+        {} if request.is_start else find_affected_runs(study, folder, request.variants, execution.retrain)
+    )
     if not outdated:
-        return
+        return request
     require_same_study(folder, study)
     if execution.retrain:
-        return set_aside(outdated, folder)
+        set_aside(outdated, folder)
+        # A variant that the command does not define leaves the folder with its runs.
+        undefined = {variant_of(run) for run in outdated if run.parent == folder / RUNS} & {*study._ignored}
+        return request._replace(study=without_variants(study, undefined - started_variants(folder)))
     if ACCEPTS_EDITS.get():
         with holding(outdated):
             for run in outdated:
                 accept_changes(run, find_plugin_files(study))
-        return
+        return request
     with suppress(OSError, ValueError):  # The study may be read-only.
         record_inputs(folder, {"plugins": _relative_files(study, folder), "command": execution.command})
         report(folder, study)
@@ -205,17 +276,13 @@ def _warn_of_untested_terms(study: Study, variants: set[str], added_steps: int) 
         warn(f"{', '.join(names)}: {text}")
 
 
-def check_request(
-    study: Study,
-    folder: Path,
-    variants: set[str],
-    execution: Execution,
-    copies: dict[str, str],
-    is_start: bool,
-) -> tuple[list[int], StudyInputs]:
+def check_request(request: Request) -> tuple[list[int], StudyInputs]:
     """Check a request before anything is trained, and return the steps of its extensions and its inputs."""
+    _, study, folder, execution, copies, variants, _, is_start = request
     if not is_start:
-        warn_of_unused_options(_all_variants(study))
+        warn_of_unused_options(
+            [config for each in study.with_starts for config in each.used_variants.values()]
+        )
     require_same_study(folder, study)
     open_report(folder, execution.overwrite).check(creates_folder=True)
     extensions = plan_extensions(study, folder, execution.extend)
@@ -231,7 +298,7 @@ def check_request(
 
     if study.start:
         require_same_study(folder / START, study.start)
-    for job in () if variants.isdisjoint(study.continuing) else unfinished:
+    for job in unfinished if request.needs_start else ():
         data_checks.require_roots(job.variant, study.variants[job.variant].data)
     is_local = not (execution.launcher or execution.ray)
     inputs = data_checks.check_data(study, folder, unfinished, is_local, is_start)
@@ -266,13 +333,6 @@ def _with_architectures(study: Study) -> Study:
     return replace(study, variants=variants, start=study.start and _with_architectures(study.start))
 
 
-def _store_starts(study: Study, folder: Path) -> None:
-    """Write the settings of a study's starts without running them, so that the stored study is complete."""
-    if study.start:
-        prepare(study.start, folder / START, ())
-        _store_starts(study.start, folder / START)
-
-
 def _check_kept_files(jobs: Sequence[Job]) -> None:
     """Restore the weights that a new run starts from, and name the runs that lack a file of the report."""
     for job in jobs:
@@ -285,19 +345,6 @@ def _check_kept_files(jobs: Sequence[Job]) -> None:
                     )
         elif job.start and has_results(job.start.parents[1]):
             restore_last_checkpoint(job.start.parents[1])
-
-
-def _run_with_extensions(
-    jobs: Sequence[Job], extensions: Sequence[int], run: Callable[[Sequence[Job]], dict[str, str]]
-) -> dict[str, str]:
-    """Train the planned steps and then each extension, so that an added run takes the path of the others."""
-    failed = run(jobs)
-    for added in accumulate(extensions):
-        longer = [
-            replace(job, steps=job.steps + added) for job in jobs if job.steps and job.name not in failed
-        ]
-        failed |= run(longer)
-    return failed
 
 
 def report(folder: Path, study: Study, details: bool = True, overwrite: bool = False) -> str:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from semraft.config import DataConfig, WorldConfig
 from semraft.data.sample_cache import WORLD_MEMORY_MB
-from semraft.data.stored_scenes import folder_of, is_stored, remove_outdated, render_files, store_scene
+from semraft.data.stored_scenes import folder_of, is_stored, render_files, store_scene
 from semraft.runs.study_layout import STUDY, scenes_of
 from semraft.sample import FlowDataset, Pair
 from semraft.studies.preview import Stage
@@ -127,15 +127,11 @@ def render_scenes(rendering: Rendering) -> None:
     """Render and store the scenes in parallel. An interruption loses only the unfinished ones."""
     if not (scenes := rendering.scenes):
         return
-    for folder in {scene.folder for scene in scenes}:
-        remove_outdated(folder)
     inform(
         f"rendering {len(scenes)} scenes once for all runs, which takes {format_bytes(rendering.disk_bytes)} "
         f"in {scenes[0].folder.parent}"
     )
-    pool = ThreadPoolExecutor(
-        rendering.threads
-    )  # The renderer's kernels and the compression release the GIL.
+    pool = ThreadPoolExecutor(rendering.threads)  # The renderer and the compression release the GIL.
     try:
         stored = pool.map(lambda scene: store_scene(scene.folder, scene.world, scene.pair), scenes)
         for _ in ProgressBar(stored, "rendering", total=len(scenes), unit="scene"):

@@ -111,7 +111,13 @@ def with_stored_variants(study: Study, folder: Path, names: Collection[str]) -> 
 
 
 def with_stored_references(study: Study, stored: Mapping[str, Any], names: Collection[str]) -> Study:
-    """Give the variants in `names` the references that they have in a study.json."""
+    """Give the variants in `names` the references and the controls that they have in a study.json."""
+    controls = {
+        name: control
+        for name, control in stored.get("controls", {}).items()
+        if name in names and control in study.variants
+    }
+    study = replace(study, controls={**controls, **study.controls})
     own = {name: reference for name, reference in study.against.items() if name not in names}
     kept = {
         name: reference

@@ -87,6 +87,9 @@ class Study:
     """The name of the built-in study or of the file that has defined each variant."""
     _required_references: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
     """The variants whose reference is not optional, although `against` is `OptionalReferences`."""
+    controls: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """The control of each variant whose control the report cannot find by its settings. A control changes the
+    training as its variant does, but uses no labels."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
@@ -107,8 +110,13 @@ class Study:
         if isinstance(self.against, OptionalReferences):
             present = (pair for pair in self.against.items() if set(pair) <= self.variants.keys())
             object.__setattr__(self, "against", OptionalReferences(present))
-        if unknown := [name for pair in self.against.items() for name in pair if name not in self.variants]:
-            raise ValueError(f"study {self.name}: `against` names {unknown[0]!r}, which is not a variant")
+        for field, pairs in (("against", self.against), ("controls", self.controls)):
+            if unknown := [name for pair in pairs.items() for name in pair if name not in self.variants]:
+                raise ValueError(f"study {self.name}: `{field}` names {unknown[0]!r}, which is not a variant")
+        if wrong := [name for name, control in self.controls.items() if name == control]:
+            raise ValueError(
+                f"study {self.name}: {wrong[0]!r} cannot be its own control: name another variant"
+            )
         if wrong := [name for name in self.optional if name not in self.variants or name == self.base]:
             raise ValueError(f"study {self.name}: `optional` names {wrong[0]!r}: it is unknown or the base")
         if self.start:
@@ -152,6 +160,11 @@ class Study:
         """The variants that continue from the checkpoint of `start`."""
         return [name for name, config in self.variants.items() if config.model.weights == START]
 
+    @property
+    def with_starts(self) -> list[Study]:
+        """The study itself, followed by its start and by the start of that."""
+        return [self, *(self.start.with_starts if self.start else [])]
+
     def requested_seeds(self, variant: str) -> tuple[int, ...]:
         """Return the seeds with which a command trains a selected variant. By default these are all."""
         return self._requested.get(variant, self.seeds)
@@ -177,6 +190,7 @@ class Study:
             "metric": self.metric,
             "base": self.base,
             "against": dict(self.against),
+            **({"controls": dict(self.controls)} if self.controls else {}),
             **({"optional_references": True} if isinstance(self.against, OptionalReferences) else {}),
             **({"required_references": list(self._required_references)} if self._required_references else {}),
             **({"sources": {n: s for n, s in self._sources.items() if n in tables}} if self._sources else {}),
@@ -209,6 +223,21 @@ def with_variants(
             if getattr(config, field) != getattr(variants[variant], field):
                 raise ValueError(f"{option(field)} is set by the study for each run: remove the option")
     return replace(study, variants=variants, start=start, _ignored=tuple(sorted(ignored)))
+
+
+def without_variants(study: Study, names: Collection[str]) -> Study:
+    """Return a copy of a study that lacks some of its ignored variants, and their comparisons."""
+
+    def remaining(pairs: Mapping[str, str]) -> dict[str, str]:
+        return {name: other for name, other in pairs.items() if name not in names and other not in names}
+
+    return replace(
+        study,
+        variants={name: config for name, config in study.variants.items() if name not in names},
+        start=study.start if set(study.continuing).difference(names) else None,
+        against=study.against if isinstance(study.against, OptionalReferences) else remaining(study.against),
+        controls=remaining(study.controls),
+    )
 
 
 def select_variants(study: Study, patterns: Sequence[str]) -> set[str]:

@@ -30,6 +30,7 @@ from semraft.config.recipes import WORLD
             ["study", "list"],
             {
                 "viper": Purpose.ORIGINAL,
+                "viper-softmax": Purpose.ORIGINAL,
                 "smoke": Purpose.START,
                 "files": Purpose.OWN_DATA,
                 "streets": Purpose.PUBLIC_DATA,
@@ -55,7 +56,7 @@ def test_listings_are_grouped_by_purpose(command, expected, capsys, monkeypatch)
         Purpose(block.partition(":\n")[0]): re.findall(r"(?m)^  (\S+)", block)
         for block in capsys.readouterr().out.split("\n\n")
     }
-    assert list(groups) == list(expected.values())
+    assert list(groups) == list(dict.fromkeys(expected.values()))
     assert sorted(name for group in groups.values() for name in group) == sorted(names)
     assert all(name in groups[purpose] for name, purpose in expected.items())
 

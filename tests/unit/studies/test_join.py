@@ -66,8 +66,8 @@ def train(tmp_path, monkeypatch):
     return run_study
 
 
-def check_only_the_folder(study, folder, *_):
-    runner.require_same_study(folder, study)
+def check_only_the_folder(request):
+    runner.require_same_study(request.folder, request.study)
     return [], {}
 
 
@@ -92,10 +92,13 @@ def test_equal_settings_under_another_name_are_reused(train):
     train(FIRST)
     variants = {"plain": BASE, "decay": STUDY.variants["other"], "mine": MINE}
     renamed = replace(SECOND, variants=variants, base="plain", against={"mine": "decay"})
+    renamed = replace(renamed, controls={"mine": "decay"})
     assert train(renamed, "--only", "plain,decay") == []
     assert train(renamed, "--seeds", "1") == ["mine-seed1"]
+    train(FIRST)
     stored = read_study(FOLDER)
-    assert (stored["variants"], stored["against"]) == (["base", "other", "mine"], {"mine": "other"})
+    assert stored["variants"] == ["base", "other", "mine"]
+    assert stored["against"] == stored["controls"] == {"mine": "other"}
 
 
 @pytest.mark.parametrize(

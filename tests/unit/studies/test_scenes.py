@@ -7,12 +7,14 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from semraft.cli.main import run
 from semraft.config import changed
 from semraft.config.recipes import RECIPES
 from semraft.data import stored_scenes
 from semraft.data.loader import training_sample
 from semraft.data.synthetic.world import world_dataset
-from semraft.studies import Study, scenes
+from semraft.studies import Study, runner, scenes
+from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.preview import find_stages
 from semraft.studies.runner import Execution, run_study
 from semraft.system.notices import SemraftWarning
@@ -102,8 +104,25 @@ def test_other_settings_or_another_renderer_get_new_scenes(tmp_path, monkeypatch
         other = replace(STUDY, variants={"base": changed(BASE, data={"world": world})})
         assert len(plan(tmp_path, other).scenes) == count
     monkeypatch.setattr(stored_scenes, "digest_imports", lambda _: "01234567")
-    scenes.render_scenes(plan(tmp_path))
-    assert [folder.name[-8:] for folder in (tmp_path / "scenes").iterdir()] == ["01234567"]
+    assert len(plan(tmp_path).scenes) == 5
+
+
+def test_a_study_keeps_only_its_own_scenes(tmp_path, monkeypatch):
+    def run_with(interval_s, *options):
+        monkeypatch.setitem(STUDIES, "mine", STUDY)
+        command = ["study", "run", "mine", "--out", str(tmp_path), "--data.world.interval-s", interval_s]
+        assert run([*command, *options]) == 0
+        return {folder.name for folder in (tmp_path / "scenes").iterdir()}
+
+    monkeypatch.setattr(runner, "run_jobs", lambda *_: {})
+    unused, used = run_with("0.1"), run_with("0.2")
+    assert len(used) == 1
+    assert used != unused
+    job, *_ = runner.jobs_of(STUDY, tmp_path)
+    job.run.mkdir(parents=True)
+    shutil.copy(job.config, job.run / "config.json")
+    assert run_with("0.1", "--overwrite") == unused
+    assert {folder.name for folder in tmp_path.glob(".semraft-earlier/*/scenes/*")} == used
 
 
 def test_a_small_set_and_a_short_study_store_nothing(tmp_path, monkeypatch):

@@ -41,6 +41,8 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
     [
         ({"base": "v2"}, "base, v1"),
         ({"against": {"v1": "other"}}, "names 'other'"),
+        ({"controls": {"v1": "other"}}, "`controls` names 'other'"),
+        ({"controls": {"v1": "v1"}}, "its own control"),
         ({"seeds": (0, 1, 0)}, "distinct seeds"),
         ({"seeds": (0, -1)}, "0 or more"),
         ({"seeds": ()}, "one or more"),
