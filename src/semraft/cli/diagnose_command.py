@@ -48,7 +48,7 @@ def diagnose(
     Args:
         paths: Runs, finished or not, studies, files of weights or curves, or folders of these. Several runs
             get one line each, and the checkpoints of one training run are compared in the order of steps.
-        against: A sound run to compare with, ideally with the same seed.
+        against: A healthy run to compare with, ideally with the same seed.
         out: The HTML page to write. Default: RUN/diagnosis.html.
         checks: Also list the values of the invariants that were checked.
         images: Two frames on which the checkpoints are measured. Default: synthetic frames.

@@ -12,7 +12,7 @@ from semraft.evaluation.evaluate import Evaluation, logged_metrics
 from semraft.evaluation.score_files import describe_evaluations
 from semraft.evaluation.score_table import remarks_on_runs
 from semraft.models.custom_weights import names_plugin_network
-from semraft.results.analysis.answer import answer_lines, describe_runs
+from semraft.results.analysis.answer import answer_lines
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.means import mark_best
 from semraft.results.analysis.other_data import (
@@ -23,6 +23,7 @@ from semraft.results.analysis.other_data import (
     describe_removed,
 )
 from semraft.results.analysis.records import Summary
+from semraft.results.analysis.run_findings import describe_runs
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.study_selection import select_foreign
 from semraft.results.analysis.summary import summarize_folders
@@ -44,8 +45,8 @@ from semraft.storage.pages.places import hide_places, shorten_names
 from semraft.system.notices import warn
 
 SUMMARY_KEYS = (
-    *("base", "against", "variants", "means", "comparisons", "further", "controls"),
-    *("runs", "step", "missing", "broken", "duplicate_seeds", "unpaired_runs"),
+    *("base", "against", "variants", "means", "seeds_of_means", "comparisons", "further"),
+    *("controls", "runs", "step", "missing", "broken", "duplicate_seeds", "unpaired_runs"),
 )
 """The entries of a summary that the JSON file has. The others concern the training."""
 
@@ -86,10 +87,7 @@ class ComparedRuns(NamedTuple):
             "answer": self.numbers["verdict"]["headline"],
         }
         if series:
-            content |= {
-                "checkpoints": {run.name: files for run, files, _ in series},
-                "by_step": numbers["by_step"],
-            }
+            content["checkpoints"] = {run.name: files for run, files, _ in series}
         return content
 
     @property

@@ -44,7 +44,7 @@ def table(evaluations: dict[str, Evaluation]) -> str:
     else:
         lines.append(NO_FLOW)
     lines += [f"! {text}" for text in _warnings(evaluations)]
-    if published := PUBLISHED.get(first.dataset):
+    if not first.is_generated and (published := PUBLISHED.get(first.dataset)):
         lines.append(f"  published for all training pairs, trained on other data: {published}")
     if has_flow:
         lines += [f"  {name}: {METRICS[name].formula}, {METRICS[name].unit}" for name in SHOWN]

@@ -84,6 +84,7 @@ class Course(NamedTuple):
     best: float
     best_step: int
     last: float
+    last_step: int
     zero_flow_ratio: float | None
     """The last error divided by zero flow's, if that is known."""
     lost_step: int | None
@@ -102,6 +103,8 @@ class Course(NamedTuple):
     start_step: int = 0
     """The step of `start`. It is later than 0 if the initial weights were not scored."""
     metric: str = EPE
+    healthy_step: int | None = None
+    """The last step before the rise at which the run beat zero flow. Only `find_outcome` sets it."""
 
     @property
     def onset(self) -> int | None:
@@ -112,11 +115,15 @@ class Course(NamedTuple):
 
     def __str__(self) -> str:
         start, best, last = (format_score(self.metric, error) for error in (self.start, self.best, self.last))
-        text = f"{describe_start(start, self.start_step)}, best {best} at step {self.best_step}, last {last}"
-        if self.zero_flow_ratio is not None:
-            text += f" or {self.zero_flow_ratio:.2f} times zero flow's"
-        if self.rise:
-            text += f", healthy up to step {self.rise.onset.healthy_step}"
+        text = f"{last if self.last < math.inf else 'not finite'} at step {self.last_step}"
+        if self.start_step < self.last_step:
+            text = (
+                f"{describe_start(start, self.start_step)}, best {best} at step {self.best_step}, last {text}"
+            )
+        if self.zero_flow_ratio is not None and self.last < math.inf:
+            text += f", or {self.zero_flow_ratio:.2f} times zero flow's"
+        if self.healthy_step is not None:
+            text += f", healthy up to step {self.healthy_step}"
         if self.onset is not None:
             text += f", worse from step {self.onset} on"
         return f"{PERCENTAGES[self.metric]} {text}" if self.metric in PERCENTAGES else text
@@ -155,6 +162,7 @@ def find_course(
         best=best,
         best_step=best_step,
         last=errors[-1],
+        last_step=steps[-1],
         zero_flow_ratio=errors[-1] / zero_flow if zero_flow > 0 else None,
         lost_step=_find_step_above(curve, NEAR_ZERO_FLOW * zero_flow) if is_lost else None,
         metric=metric,

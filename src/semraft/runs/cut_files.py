@@ -1,4 +1,4 @@
-"""The files of runs and studies that are cut off. A report names them, and shows all that is intact."""
+"""The files of runs and studies that are truncated. A report names them, and shows all that is intact."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -31,7 +31,7 @@ def is_readable(run: Path) -> bool:
 
 
 def find_cut_files(folder: Path) -> list[str]:
-    """Return the cut files of a run, a study or a folder of runs, by their paths from its parent."""
+    """Return the truncated files of a run, a study or a folder of runs, by their paths from its parent."""
     folder = folder.resolve()
     runs = list(folder.glob(f"{INITIAL}/{RUNS}/*"))
     with suppress(ValueError):  # No run has begun.
@@ -47,7 +47,7 @@ def find_cut_files(folder: Path) -> list[str]:
 
 
 def find_cut_events(path: Path, files: Sequence[Path]) -> list[str]:
-    """Return the cut ones among the event files that were found at a path, by their paths from its parent."""
+    """Return the truncated event files among those found at a path, by their paths from its parent."""
     cut = (file for file in filter(is_event_file, files) if ends_within_a_record(file))
     return [Path(absolute_path(path).name, file.relative_to(path)).as_posix() for file in cut]
 
@@ -56,7 +56,7 @@ def require_readable(run: Path) -> None:
     """Raise a DamagedFile if a run has lost a part of its settings."""
     for file in (run / CONFIG, run / ENVIRONMENT):
         if file.is_file() and is_cut_off(file):
-            raise DamagedFile(file, "is cut off, so the run cannot be read. Copy it again")
+            raise DamagedFile(file, "is truncated, so the run cannot be read. Copy it again")
 
 
 def _list_own_files(run: Path) -> list[Path]:
@@ -67,7 +67,7 @@ def _list_own_files(run: Path) -> list[Path]:
 
 def describe_cut_files(names: Sequence[str]) -> str:
     """State the result of `find_cut_files`, and its remedy."""
-    verb = "is cut off. Copy it" if len(names) == 1 else "are cut off. Copy them"
+    verb = "is truncated. Copy it" if len(names) == 1 else "are truncated. Copy them"
     text = f"{join_some(names, MAX_NAMED)} {verb} again, because the lost content is left out."
     if any(name.endswith(".jsonl") for name in names):
         text += " If a run was killed while it wrote its log, resume it instead."

@@ -1,4 +1,4 @@
-"""The run directory, which is the only interface between training and reports."""
+"""The files of a run directory. Training writes them, and reports and diagnoses read nothing else."""
 
 import json
 from collections.abc import Callable, Mapping, Sequence

@@ -14,7 +14,7 @@ from operator import attrgetter
 from statistics import median_low
 from typing import Literal, NamedTuple, get_args
 
-from semraft.runs.course import PERCENTAGES, SUDDEN_RISE, Course, Curve, find_course
+from semraft.runs.course import PERCENTAGES, SUDDEN_RISE, Course, Curve, find_course, is_at_zero_flow
 from semraft.runs.onset import Onset, fit_onsets
 
 Kind = Literal["sound", "recovered", "suspected", "unlearned", "collapsed", "diverged", "stopped"]
@@ -23,13 +23,18 @@ KINDS: tuple[Kind, ...] = get_args(Kind)
 BROKEN: tuple[Kind, ...] = ("collapsed", "diverged", "stopped")
 """The outcomes of a run that has failed."""
 DOUBTFUL: tuple[Kind, ...] = ("suspected", "unlearned")
-"""The outcomes of a run that has not failed, but is no sound reference on the sets that show them."""
+"""The outcomes of a run that has not failed, but is no healthy reference on the sets that show them."""
 
 TRAINING = "training pairs"
 """The name of the training error's curve. The space sets it apart from the validation sets."""
 AMBIGUITY = "without scores on training pairs, overfitting and divergence cannot be told apart"
 NOISE = 0.05
 """A training error that has changed by this fraction has neither risen nor fallen."""
+
+
+def name_kind(kind: str | None) -> str:
+    """Return the word that a reader sees for a stored kind."""
+    return "healthy" if kind == "sound" else kind or ""
 
 
 class Halt(NamedTuple):
@@ -115,11 +120,12 @@ class Outcome:
 
     @property
     def healthy_step(self) -> int | None:
-        """The last validation before the rise that dates a failure, or before a sound run's grave rise."""
-        onsets = [onset for _, course, onset in self.worse_scores if self.first_step or course.is_grave]
-        first_step = self.first_step or min((onset.first_step for onset in onsets), default=None)
-        steps = [onset.healthy_step for onset in onsets if onset.first_step == first_step]
-        return median_low(steps) if steps else None
+        """The last validation before the rise that dates a failure, or before a healthy run's grave rise."""
+        risen = [course for _, course, _ in self.worse_scores if self.first_step or course.is_grave]
+        first_step = self.first_step or min((course.onset or 0 for course in risen), default=None)
+        steps = [course.healthy_step for course in risen if course.onset == first_step]
+        known = [step for step in steps if step is not None]
+        return median_low(known) if known else None
 
     @property
     def knows_training(self) -> bool:
@@ -200,8 +206,20 @@ def _judge_curves(run: Evidence) -> dict[str, list[Course]]:
             if course.metric in PERCENTAGES and _has_gained(run.curves[name], rise.onset.healthy_step):
                 rise = rise._replace(is_lasting=False)
                 may_pass = True
-        scores[name].append(course._replace(rise=rise, may_pass=may_pass))
+        healthy_step = _find_healthy_step(run, rise.onset.healthy_step) if rise else None
+        scores[name].append(course._replace(rise=rise, may_pass=may_pass, healthy_step=healthy_step))
     return scores
+
+
+def _find_healthy_step(run: Evidence, last_step: int) -> int | None:
+    """Return the last step up to `last_step` at which the run beat zero flow on some set."""
+    beating = {
+        step
+        for curve in (run.validations or run.curves).values()
+        for step, error in zip(curve.steps, curve.errors, strict=True)
+        if error < math.inf and not is_at_zero_flow(error, curve.zero_flow)
+    }
+    return max((step for step in beating if step <= last_step), default=None)
 
 
 def _has_gained(main: Curve, step: int) -> bool:

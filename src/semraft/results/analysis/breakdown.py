@@ -1,12 +1,13 @@
 """The outcome of each run of a comparison, and how the variants stood before any of them broke."""
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.results.analysis.comparability import count_runs
 from semraft.results.analysis.joint_tests import compare_jointly, pair_variants
+from semraft.results.analysis.means import match_runs
 from semraft.results.analysis.records import BeforeBreak, JointComparison, RunOutcome
 from semraft.results.analysis.run_outcomes import (
     describe_facts,
@@ -48,38 +49,16 @@ class Breakdown:
     """The comparisons before any run broke or got worse, if there are such a run and such a validation."""
 
     def count(self, groups: Groups) -> dict[Path, RunOutcome]:
-        """Return all outcomes, with the runs of `groups` that enter the statistics and the mean curves."""
-        counted = [run for runs in count_runs(groups).values() for run in runs.values()]
-        paths = {run.path for run in counted}
-        done = {run.path for run in counted if run.result_step or self.run_outcomes[run.path]["finished"]}
-        matched = set(self._match_seeds(done or paths))
+        """Return all outcomes, with the runs of `groups` that enter the differences and the means."""
+        counted = count_runs(groups)
+        runs = {run.path: run for group in counted.values() for run in group.values()}
+        done = {path for path, run in runs.items() if run.result_step or self.run_outcomes[path]["finished"]}
+        matched = match_runs(counted, done, self.planned_base)
+        in_means = {run.path for group in matched.values() for run in group.values()}
         return {
-            path: outcome | {"counted": path in paths, "matched": path in matched}
+            path: outcome | {"counted": path in runs, "matched": path in in_means}
             for path, outcome in self.run_outcomes.items()
         }
-
-    def _match_seeds(self, done: Set[Path]) -> Iterator[Path]:
-        """Yield the runs of the most seeds that the base shares with another variant of the same plan.
-
-        Seeds often differ more than variants do, so a variant that lacks one of these seeds has no such runs.
-        """
-        by_variant: dict[str, list[tuple[Path, RunOutcome]]] = {}
-        for path, outcome in self.run_outcomes.items():
-            by_variant.setdefault(outcome["variant"], []).append((path, outcome))
-        plans: dict[frozenset[int], list[list[tuple[Path, RunOutcome]]]] = {}
-        for name in sorted(by_variant, key=lambda name: name != self.planned_base):
-            plans.setdefault(frozenset(run["seed"] for _, run in by_variant[name]), []).append(
-                by_variant[name]
-            )
-        for plan in plans.values():
-            first, *others = (
-                {run["seed"] for path, run in runs if path in done or is_broken(run)} for runs in plan
-            )
-            shared = max((first & seeds for seeds in others), key=len, default=set())
-            for runs in plan:
-                present = {run["seed"]: path for path, run in runs if path in done}
-                if shared <= present.keys():
-                    yield from (present[seed] for seed in shared or present)
 
     def attach(self, groups: Groups) -> dict[str, list[Run]]:
         """Give each run the outcomes of its variant, which its means and comparisons then carry."""

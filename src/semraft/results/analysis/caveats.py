@@ -52,10 +52,10 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
     all_caveats = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
     all_caveats += [Caveat("stop", text) for text in describe_versions(runs).values()]
-    all_caveats += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
+    all_caveats += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs, numbers)
     if numbers:
         all_caveats += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
-        all_caveats += [*_reference_caveats(numbers), *_outcome_caveats(numbers), *_start_caveats(numbers)]
+        all_caveats += [*_reference_caveats(numbers), *_outcome_caveats(numbers)]
         all_caveats += [
             Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
         ]
@@ -123,10 +123,9 @@ def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
         yield Caveat("stop", f"{text} A step that was chosen after looking at the curves is not a fair test.")
         yield Caveat("note", "There are no images of this step, because only the last validation saves them.")
     elif (before := numbers.get("before_break")) and before["results"]:
-        command = f"`semraft report --step {before['step']}`"
-        yield Caveat(
-            "warning", f"The tables show the end of training. {command} shows the runs before they got worse."
-        )
+        text = f"Step {before['step']} is the last before any run got worse. It was chosen afterwards, so it"
+        remedy = f"`semraft report --step {before['step']}` shows all its scores"
+        yield Caveat("warning", f"{text} is not a fair test. {remedy}.")
 
 
 def _length_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -165,17 +164,6 @@ def _outcome_caveats(numbers: Summary) -> Iterable[Caveat]:
         if any(outcome["awaits_experiments"] for outcome in unexplained):
             text = "no cause has been measured. `semraft diagnose FOLDER --experiments` looks for it."
         yield Caveat("warning", f"{join_some(runs, MAX_NAMED)}: {text}")
-
-
-def _start_caveats(numbers: Summary) -> Iterable[Caveat]:
-    """Yield a warning for each validation set on which training has significantly harmed a variant."""
-    for split in numbers["splits"]:
-        changes = [change for change in numbers["initial"]["changes"] if change["split"] == split]
-        if names := [change["variant"] for change in changes if change["state"] == "worse"]:
-            title = numbers["split_titles"].get(split, split)
-            yield Caveat(
-                "warning", f"On {title}, the initial weights are better than {name_variants(names)}."
-            )
 
 
 def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -251,15 +239,16 @@ def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:
     return list(dict.fromkeys(split_metric_name(metric)[1] for metric in unequal))
 
 
-def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
+def _seed_caveats(runs: Sequence[Run], numbers: Summary | None) -> Iterable[Caveat]:
     by_variant = {name: sorted(run.seed for run in group) for name, group in variants(runs).items()}
     for name, seeds in by_variant.items():
         if len(set(seeds)) < len(seeds):
             yield Caveat("warning", f"{name}: one seed appears more than once among seeds {seeds}.")
-    if len({tuple(seeds) for seeds in by_variant.values()}) > 1:
+    if numbers and any(run["counted"] and not run["matched"] for run in numbers["runs"]):
         listed = "; ".join(f"{name}: {', '.join(map(str, seeds))}" for name, seeds in by_variant.items())
-        text = f"The variants were not run with the same seeds ({listed}). Differences use common seeds only."
-        yield Caveat("warning", text)
+        shared = list(map(str, numbers["seeds_of_means"]))
+        text = f"Every mean covers only seed{'s' * (len(shared) > 1)} {list_words(shared)} ({listed})."
+        yield Caveat("warning", f"{text} A difference covers all seeds that its two variants share.")
     single = [name for name, seeds in by_variant.items() if len(set(seeds)) == 1]
     if len(by_variant) > 1 and single:
         why = "Runs with different seeds often differ by as much as the variants do."

@@ -2,7 +2,7 @@
 
 A variant's control keeps everything that the variant does without labels. V1 still smooths the flow if all
 pixels have one class, so its control is V1 with `labels=none`. A term that warps the labels then does
-nothing, so its control is the run without that term.
+nothing, so its control is the run without that term. A study may also name the control.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,8 +11,10 @@ from typing import Any, NamedTuple
 from semraft.config.run import DECODERS, OCCLUSION_HEADS
 from semraft.config.term import LABEL_TERMS, ONLY_LABEL_TERMS, WITHOUT_CLASSES
 from semraft.results.analysis.runs import Run
+from semraft.results.analysis.study_file import read_study
 from semraft.results.analysis.variants import differences
 from semraft.results.analysis.wording import HEAD_SETTINGS, heads_of, terms_of
+from semraft.runs.study_layout import study_of, variant_of
 
 type Terms = dict[str, dict[str, Any]]
 """Settings of loss terms, by the name of the term and of the setting."""
@@ -59,6 +61,17 @@ def find_control(run: Run, reference: Run | None, candidates: Mapping[str, Run])
         if has_same_settings and has_same_rest and _with_labels(candidate) == labels:
             return name
     return None
+
+
+def find_named_control(run: Run, candidates: Mapping[str, Run]) -> str | None:
+    """Return the control that a run's study names for it, even if that is not among the candidates."""
+    study = study_of(run.path)
+    named = read_study(study).get("controls", {}).get(variant_of(run.path)) if study else None
+    if named is None:
+        return None
+    places = {(study_of(other.path), variant_of(other.path)): name for name, other in candidates.items()}
+    # A variant of another study may have the same name.
+    return places.get((study, named), None if named in candidates else str(named))
 
 
 def changes_labels(run: Run, reference: Run) -> bool:

@@ -16,20 +16,24 @@ def warmups_of(run: Run) -> list[TermConfig]:
 
 
 def find_idle_terms(pairs: Sequence[tuple[Run, Run]], split: str) -> list[str]:
-    """Return the terms that a variant adds to its reference or changes, but that have acted in no run."""
-    run, reference = pairs[0]
-    if not reference.final(split)[0]:  # A change from the initial weights does not test a term.
+    """Return the terms that set a variant and its reference apart, but have acted for no seed."""
+    idle = [
+        {*list_idle_terms(run, other, split), *list_idle_terms(other, run, split)} for run, other in pairs
+    ]
+    return sorted(set.intersection(*idle))
+
+
+def list_idle_terms(run: Run, other: Run, split: str) -> list[str]:
+    """Return the terms that a run adds to another or changes, but that had no weight or no gradient."""
+    step = run.final(split)[0]
+    if not (step and other.final(split)[0]):  # A change from the initial weights does not test a term.
         return []
-    shared = reference.config.get("loss.terms", ())
-    tested = [term["name"] for term in run.config.get("loss.terms", ()) if term not in shared]
-    return [name for name in tested if all(name in _idle_in(variant_run, split) for variant_run, _ in pairs)]
-
-
-def _idle_in(run: Run, split: str) -> set[str]:
-    """Return the terms that have had no weight or no gradient up to a run's result."""
-    idle = {term.name for term in warmups_of(run) if is_idle(term, run.final(split)[0])}
+    idle = {term.name for term in warmups_of(run) if is_idle(term, step)}
     first_measurement = run.start_step + (run.config.get("health_every") or 1)
     for symptom in run.verdict.get("symptoms") or ():
         if symptom["name"] == "dead-term" and symptom.get("first_step", 1) <= first_measurement:
             idle.add(symptom.get("term", ""))
-    return idle
+    own = [
+        term for term in run.config.get("loss.terms", ()) if term not in other.config.get("loss.terms", ())
+    ]
+    return [term["name"] for term in own if term["name"] in idle or not (term["weight"] or term.get("share"))]

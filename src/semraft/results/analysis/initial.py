@@ -87,27 +87,35 @@ def _identify(start: Run) -> tuple[object, ...]:
 
 def compare_with_initial(
     groups: Counted,
+    matched: Counted,
     splits: Mapping[str, ValidationSet],
     references: Sequence[str],
     metric: str,
     scored: Sequence[Run],
 ) -> InitialScores:
-    """Compare the initial weights with the first reference in all metrics, and each variant with them."""
+    """Compare the initial weights with the first reference in all metrics, and each variant with them.
+
+    Each seed may have its own initial weights, so their means cover only the `matched` runs.
+    """
     scores: InitialScores = {"means": [], "comparisons": [], "changes": [], "missing": []}
     for split in splits:
         paired: dict[str, list[tuple[Run, Run]]] = {}
-        starts: dict[frozenset[Any], list[str]] = {}
+        starts: dict[str, dict[object, Run]] = {}
         for name, group in groups.items():
             runs = [run for run in group.values() if split in run.splits and _is_trained(run, split)]
             if pairs := [(run, start) for run in runs if (start := initial_of(run, split, scored))]:
                 paired[name] = pairs
-                starts.setdefault(frozenset(_identify(start) for _, start in pairs), []).append(name)
+                starts[name] = {
+                    _identify(start): start for run, start in pairs if run.seed in matched.get(name, ())
+                }
             elif any(map(_tunes_flow, runs)) and name not in scores["missing"]:
                 scores["missing"].append(name)
-        for names in starts.values():
-            distinct = {_identify(start): start for _, start in paired[names[0]]}
-            label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
-            means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
+        distinct = dict.fromkeys(frozenset(own) for own in starts.values() if own)
+        for keys in distinct:
+            names = [name for name in starts if starts[name].keys() == keys]
+            label = NAME if len(distinct) == 1 else f"{NAME} of {names[0]}"
+            averaged = {label: dict(enumerate(starts[names[0]].values()))}
+            means = mean_metrics(split, averaged, averaged)
             step = paired[names[0]][0][0].start_step
             scores["means"] += [mean | {"variants": names, "step": step} for mean in means]
         scores["changes"] += compare_jointly({(name, NAME): paired[name] for name in paired}, split, metric)

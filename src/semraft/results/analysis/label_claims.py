@@ -6,8 +6,10 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from semraft.results.analysis.comparability import pair_runs
 from semraft.results.analysis.conclusion import METRIC, list_words
-from semraft.results.analysis.controls import changes_labels, find_control
+from semraft.results.analysis.controls import changes_labels, find_control, find_named_control
+from semraft.results.analysis.idle_terms import list_idle_terms
 from semraft.results.analysis.initial import from_start
 from semraft.results.analysis.joint_tests import compare_jointly, name_place, pair_variants
 from semraft.results.analysis.records import Claim, ControlResult, JointComparison
@@ -32,6 +34,8 @@ class Pairing(NamedTuple):
     """The variant that lacks only the labels that this one adds to its reference, but uses other labels."""
     control_does: str
     reference: str
+    is_control: bool = False
+    """Whether the variant itself only serves as the control of another one."""
 
 
 class ControlTest(NamedTuple):
@@ -41,7 +45,7 @@ class ControlTest(NamedTuple):
     obstacle: str
     """The words for what keeps the test from showing anything about the labels, if anything does."""
     conclusion: str
-    """The claim, as the last clause of its row."""
+    """What the test shows about the labels, as the last clause of its row."""
 
 
 def pair_with_controls(
@@ -53,6 +57,7 @@ def pair_with_controls(
         planned: The distinguishing settings of all variants of a study.
     """
     pairings = {}
+    only_controls = set()
     for name, reference in references.items():
         if reference not in counted:
             continue
@@ -67,18 +72,23 @@ def pair_with_controls(
         unfinished = {
             key: replace(run, config=run.config | dict(planned[key])) for key in planned if key not in runs
         }
+        untested = find_control(run, None, unfinished) if has_labels and not control else None
+        if named := find_named_control(run, runs):
+            control, untested = (named, None) if named in runs else (None, named)
+        if control and (named or any(t.get("labels") == "none" for t in terms_of(runs[control]).values())):
+            only_controls.add(control)
         is_plain_base = control == reference and terms_of(other) == terms_of(runs.get(base, other))
         pairings[name] = Pairing(
             differs=f"It {describe_difference(run, other)}.",
-            changes_labels=has_labels,
+            changes_labels=has_labels or bool(named),
             control=control,
-            untested_control=find_control(run, None, unfinished) if has_labels and not control else None,
+            untested_control=untested,
             needs_test=control not in (None, base) and not is_plain_base,
             partial_control=None if nearest in (control, reference) else nearest,
             control_does=describe_difference(runs[control], run) if control else "",
             reference=reference,
         )
-    return pairings
+    return {name: pairing._replace(is_control=name in only_controls) for name, pairing in pairings.items()}
 
 
 def compare_with_controls(
@@ -106,20 +116,27 @@ def compare_with_controls(
         others = {other: outcome for (name, other), outcome in known.items() if name == variant}
         runs = [run for name in {variant, test["against"], *others} for run in counted[name].values()]
         metrics = {METRIC, *(change["metric"] for change in test["changes"])}
-        # A harmed run is easy to beat, and the seeds that survive look good.
-        obstacle = ""
-        if test["idle_terms"] or not any(change["interval"] for change in test["changes"]):
+        obstacle = conclusion = ""
+        remark = test["remark"]
+        pairs_of_runs = pair_runs(counted, variant, test["against"])
+        if any(list_idle_terms(control, run, split) for run, control in pairs_of_runs):
+            obstacle = f"because the loss of its control {quoted(test['against'])} never acted"
+            conclusion = "but that shows nothing about the labels, because the control's loss never acted"
+            remark = "; ".join(filter(None, [remark, f"the loss of {quoted(test['against'])} never acted"]))
+        elif test["idle_terms"] or not any(change["interval"] for change in test["changes"]):
             obstacle = _describe_untested(test["against"])
+        # A harmed run is easy to beat, and the seeds that survive look good.
         elif not all(map(_has_all_runs, (test, *others.values()))):
-            obstacle = "because some runs are not sound or are missing"
+            obstacle = "because some runs are not healthy or are missing"
         elif any(_ends_above_rise(run, split, metrics, scored) for run in runs):
             obstacle = "because the error of some runs has risen and stayed high"
         elif not {pairings[variant].reference, base} <= others.keys():
             obstacle = "without a comparison with its reference and the base"
         claim: Claim
-        claim, conclusion = ("undecided", "") if obstacle else _find_claim(test, others.values())
+        claim, conclusion = ("undecided", conclusion) if obstacle else _find_claim(test, others.values())
+        does = pairings[variant].control_does
         yield ControlTest(
-            {**test, "claim": claim, "control_does": pairings[variant].control_does}, obstacle, conclusion
+            {**test, "remark": remark, "claim": claim, "control_does": does}, obstacle, conclusion
         )
 
 
@@ -195,7 +212,7 @@ def describe_labels(
         if needs_control and result["better_in"] and obstacle:
             ending = f"but the gain cannot be credited to the labels {obstacle}"
             endings[variant, result["against"], split] = ending
-    for result, obstacle, conclusion in tests:
-        if not obstacle:
+    for result, _, conclusion in tests:
+        if conclusion:
             endings[result["variant"], result["against"], result["split"]] = conclusion
     return endings

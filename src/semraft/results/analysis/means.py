@@ -1,11 +1,13 @@
-"""Average each variant's scores over its seeds, and decide which means are the best."""
+"""Average each variant's scores over the same seeds, and decide which means are the best."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
+from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from semraft.results.analysis.records import Comparison, Summary
 from semraft.results.analysis.run_outcomes import describe_backing
 from semraft.results.analysis.variants import (
     Counted,
@@ -13,30 +15,62 @@ from semraft.results.analysis.variants import (
     format_value,
     is_compared,
     lower_is_better,
+    quoted,
 )
 
 
-def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
-    """Yield each variant's means and standard deviations over seeds (NaN if a seed lacks the metric)."""
+def match_runs(counted: Counted, done: Set[Path], base: str | None) -> Counted:
+    """Select the runs behind every mean of a table, a curve or a page. All variants get the same seeds.
+
+    Seeds often differ more than variants do, so means over different seeds can reverse a result. If no seed
+    is common to all variants, those of the base that most variants have are used, and the rest get no mean.
+
+    Args:
+        done: The runs that have their result. Another run is used only if its variant has no such run.
+    """
+    usable = {}
     for name, group in counted.items():
-        runs = [run for run in group.values() if split in run.splits]
-        if not runs:
+        ranks = {seed: (run.path in done, len(run.splits)) for seed, run in group.items()}
+        if ranks:
+            usable[name] = {seed for seed, rank in ranks.items() if rank == max(ranks.values())}
+    candidates = sorted(usable.get(base or "") or next(iter(usable.values()), ()))
+    holders = [[name for name in usable if seed in usable[name]] for seed in candidates]
+    choices = [(names, set.intersection(*(usable[name] for name in names))) for names in holders]
+    names, seeds = max(choices, key=lambda choice: tuple(map(len, choice)), default=([], set[int]()))
+    return {name: {seed: counted[name][seed] for seed in sorted(seeds)} for name in names}
+
+
+def has_seeds_of_means(numbers: Summary, comparison: Comparison) -> bool:
+    """Return whether a comparison covers just the seeds of the means, so that it may stand beside them."""
+    return comparison["by_seed"].keys() == set(map(str, numbers["seeds_of_means"]))
+
+
+def mean_metrics(split: str, counted: Counted, matched: Counted) -> Iterator[dict[str, Any]]:
+    """Yield each variant's means and standard deviations over its `matched` runs.
+
+    A mean is NaN if one of these runs lacks the metric, or if the variant has no such runs.
+    """
+    for name, group in counted.items():
+        scored = [run for run in group.values() if split in run.splits]
+        if not scored:
             continue
-        rows = [run.final(split)[1] for run in runs]
-        metrics = dict.fromkeys(metric for row in rows for metric in row)
-        values = {metric: [row.get(metric, math.nan) for row in rows] for metric in metrics}
-        seeds = {run.seed for run in runs}
-        outcomes = [
-            outcome if outcome["seed"] in seeds else outcome | {"counted": False}
-            for outcome in runs[0]._variant_outcomes or ()
-        ]
+        runs = list(matched.get(name, {}).values())
+        metrics = dict.fromkeys(metric for run in runs or scored for metric in run.final(split)[1])
+        values = {metric: [run.final(split)[1].get(metric, math.nan) for run in runs] for metric in metrics}
+        step = max(run.final(split)[0] for run in runs or scored)
+        backing = describe_backing(scored[0]._variant_outcomes or (), split, step)
+        if not runs:
+            lack = f"{quoted(name)} has no mean, because it lacks the seeds of the others"
+            backing["remark"] = "; ".join(filter(None, [backing["remark"], lack]))
         yield {
             "variant": name,
             "split": split,
-            "seeds": len(rows),
-            "metrics": {metric: sum(scores) / len(scores) for metric, scores in values.items()},
-            "spread": {m: float(np.std(scores, ddof=1)) for m, scores in values.items() if len(scores) > 1},
-            **describe_backing(outcomes, split, max(run.final(split)[0] for run in runs)),
+            "seeds": len(runs),
+            # The checkpoints of other code may have no step.
+            "step": None if scored[0].is_foreign and not step else step,
+            "metrics": {m: sum(scores) / len(runs) if runs else math.nan for m, scores in values.items()},
+            "spread": {m: float(np.std(scores, ddof=1)) for m, scores in values.items() if len(runs) > 1},
+            **backing,
             "best_in": [],
         }
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from semraft.config.json_files import read_settings
-from semraft.results.analysis.answer import describe_runs
 from semraft.results.analysis.caveats import Caveat
 from semraft.results.analysis.comparability import require_one_protocol
 from semraft.results.analysis.records import RunOutcome, Summary
+from semraft.results.analysis.run_findings import describe_runs
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import PairTables, Run, add_conditions
 from semraft.results.analysis.study_file import read_study
@@ -139,7 +139,7 @@ def compare_on(split: str, chosen: ChosenRuns, scores: Mapping[Path, NewScores])
 
 
 def _with_doubt(outcome: RunOutcome, run: Run, split: str) -> RunOutcome:
-    """Keep a run that does not beat zero flow on the other data from counting as sound there."""
+    """Keep a run that does not beat zero flow on the other data from counting as healthy there."""
     scores = run.final(split)[1]
     is_lost = is_at_zero_flow(scores.get(EPE, math.nan), scores.get(zero_flow_name(EPE), math.nan))
     if is_broken(outcome) or run.is_flow_frozen or not is_lost:

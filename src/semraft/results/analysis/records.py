@@ -29,7 +29,7 @@ Claim = Literal["better", "partly better", "trade", "no gain", "worse", "undecid
 Direction = Literal["better", "worse", "no different", "trade"]
 """How a variant ends, compared with its initial weights."""
 
-Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
+Basis = Literal["all", "corrected", "without-best-scene"]
 """What an interval covers. See `conclusion.deciding_interval`."""
 
 RunKind = Kind | Literal["unfinished", "missing"] | None
@@ -43,7 +43,7 @@ class Backing(TypedDict, total=False):
     run_outcomes: dict[str, list[RunKind]]
     """The outcomes of all planned runs of each variant, in the order of the summary's `run_outcomes`."""
     remark: str
-    """Which of these runs are not sound or are missing. It is empty if all are sound and counted."""
+    """Which of these runs are not healthy or are missing. It is empty if all are healthy and counted."""
 
 
 class Ends(TypedDict):
@@ -107,7 +107,7 @@ class Effect(Difference, Ends, OverScenes, Backing):
     seeds_for_pct: dict[str, int | None]
     """The number of seeds that would detect a change, by its size in percent."""
     idle_terms: list[str]
-    """The loss terms that set the variant apart from its reference, but that never acted."""
+    """The loss terms that set the variant and its reference apart, but that never acted."""
     broken_runs: list[str]
     """The runs of both variants that had broken by this validation, including those that are left out."""
 
@@ -150,7 +150,7 @@ class JointComparison(Comparison):
     changes: list[Change]
     """The change in each of these metrics, with the deciding metric first."""
     text: str
-    """The sentence of this row in the answer."""
+    """The sentence of this row. The answer has only some of them."""
 
 
 class Result(JointComparison):
@@ -162,6 +162,8 @@ class Result(JointComparison):
     """The variant that repeats this one without any labels."""
     untested_control: str | None
     """The variant of the study that would do so, but has no finished run."""
+    is_control: bool
+    """Whether this variant only serves as the control of another one."""
     from_initial: Direction | None
 
 
@@ -173,12 +175,6 @@ class ControlResult(JointComparison):
     """How the control differs from the variant."""
 
 
-class StepResult(JointComparison):
-    """The verdict at one validation."""
-
-    step: int
-
-
 class CurveResult(TypedDict):
     """What one curve of a run shows. An error that is not finite is None."""
 
@@ -187,6 +183,7 @@ class CurveResult(TypedDict):
     best: float
     best_step: int
     last: float
+    last_step: int
     onset: int | None
     """The first step of a rise that has not passed."""
     zero_flow_ratio: float | None
@@ -201,7 +198,7 @@ class WorseScore(TypedDict):
 
     curve: str
     metric: str
-    healthy_step: int
+    healthy_step: int | None
     first_step: int
     best: float
     last: float
@@ -236,14 +233,14 @@ class RunOutcome(TypedDict):
     kind: RunKind
     first_step: int | None
     healthy_step: int | None
-    """The last validation before the rise that `first_step` dates, or before a sound run's grave rise."""
+    """The last validation before the rise that `first_step` dates, or before a healthy run's grave rise."""
     splits: list[str]
     """The validation sets that show the harm, if only some of them do."""
     finished: bool
     counted: bool
-    """Whether the run's scores are in the means."""
+    """Whether the run's scores enter the differences."""
     matched: bool
-    """Whether the run is in its variant's mean curve. The curves of one study all have the same seeds."""
+    """Whether the run is in its variant's means. See `means.match_runs`."""
     curves: dict[str, CurveResult]
     """The error on the fixed training pairs, under the key `training pairs`, and on each validation set."""
     worse_scores: list[WorseScore]
@@ -251,7 +248,7 @@ class RunOutcome(TypedDict):
     facts: NotRequired[list[CurveFacts]]
     """The known curves of other code, whose runs have no `kind` and no `curves`."""
     reason: str
-    """The measured values behind a `kind` that is not sound."""
+    """The measured values behind a `kind` that is not healthy."""
     cause: dict[str, str] | None
     """The `name` and the `evidence` of the cause that an invariant or an experiment has measured."""
     findings: list[str]
@@ -319,10 +316,10 @@ class Summary(TypedDict):
     runs: list[dict[str, Any]]
     """The final metrics of each run, with its path relative to the study and the `kind` of its outcome."""
     means: list[dict[str, Any]]
-    """The mean and the standard deviation (`spread`) of each variant's metrics over the counted seeds.
+    """The mean and the standard deviation (`spread`) of each variant's metrics over its `matched` runs.
     An entry also has the fields of `Backing`, and `best_in` lists the metrics in which it is the best."""
-    matched_means: list[dict[str, Any]]
-    """The means over the `matched` runs, for each variant that has finished more seeds than those."""
+    seeds_of_means: list[int]
+    """The seeds that every mean covers. A variant that lacks one of them has no means."""
     comparisons: list[Comparison]
     """An entry per variant, validation set and metric."""
     initial: InitialScores
@@ -332,10 +329,9 @@ class Summary(TypedDict):
     missing: NotRequired[list[str]]
     """The runs that are unfinished."""
     cut_files: NotRequired[list[str]]
-    """The files that are cut off, and whose content is left out."""
+    """The files that are truncated, and whose content is left out."""
     step: int | None
     """The step of the scores, or None for the end of training."""
-    by_step: list[StepResult]
     controls: list[ControlResult]
     further: list[JointComparison]
     """The comparisons with the base of the variants that have another reference, and the comparisons with

@@ -78,6 +78,7 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
             best=course.best,
             best_step=course.best_step,
             last=course.last,
+            last_step=course.last_step,
             onset=course.onset,
             zero_flow_ratio=course.zero_flow_ratio,
             worsened=name in outcome.worsened,
@@ -91,7 +92,7 @@ def describe_outcome(run: Run, variant: str, outcome: Outcome) -> RunOutcome:
             WorseScore(
                 curve=name,
                 metric=course.metric,
-                healthy_step=onset.healthy_step,
+                healthy_step=course.healthy_step,
                 first_step=onset.first_step,
                 best=course.best,
                 last=course.last,
@@ -175,7 +176,7 @@ def describe_backing(outcomes: Sequence[RunOutcome], split: str, step: int) -> B
 
 
 def _kind_on(outcome: RunOutcome, split: str) -> RunKind:
-    """Confine a doubt to the sets that show it, because a sound run may not suit one of them."""
+    """Confine a doubt to the sets that show it, because a healthy run may not suit one of them."""
     if outcome["kind"] not in DOUBTFUL or not outcome["splits"] or split in outcome["splits"]:
         return outcome["kind"]
     if split in find_worsened(outcome):

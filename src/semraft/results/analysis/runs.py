@@ -185,7 +185,7 @@ class SavedPair:
 
 
 def load_run(path: Path) -> Run:
-    """Load a run directory, without the content of the files that are cut off."""
+    """Load a run directory, without the content of the files that are truncated."""
     run = load_without_pairs(path)
     for file in filter(is_whole, sorted(path.glob(f"{PAIRS}/*/*.npz"))):
         run.pair_files.setdefault(file.parent.name, []).append(file)

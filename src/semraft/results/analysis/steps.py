@@ -1,18 +1,10 @@
-"""Compare runs at earlier validations than their last one."""
+"""Select an earlier validation of a run than its last one."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from itertools import chain
 
-from semraft.results.analysis.conclusion import MIN_SEEDS
-from semraft.results.analysis.joint_tests import Paired, compare_jointly
-from semraft.results.analysis.records import Basis, Comparison, DecidingInterval, StepResult
 from semraft.results.analysis.runs import Run, add_conditions, load_step_scores
-from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.system.notices import option
-
-ONLY_SEEDS: Basis = "only-seeds"
-"""The basis of an interval that ignores the variation between scenes, and therefore decides nothing."""
 
 
 def validated_steps(run: Run) -> set[int]:
@@ -56,28 +48,3 @@ def at_step(run: Run, step: int) -> Run:
         add_conditions(per_sample, split, metrics)
         logged[split] = logged[split] | {step: metrics}
     return replace(run, logged=logged, per_sample=per_sample, scenes=scenes, pair_files={}, result_step=step)
-
-
-def compare_each_step(paired: Paired, splits: Sequence[str], metric: str) -> Iterator[StepResult]:
-    """Yield each variant's outcome at every step that all its seeds have reached.
-
-    Each step is tested like the last one, without a correction for the number of steps.
-    """
-    runs = {run.path: run for pairs in paired.values() for pair in pairs for run in pair}
-    validated = {path: validated_steps(run) for path, run in runs.items()}
-    for step in sorted(set(chain(*validated.values()))):
-        runs_at_step = {path: at_step(run, step) for path, run in runs.items() if step in validated[path]}
-        complete = {
-            names: [(runs_at_step[run.path], runs_at_step[other.path]) for run, other in pairs]
-            for names, pairs in paired.items()
-            if all(run.path in runs_at_step for run in chain(*pairs))
-        }
-        for split in splits:
-            for test in compare_jointly(complete, split, metric):
-                yield {**test, "step": step, "interval": test["interval"] or _over_only_seeds(test)}
-
-
-def _over_only_seeds(entry: Comparison) -> DecidingInterval | None:
-    if entry["seeds"] < MIN_SEEDS or entry["low"] is None or entry["high"] is None:
-        return None
-    return {"low": entry["low"], "high": entry["high"], "confidence": CONFIDENCE, "basis": ONLY_SEEDS}

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
-from semraft.results.analysis.answer import answer_lines, describe_progress, describe_runs, write_rows
+from semraft.results.analysis.answer import answer_lines, describe_progress, write_rows
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
 from semraft.results.analysis.caveats import Caveat, store_caveats
 from semraft.results.analysis.comparability import (
@@ -48,9 +48,9 @@ from semraft.results.analysis.records import (
     Summary,
     ValidationSet,
 )
+from semraft.results.analysis.run_findings import describe_runs
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms
-from semraft.results.analysis.steps import compare_each_step
 from semraft.results.analysis.study_file import DEFAULT_METRIC, ON_GENERATED_FRAMES, read_study
 from semraft.results.analysis.study_runs import protocol_of
 from semraft.results.analysis.study_selection import Selection
@@ -243,7 +243,12 @@ def compare(
         )
     ]
     named = [(name, run) for name, group in groups.items() for run in group]
-    initial = compare_with_initial(counted, splits, [base, *references.values()], metric, scored)
+    run_outcomes = breakdown.count(groups)
+    matched = {
+        name: {seed: run for seed, run in group.items() if run_outcomes[run.path]["matched"]}
+        for name, group in counted.items()
+    }
+    initial = compare_with_initial(counted, matched, splits, [base, *references.values()], metric, scored)
     # If single runs train on a few pairs and are scored on them, the question is whether they fit them.
     checks_fit = (
         all(run.config.get("data.train_pairs") for run in runs)
@@ -252,13 +257,6 @@ def compare(
     )
     results = [_result(outcome, pairings[outcome["variant"]], initial) for outcome in outcomes]
     titles = _find_titles(runs)
-    run_outcomes = breakdown.count(groups)
-    matched = {
-        name: {seed: run for seed, run in group.items() if run_outcomes[run.path]["matched"]}
-        for name, group in counted.items()
-    }
-    fewer = {name: group for name, group in matched.items() if len(group) < len(counted[name])}
-    with_same_pairs = [split for split in splits if not validation_difference(runs, split)]
     broken: list[Mapping[str, Any]] = [entry for entry in run_outcomes.values() if is_broken(entry)]
     numbers: Summary = {
         "question": default_question("", references),
@@ -278,6 +276,7 @@ def compare(
                 "split": split,
                 "step": run.final(split)[0],
                 "counted": counted[name].get(run.seed) is run,
+                "matched": run_outcomes[run.path]["matched"],
                 "metrics": run.final(split)[1],
                 "kind": breakdown.run_outcomes[run.path]["kind"],
             }
@@ -285,15 +284,14 @@ def compare(
             for name, run in named
             if split in run.splits
         ],
-        "means": [mean for split in splits for mean in mean_metrics(split, counted)],
-        "matched_means": [mean for split in splits for mean in mean_metrics(split, fewer)],
+        "means": [mean for split in splits for mean in mean_metrics(split, counted, matched)],
+        "seeds_of_means": sorted({seed for group in matched.values() for seed in group}),
         "comparisons": comparisons,
         "initial": initial,
         "duplicate_seeds": [duplicate._asdict() for duplicate in find_duplicate_seeds(groups)],
         "unpaired_runs": [unpaired._asdict() for unpaired in find_unpaired_runs(groups, references)],
         "without_fingerprints": without_fingerprints(runs),
         "step": step if any(run.steps != step for run in runs) else None,
-        "by_step": list(compare_each_step(paired, with_same_pairs, metric)),
         "controls": [test.result for test in tests],
         "further": further,
         "versions": list(describe_versions(runs).values()),
@@ -302,9 +300,8 @@ def compare(
         "before_break": breakdown.before,
         "run_outcomes": list(run_outcomes.values()),
     }
-    planned = {(outcome["variant"], outcome["seed"]) for outcome in run_outcomes.values()}
-    # Seeds often differ more than variants do, so a study cannot rank means over different seeds.
-    may_rank = against is None or all((name, seed) in planned for name, _ in planned for _, seed in planned)
+    # The best mean over a part of the seeds may contradict a test over all of them.
+    may_rank = all(matched[name].keys() == group.keys() for name, group in counted.items())
     for split in splits:
         if splits[split]["comparable"] and may_rank:
             rivals = (*numbers["initial"]["means"], *numbers["means"])
@@ -323,6 +320,7 @@ def _result(test: JointComparison, pairing: Pairing, initial: InitialScores) -> 
         "differs": pairing.differs,
         "control": pairing.control,
         "untested_control": pairing.untested_control,
+        "is_control": pairing.is_control,
         "from_initial": direction(change) if change else None,
     }
 

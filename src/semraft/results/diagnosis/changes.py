@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from semraft.config import RunConfig, changed
+from semraft.config import RunConfig, TermConfig, changed
 from semraft.config.loss_warmup import is_idle
 from semraft.results.diagnosis.stretch import Stretch
 from semraft.runs.outcome import TRAINING
@@ -32,6 +32,8 @@ class Change:
     dropped: Sequence[str] = ()
     """The loss terms that are removed."""
     rate_frac: float = 1.0
+    advice: str = ""
+    """What to do if this change cures the run, where its text does not tell."""
 
     def settings_for(self, config: RunConfig) -> RunConfig:
         """Apply `settings`. AdamW multiplies the decay by the rate, so a lower rate needs a higher decay."""
@@ -40,10 +42,16 @@ class Change:
 
 
 UNCHANGED = Change("unchanged", "unchanged")
-LOWER_RATES = tuple(
-    Change(f"rate-{frac:g}", f"at {frac:g} times the learning rate", "the learning rate", rate_frac=frac)
-    for frac in (0.1, 0.01, 0.001, 0.0001)
-)
+RATE_FRACS = (0.1, 0.01, 0.001, 0.0001)
+
+
+def list_lower_rates(config: RunConfig, stretch: Stretch) -> Iterator[Change]:
+    """Yield the lower learning rates, from the highest to the lowest."""
+    peak = config.optim.cycle_at(stretch.end - 1).peak
+    for frac in RATE_FRACS:
+        text = f"at {frac:g} times the learning rate"
+        advice = f"train with `--optim.learning-rate {frac * peak:g}` instead of {peak:g}"
+        yield Change(f"rate-{frac:g}", text, "the learning rate", rate_frac=frac, advice=advice)
 
 
 def list_changes(config: RunConfig, stretch: Stretch, has_ground_truth: bool) -> Iterator[Change]:
@@ -83,8 +91,8 @@ def has_decay(config: RunConfig, stretch: Stretch) -> bool:
     return peak * config.optim.weight_decay * (stretch.end - stretch.start) >= MIN_DECAY_FRAC
 
 
-def _find_active_terms(config: RunConfig, stretch: Stretch) -> list[str]:
-    return [term.name for term in config.loss.terms if term.weight and not is_idle(term, stretch.end)]
+def _find_active_terms(config: RunConfig, stretch: Stretch) -> list[TermConfig]:
+    return [term for term in config.loss.terms if term.weight and not is_idle(term, stretch.end)]
 
 
 def _find_active_alterations(config: RunConfig, stretch: Stretch) -> list[str]:
@@ -93,11 +101,19 @@ def _find_active_alterations(config: RunConfig, stretch: Stretch) -> list[str]:
     return [part for part in begun if part != FIXED_DRAWS]
 
 
-def _without_terms(terms: Sequence[str]) -> Change:
-    name = re.sub(r"[^\w.-]", "-", terms[0]) if len(terms) == 1 else "terms"
-    listed = " and ".join(terms)
+def _without_terms(terms: Sequence[TermConfig]) -> Change:
+    names = [term.name for term in terms]
+    folder = re.sub(r"[^\w.-]", "-", names[0]) if len(terms) == 1 else "terms"
+    listed = " and ".join(names)
     cause = f"the loss term {listed}" if len(terms) == 1 else f"more than one of the loss terms {listed}"
-    return Change(f"without-{name}", f"without {listed}", cause, dropped=terms)
+    weights = " and ".join(f"the {describe_weight(term)} of {term.name}" for term in terms)
+    advice = f"lower {weights} in `--loss.terms`, or train without {'it' if len(terms) == 1 else 'them'}"
+    return Change(f"without-{folder}", f"without {listed}", cause, dropped=names, advice=advice)
+
+
+def describe_weight(term: TermConfig) -> str:
+    """State the strength of a term as the user has set it."""
+    return f"weight {term.weight:g}" if term.share is None else f"share {term.share:g}"
 
 
 def _without_alterations(config: RunConfig, parts: Sequence[str]) -> Change:

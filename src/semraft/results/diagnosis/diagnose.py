@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from semraft.config import OptimConfig
 from semraft.config.loss_warmup import describe_untested_terms
 from semraft.plugins.records import plugin_options_of
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.experiments import Experiments, read_experiments
 from semraft.results.diagnosis.record import Record, evidence_of, read_record, until_step
-from semraft.results.diagnosis.rollback import read_rollbacks
+from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.stretch import find_stretch
 from semraft.results.diagnosis.symptoms import Finding
@@ -35,6 +36,8 @@ class Diagnosis:
 
     run: Path
     record: Record
+    optim: OptimConfig
+    """The schedule that the run has after its rollbacks."""
     verdict: Verdict
     experiments: Experiments | None
     """None if the run has no failure to repeat."""
@@ -43,7 +46,7 @@ class Diagnosis:
     notes: tuple[str, ...]
     """Remarks that qualify the verdict, such as rollbacks, overlapping datasets and missing files."""
     cut_logs: tuple[str, ...]
-    """The names of the run's logs that are cut off, so that the verdict covers only their beginning."""
+    """The names of the run's logs that are truncated, so that the verdict covers only their beginning."""
 
     @property
     def outcome(self) -> str:
@@ -125,7 +128,7 @@ def experiments_command(run: Path) -> str:
 
 
 def diagnose(run: Path, against: Path | None = None, step: int | None = None) -> Diagnosis:
-    """Diagnose a run from its files, optionally `against` a sound run, or as it was after a `step`."""
+    """Diagnose a run from its files, optionally `against` a healthy run, or as it was after a `step`."""
     runs = [run, *([against] if against else [])]
     for each in runs:
         require_readable(each)
@@ -139,19 +142,20 @@ def diagnose(run: Path, against: Path | None = None, step: int | None = None) ->
     compared = compare_records(record, other, against.resolve().name) if other and against else None
     verdict = judge(record, halt=halt)
     stretch = find_stretch(run, record, verdict) if step is None else None
-    rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
+    rollbacks = read_rollbacks(run)
     cut_files = [file for each in runs for file in find_cut_files(each)]
     cut_logs = tuple(log for log in LOGS if f"{run.resolve().name}/{log}" in cut_files)
     return Diagnosis(
         run=run,
         record=record,
+        optim=apply_rollbacks(record.config, rollbacks).optim,
         verdict=verdict,
         experiments=read_experiments(run, record, stretch) if stretch else None,
         against=compared,
         other=other,
         notes=(
             *([describe_cut_files(cut_files)] if cut_files else []),
-            *rollbacks,
+            *(rollback.text() for rollback in rollbacks),
             *describe_untested_terms(record.config.loss.terms, record.last_step),
             *validation_notes(run),
             *_describe_limits(record, cut_logs),

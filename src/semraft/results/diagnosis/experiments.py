@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 from semraft.config import RunConfig, load_config
 from semraft.results.diagnosis.changes import (
-    LOWER_RATES,
     UNCHANGED,
     Change,
     has_decay,
     list_changes,
     list_joint_changes,
+    list_lower_rates,
 )
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
@@ -28,9 +28,14 @@ from semraft.runs.study_layout import RUNS
 
 LEFT_FRAC = 0.2
 """A change has undone a failure if at most this fraction of the rise is left."""
-HOLDING_RATE = "A lower rate holds the error, but the run hardly learns at that rate, which hides any fault."
+RULE = (
+    "Each repetition starts from the same weights and has one change. It cures the run if its error ends at "
+    "about the run's best level, or lower. A lower learning rate hides any fault, so it must end "
+    f"{100 * CLEAR_RISE:g} % below that level. Otherwise it only holds the error."
+)
+"""What `judge_repetitions` applies."""
 UNKNOWN = (
-    "The cause is unknown. Next, examine the data with `semraft data check`, compare the run with a sound "
+    "The cause is unknown. Next, examine the data with `semraft data check`, compare the run with a healthy "
     "one with `--against`, or train its recipe unchanged and add your own settings one at a time."
 )
 NOT_REPEATED = (
@@ -48,10 +53,12 @@ class Repetition(NamedTuple):
     error: float
     """The error at the end of the stretch. It is infinite if the loss or the flow was not finite."""
     cures: bool = False
+    holds: bool = False
+    """Whether the error has stayed at the run's best level, which is not enough for a lower rate to cure."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the entry in the list `experiments` of `semraft diagnose --json`."""
-        return {"change": self.change.text, "epe": self.error, "cures": self.cures}
+        return {"change": self.change.text, "epe": self.error, "cures": self.cures, "holds": self.holds}
 
 
 class Experiments(NamedTuple):
@@ -78,11 +85,12 @@ def read_experiments(run: Path, record: Record, stretch: Stretch) -> Experiments
     """Judge the finished repetitions of a stretch, or of a longer one if its checkpoint may be damaged."""
     config = apply_rollbacks(record.config, read_rollbacks(run))
     has_ground_truth = not record.lacks_ground_truth
-    single = [UNCHANGED, *list_changes(config, stretch, has_ground_truth), LOWER_RATES[0]]
+    first_rate, *lower_rates = list_lower_rates(config, stretch)
+    single = [UNCHANGED, *list_changes(config, stretch, has_ground_truth), first_rate]
     joint = list(list_joint_changes(config, stretch, has_ground_truth))
-    changes = (*single, *joint, *LOWER_RATES[1:])
+    changes = (*single, *joint, *lower_rates)
     results = [result for change in changes if (result := _read_repetition(stretch, change, config))]
-    experiments = judge_repetitions(stretch, single, joint, results)
+    experiments = judge_repetitions(stretch, single, joint, lower_rates, results)
     if not (experiments.may_be_damaged and stretch.start > config.start_step):
         return experiments
     earlier = read_experiments(run, record, begin_earlier(run, record, stretch))
@@ -109,9 +117,13 @@ def _read_repetition(stretch: Stretch, change: Change, config: RunConfig) -> Rep
 
 
 def judge_repetitions(
-    stretch: Stretch, single: Sequence[Change], joint: Sequence[Change], results: Sequence[Repetition]
+    stretch: Stretch,
+    single: Sequence[Change],
+    joint: Sequence[Change],
+    lower_rates: Sequence[Change],
+    results: Sequence[Repetition],
 ) -> Experiments:
-    """Decide which repetitions cure the run. `joint` and the further rates are tried only if none does."""
+    """Decide which repetitions cure the run. `joint` and `lower_rates` are tried only if none does."""
     finished = [result.change for result in results]
     pending = [change for change in single if change not in finished]
     ordered = sorted(results, key=lambda result: result.error)
@@ -123,24 +135,28 @@ def judge_repetitions(
     if not (_follows_run(stretch, unchanged) and _fails_again(stretch, best, failed)):
         return Experiments(stretch, (), ordered, NOT_REPEATED)
 
-    rates = [result for result in ordered if result.change in LOWER_RATES]
-    others = [result for result in ordered if result.change not in (UNCHANGED, *LOWER_RATES)]
+    rates = [result for result in ordered if result.change.rate_frac < 1]
+    others = [result for result in ordered if result is not unchanged and result not in rates]
     holding = [result for result in rates if result.error <= limit]
     learning = [result for result in holding if result.error < best / (1 + CLEAR_RISE)]
     cures = [*(result for result in others if result.error <= limit), *learning]
     if not cures:
         pending += [change for change in joint if change not in finished]
-        untried = [change for change in LOWER_RATES if change not in finished]
+        untried = [
+            change for change in (*single, *lower_rates) if change.rate_frac < 1 and change not in finished
+        ]
         # A rate that just holds the error may still be too high, so one more is tried.
         pending += [change for change in untried[:1] if len(holding) < 2 and change not in pending]
-    judged = [result._replace(cures=result in cures) for result in ordered]
+    judged = [
+        result._replace(cures=result in cures, holds=result in (*cures, *holding)) for result in ordered
+    ]
     judged.sort(key=lambda result: not result.cures)
     if pending:
         return Experiments(stretch, pending, judged, _describe_pending(pending))
     changes = [result.change for result in judged if result.cures]
     causes = {change.cause for change in changes}
     cause = causes.pop() if len(causes) == 1 else ""
-    conclusion = _conclude(changes, cause, bool(holding and not learning))
+    conclusion = _conclude(changes, cause, [result.change for result in holding])
     return Experiments(stretch, (), judged, conclusion, cause, may_be_damaged=not (cures or holding))
 
 
@@ -159,7 +175,7 @@ def _find_levels(
         limits += [NEAR_ZERO_FLOW * zero_flow] if failed < math.inf else []
     elif best < zero_flow:
         limits.append((best + zero_flow) / 2)
-    # A sound run wavers too, so a large failure allows for more than a small one.
+    # A healthy run wavers too, so a large failure allows for more than a small one.
     noise = max(
         CLEAR_RISE * best, stretch.curve.min_rise, min(LEFT_FRAC * (failed - best), SUDDEN_RISE * best)
     )
@@ -190,14 +206,18 @@ def _describe_pending(pending: Sequence[Change]) -> str:
     return f"The experiments are unfinished. These remain: {'; '.join(change.text for change in pending)}."
 
 
-def _conclude(cures: Sequence[Change], cause: str, only_holds: bool) -> str:
-    """State the result. `only_holds` is whether a lower rate keeps the error without letting it fall."""
-    sentences = ["No change cures the run."]
-    if cause:
-        sentences = [f"The run is cured {cures[0].text}, so the cause is {cause}."]
-    elif cures:
+def _conclude(cures: Sequence[Change], cause: str, holding: Sequence[Change]) -> str:
+    """State the result and the next step. `holding` are the lower rates that keep the error at its level."""
+    if cures:
         listed = "; ".join(change.text for change in cures)
-        sentences = [f"Several changes cure the run, so none of them is the only cause: {listed}."]
-    if only_holds:
-        sentences.append(HOLDING_RATE)
-    return " ".join(sentences if cures else [*sentences, UNKNOWN])
+        result = f"Several changes cure the run, so none of them is the only cause: {listed}"
+        result = f"The run is cured {cures[0].text}, so the cause is {cause}" if cause else result
+        return f"{result}. Next, {cures[0].advice or f'train {cures[0].text}'}."
+    if not holding:
+        return f"No change cures the run. {UNKNOWN}"
+    highest = max(holding, key=lambda change: change.rate_frac)
+    return (
+        f"Only a lower learning rate holds the error, so first {highest.advice}. The error does not clearly "
+        "fall at that rate in these steps, so it may only hide another fault. If the run fails again, "
+        "examine the data with `semraft data check`."
+    )

@@ -1,4 +1,4 @@
-"""Rollback of a failing run to a sound checkpoint, from which it resumes with a changed setting."""
+"""Rollback of a failing run to a healthy checkpoint, from which it resumes with a changed setting."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -97,9 +97,9 @@ def _find_suspect(config: RunConfig, verdict: Verdict) -> Finding | None:
     return None
 
 
-def plan(config: RunConfig, cause: Finding, seen_at: int, sound: Iterable[int]) -> Rollback | None:
-    """Plan a rollback to the last healthy step in `sound` before the cause. Return None if there is none."""
-    before = [step for step in sound if step <= last_healthy_step(cause)]
+def plan(config: RunConfig, cause: Finding, seen_at: int, saved: Iterable[int]) -> Rollback | None:
+    """Plan a rollback to the last healthy step in `saved` before the cause. Return None if there is none."""
+    before = [step for step in saved if step <= last_healthy_step(cause)]
     if not before:
         return None
     guilty = cause.term if cause.term in {chosen.name for chosen in config.loss.terms} else ""

@@ -1,4 +1,4 @@
-"""Comparison of a run with a sound run: their settings, and the step at which errors diverge."""
+"""Comparison of a run with a healthy run: their settings, and the step at which errors diverge."""
 
 import dataclasses
 from collections.abc import Mapping
@@ -36,7 +36,7 @@ class Parting:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Comparison:
-    """The result of comparing a run with a sound run."""
+    """The result of comparing a run with a healthy run."""
 
     name: str
     settings: Mapping[str, tuple[str, str]]

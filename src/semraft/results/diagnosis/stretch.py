@@ -93,7 +93,7 @@ def _has_failed(verdict: Verdict, is_trial: bool) -> bool:
     validation = next((course for name, course in outcome.courses.items() if name != TRAINING), None)
     if not (training and validation and validation.rise):
         return False
-    # A sound run wavers too, so a single high validation must be far off.
+    # A healthy run wavers too, so a single high validation must be far off.
     is_clear = validation.rise.is_lasting or validation.stays_high
     if is_clear and training.last > (1 + NOISE) * training.best:
         return True

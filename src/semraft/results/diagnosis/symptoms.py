@@ -14,7 +14,7 @@ from numpy.lib.stride_tricks import sliding_window_view
 from semraft.results.diagnosis.record import Record, Values, with_truth
 
 FALSE_ALARM = 1e-5
-"""False-positive rate of a statistical test on the noise of a sound run, per tested position."""
+"""False-positive rate of a statistical test on the noise of a healthy run, per tested position."""
 AGAIN = 3
 """Number of five consecutive log lines that must show a value, so that a single outlier is ignored."""
 
@@ -56,7 +56,7 @@ def non_finite(record: Record) -> Iterator[Finding]:
 
 SPIKE_TIMES = 4.0
 """A spike exceeds SPIKE_TIMES the median of the previous SPIKE_LINES lines, and stays above half of that
-level for SPIKE_STAYS lines. Some sound runs have a jump that lasts for three lines."""
+level for SPIKE_STAYS lines. Some healthy runs have a jump that lasts for three lines."""
 SPIKE_LINES, SPIKE_STAYS = 20, 5
 
 

@@ -160,17 +160,19 @@ def _find_lost_gradient(record: Record, term: str) -> Finding | None:
 
 
 def _find_absent_gradient(record: Record, term: str) -> Finding | None:
-    """Detect a term that has trained nothing in a finished run, which may be too short for measurements."""
+    """Detect a term that has trained nothing so far, in a run that may be too short for measurements."""
     steps = record.config.optim.steps
     is_finished = steps - record.last_step <= steps // 1000  # A line of pulse.jsonl covers that many steps.
     _, norm = record.health.known(f"gradient_norm_{term}")
     _, values, weights = record.pulse.known(f"value_{term}", f"weight_{term}")
-    if record.is_later_cycle or not is_finished or not weights.any() or (norm >= ZERO_NORM).any():
+    is_certain = is_finished or term in record.without_gradient
+    if record.is_later_cycle or not is_certain or not weights.any() or (norm >= ZERO_NORM).any():
         return None
-    if term in record.without_gradient:
-        evidence = f"{term} had no gradient on the first batch, and none was measured later"
-    elif not values.any():
+    if not values.any():
         evidence = f"{term} was 0 in every step, so it had no gradient: check its class ids and its mask"
+    # A term that is 0 only at times may have met its pixels after the trial before the first step.
+    elif term in record.without_gradient and values.all():
+        evidence = f"{term} had no gradient before the first step, and none was measured later"
     else:
         return None
     return Finding(DEAD, record.first_step, evidence, term)

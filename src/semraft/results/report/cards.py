@@ -1,4 +1,4 @@
-"""Collect the figures and the remarks of each variant's card in the report."""
+"""Collect the comparisons and the remarks of each variant's card in the report."""
 
 from collections.abc import Iterator
 from typing import NamedTuple

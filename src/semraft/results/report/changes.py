@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from semraft.results.analysis.answer import table_rows
+from semraft.results.analysis.answer import group_rows, table_rows
 from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, describe_change
 from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.metric_names import metric_label
@@ -16,7 +16,7 @@ from semraft.system.notices import option
 class ChangeTable(NamedTuple):
     """The verdicts on one validation set. A row has an entry and a text per metric."""
 
-    split: str
+    title: str
     metrics: list[str]
     rows: list[tuple[JointComparison, list[str]]]
 
@@ -41,9 +41,8 @@ def describe_sample(comparison: Comparison) -> str:
 
 def describe_evidence(numbers: Summary) -> dict[str, str]:
     """Return the changes that each sentence of the answer cites, with their intervals, seeds and scenes."""
-    before = numbers["before_break"]
     evidence = {}
-    for entry in (*table_rows(numbers), *(before["results"] if before else ())):
+    for entry in table_rows(numbers):
         decided = {*entry["better_in"], *entry["worse_in"]}
         cited = [change for change in entry["changes"] if change["metric"] in decided] or entry["changes"][:1]
         text = "; ".join(f"{metric_label(change['metric'])}: {describe_change(change)}" for change in cited)
@@ -66,16 +65,12 @@ def describe_controls(numbers: Summary) -> list[str]:
 
 def change_tables(numbers: Summary) -> Iterator[ChangeTable]:
     """Yield a table for each validation set with verdicts."""
-    every = table_rows(numbers)
-    for split in numbers["splits"]:
-        entries = [entry for entry in every if entry["split"] == split]
-        if not entries:
-            continue
+    for title, entries in group_rows(numbers).items():
         measured = [change["metric"] for entry in entries for change in entry["changes"]]
         missing = [metric for entry in entries for metric in entry["not_measured"]]
         metrics = list(dict.fromkeys(measured + missing))
         rows = [(entry, [_describe(entry, metric) for metric in metrics]) for entry in entries]
-        yield ChangeTable(split, metrics, rows)
+        yield ChangeTable(title, metrics, rows)
 
 
 def _describe(entry: JointComparison, metric: str) -> str:

@@ -38,7 +38,7 @@ def format_csv_table(numbers: Summary, score_tables: Sequence[Table], notes: Seq
             "against",
             *(f"{metric}_difference" for metric in metrics),
             *(f"{metric}_{ending}" for metric in tested for ending in TEST_COLUMNS),
-            *("remark", "against_remark"),
+            *("remark", "against_remark", "against_seeds"),
             *(name for cells in compared for name in cells),
             *(name for _, row in rows for name in row.costs),
             *closing,
@@ -52,13 +52,15 @@ def format_csv_table(numbers: Summary, score_tables: Sequence[Table], notes: Seq
 
 
 def _mean_cells(numbers: Summary, split: str, row: Row) -> dict[str, Cell]:
-    cells: dict[str, Cell] = {"split": split, "variant": row.variant, "step": row.step, "remark": row.remark}
+    cells: dict[str, Cell] = {"split": split, "variant": row.variant, "remark": row.remark}
+    cells["step"] = row.step or 0
     cells["seeds"] = len(row.seeds) or ""
-    for ending, values in (("", row.metrics), ("_std", row.spread), ("_difference", row.differences)):
+    for ending, values in (("", row.metrics), ("_std", row.spread)):
         cells |= {metric + ending: _rounded(metric, value) for metric, value in values.items()}
     for comparison in numbers["comparisons"]:
         if (comparison["variant"], comparison["split"]) == (row.variant, split):
             cells |= {"against": comparison["against"], "against_remark": comparison.get("remark", "")}
+            cells["against_seeds"] = comparison["seeds"]
             cells |= _test_cells(comparison, comparison["metric"])
     return cells
 

@@ -12,20 +12,21 @@ from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import list_words
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.diagnosis.causes import CAUSES
+from semraft.results.diagnosis.changes import describe_weight
 from semraft.results.diagnosis.diagnose import Diagnosis
-from semraft.results.diagnosis.experiments import Experiments
+from semraft.results.diagnosis.experiments import RULE, Experiments
 from semraft.results.diagnosis.head_symptoms import describe_head_scores
-from semraft.results.diagnosis.record import Record, Series, lines_with_truth, read_whole_lines
+from semraft.results.diagnosis.record import Series, lines_with_truth, read_whole_lines
 from semraft.results.diagnosis.run_diff import MIN_LINES, Comparison
 from semraft.results.diagnosis.term_symptoms import find_loss_shares
 from semraft.results.diagnosis.upsampling import TOP_LOGIT
 from semraft.results.diagnosis.upsampling_checks import may_round
 from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.results.report.figures import iteration_charts, losses_by_iteration, make_chart
-from semraft.results.report.text_layout import align, wrap
+from semraft.results.report.text_layout import align, mark_commands, wrap
 from semraft.runs.course import PERCENTAGES, format_score
 from semraft.runs.directory import METRICS
-from semraft.runs.outcome import Outcome, explain
+from semraft.runs.outcome import Outcome, explain, name_kind
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.pages.charts import Chart, Curve, Mark
@@ -67,11 +68,26 @@ def _findings(diagnosis: Diagnosis) -> dict[str, list[str]]:
     record, verdict = diagnosis.record, diagnosis.verdict
     findings = {
         "Errors": [*list_courses(verdict.outcome), *describe_head_scores(record)],
+        "Settings": list(_describe_settings(diagnosis)),
         "Measured causes": [f"{cause}. {CAUSES[cause.name].means}" for cause in verdict.causes],
         "Symptoms": list(map(str, diagnosis.symptoms)) or ["none"],
         "Shares of the loss": list(map(str, find_loss_shares(record))),
     }
     return {title: lines for title, lines in findings.items() if lines}
+
+
+def _describe_settings(diagnosis: Diagnosis) -> Iterator[str]:
+    """Yield the learning rate and the weight of each term, with the last values that a schedule gave them."""
+    record = diagnosis.record
+    optim = diagnosis.optim
+    step = max(record.last_step, record.first_step)
+    peak = optim.cycle_at(step - 1).peak
+    yield f"learning rate: peak {peak:g}, and {optim.rate_at(step - 1):.3g} at step {step}"
+    for term in record.config.loss.terms:
+        steps, weights = record.pulse.finite(f"weight_{term.name}")
+        has_changed = len(steps) and not math.isclose(weights[-1], term.weight, rel_tol=1e-3)
+        last = f", and the weight {weights[-1]:.3g} at step {steps[-1]}" if has_changed else ""
+        yield f"{term.name}: {describe_weight(term)}{last}"
 
 
 def _checks(diagnosis: Diagnosis) -> list[tuple[str, str]]:
@@ -93,25 +109,30 @@ def _checks(diagnosis: Diagnosis) -> list[tuple[str, str]]:
 
 def _experiment_blocks(diagnosis: Diagnosis) -> Iterator[str]:
     if diagnosis.experiments and diagnosis.experiments.results:
-        title, rows = _experiment_table(diagnosis.experiments, diagnosis.record)
+        title, rows = _experiment_table(diagnosis.experiments, diagnosis)
         yield f"{title}\n{textwrap.indent(align(rows, to_left=True), '  ')}"
         yield wrap(diagnosis.experiments.conclusion)
     if diagnosis.command:
         yield f"To find the cause by experiment:\n  {diagnosis.command}"
 
 
-def _experiment_table(experiments: Experiments, record: Record) -> tuple[str, list[tuple[str, str, str]]]:
+def _experiment_table(experiments: Experiments, diagnosis: Diagnosis) -> tuple[str, list[tuple[str, ...]]]:
     """Return a title, and the rows of the finished repetitions below a header."""
     stretch = experiments.stretch
-    metric = main_metric(record.validation.get(stretch.split, NOTHING))
+    metric = main_metric(diagnosis.record.validation.get(stretch.split, NOTHING))
     title = f"Experiments on steps {stretch.start + 1} to {stretch.end}"
     if stretch.best < math.inf:
         title += f", before which the best score was {format_score(stretch.curve.metric, stretch.best)}"
     error = PERCENTAGES.get(stretch.curve.metric, "EPE" if metric == EPE else "photometric error")
-    rows = [("change", f"{error} on {stretch.split}" if stretch.split else error, "cures")]
+    rows: list[tuple[str, ...]] = [
+        ("change", "peak rate", f"{error} on {stretch.split}" if stretch.split else error, "cures")
+    ]
+    peak = diagnosis.optim.cycle_at(stretch.end - 1).peak
     for result in experiments.results:
         shown = format_score(stretch.curve.metric, result.error) if result.error < math.inf else "not finite"
-        rows.append((result.change.text, shown, "yes" if result.cures else "no"))
+        rate = f"{result.change.rate_frac * peak:g}"
+        verdict = "yes" if result.cures else "only holds the error" if result.holds else "no"
+        rows.append((result.change.text, rate, shown, verdict))
     return title, rows
 
 
@@ -124,8 +145,8 @@ def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
     for name, diagnosis in zip(names, diagnoses, strict=True):
         remark = f", cause: {cause['name']}" if (cause := diagnosis.cause) else ""
         lines.append(f"  {name:{width}}  {state_of(diagnosis)}{remark}")
-    sound = sum(each.outcome in ("sound", "recovered") and not each.cut_logs for each in diagnoses)
-    count = f"{sound} of {len(diagnoses)} runs are sound"
+    healthy = sum(each.outcome in ("sound", "recovered") and not each.cut_logs for each in diagnoses)
+    count = f"{healthy} of {len(diagnoses)} runs are healthy"
     title = f"{folder}: {count}" if folder else count
     faulty = [diagnosis.run for diagnosis in diagnoses if _has_fault(diagnosis) or diagnosis.cut_logs]
     details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in faulty[:1]]
@@ -139,7 +160,7 @@ def _has_fault(diagnosis: Diagnosis) -> bool:
 def state_of(diagnosis: Diagnosis) -> str:
     """Describe the outcome and the progress of a run in one line."""
     record, verdict = diagnosis.record, diagnosis.verdict
-    state = diagnosis.outcome
+    state = name_kind(diagnosis.outcome)
     if diagnosis.cut_logs and record.is_finished and not _has_fault(diagnosis):
         state = f"no failure in what is left of {list_words(diagnosis.cut_logs)}"
     elif state == "recovered":
@@ -195,18 +216,20 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
     """Write the diagnosis as an HTML page."""
     names = _names(diagnosis)
     experiments = diagnosis.experiments if diagnosis.experiments and diagnosis.experiments.results else None
-    is_sound = diagnosis.outcome == "sound" and not diagnosis.cut_logs
+    is_healthy = diagnosis.outcome == "sound" and not diagnosis.cut_logs
     values = {
         "title": f"diagnosis of {names[0]}",
         "state": state_of(diagnosis),
         "reasons": list_reasons(diagnosis.verdict.outcome),
-        "tone": "ill" if _has_fault(diagnosis) else "better" if is_sound else "",
+        "tone": "ill" if _has_fault(diagnosis) else "better" if is_healthy else "",
         "diagnosis": diagnosis,
+        "rule": RULE,
+        "mark_commands": mark_commands,
         "command": hide_in_command(diagnosis.command),
         "names": names,
         "findings": _findings(diagnosis),
         "checks": _checks(diagnosis),
-        "table": _experiment_table(experiments, diagnosis.record) if experiments else None,
+        "table": _experiment_table(experiments, diagnosis) if experiments else None,
         "repetitions": _experiment_chart(experiments) if experiments else None,
         "charts": list(charts(diagnosis)),
         "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
@@ -220,7 +243,9 @@ def _experiment_chart(experiments: Experiments) -> Chart | None:
         for color, result in enumerate(experiments.results)
         if result.curve.steps
     ]
-    return make_chart("error of each repetition", "step", "", curves)
+    chart = make_chart("error of each repetition", "step", "", curves)
+    # The repetitions that decide end far below the failed ones, and close to each other.
+    return chart and chart._replace(logarithmic=all((curve.y > 0).all() for curve in curves))
 
 
 def _names(diagnosis: Diagnosis) -> list[str]:

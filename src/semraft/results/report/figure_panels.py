@@ -4,15 +4,16 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
+from itertools import chain
 from typing import NamedTuple
 
 from semraft.config.figures import FigureOptions
-from semraft.results.analysis.answer import table_rows
+from semraft.results.analysis.answer import group_rows
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.run_outcomes import cited_curves
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import definition
-from semraft.results.report.figures import OTHERS, Plotted, losses_by_iteration, step_curves
+from semraft.results.report.figures import OTHERS, Plotted, list_matched, losses_by_iteration, step_curves
 from semraft.results.report.score_grids import describe_set, paper_label, paper_metrics
 from semraft.results.report.tables import tables
 from semraft.runs.directory import scalar_name
@@ -96,11 +97,13 @@ def _name_curves(runs: Sequence[Run]) -> dict[str, Source]:
 
 
 def _find_curves(name: str, named: Mapping[str, Source]) -> list[Source]:
-    """Return the curves of a name, of a pattern, or of a tag that other code has logged."""
+    """Return the curves of a name, of a pattern, of a metric, or of a tag that other code has logged."""
     if name in named:
         return [named[name]]
     meanings = {parse_tag(name, keeps_val=True)} & {*named.values()} or {parse_tag(name)}
-    if found := [source for key, source in named.items() if source in meanings or fnmatchcase(key, name)]:
+    found = [source for key, source in named.items() if source in meanings or fnmatchcase(key, name)]
+    # The bare name of a metric stands for all sets that have it.
+    if found := found or [(split, metric) for split, metric in named.values() if metric == name]:
         return found
     known = dict.fromkeys([*get_close_matches(name, named), *named])
     raise ValueError(
@@ -113,8 +116,7 @@ def _list_defaults(numbers: Summary, logged: Sequence[Source]) -> Iterator[Sourc
     main = [[(table.split, metric) for metric in paper_metrics(table)] for table in tables(numbers)]
     yield from (source for sources in main for source in sources[:1])
     yield from (source for sources in main for source in sources[1:])
-    before = numbers["before_break"]
-    for entry in (*table_rows(numbers), *(before["results"] if before else ())):
+    for entry in chain(*group_rows(numbers).values()):
         yield from ((entry["split"], metric) for metric in (*entry["better_in"], *entry["worse_in"]))
     outcomes = numbers["run_outcomes"]
     yield from cited_curves(outcomes)
@@ -136,9 +138,9 @@ def _label(split: str, metric: str) -> str:
 
 
 def _by_iteration(panel: Panel, groups: Plotted) -> Iterator[Panel]:
-    """Yield a panel for each variant, with the mean over its seeds."""
-    for color, (variant, group) in enumerate(groups.items()):
-        losses = losses_by_iteration([plotted.run.logged.get("train", {}) for plotted in group], color)
+    """Yield a panel for each variant that has a mean over seeds."""
+    for color, variant, runs in list_matched(groups):
+        losses = losses_by_iteration([run.logged.get("train", {}) for run in runs], color)
         if curves := losses.get(panel.metric.removesuffix(ITERATIONS)):
             yield panel._replace(title=f"{variant} at each iteration", curves=curves)
 

@@ -38,7 +38,7 @@ class PlottedRun(NamedTuple):
 
     @property
     def flaw(self) -> str:
-        """The outcome of a run that is not sound, or else an empty string."""
+        """The outcome of a run that is not healthy, or else an empty string."""
         return name_flaw(self.outcome)
 
 
@@ -58,6 +58,13 @@ def plot_runs(runs: Sequence[Run], numbers: Summary) -> Plotted:
         name: [PlottedRun(run.whole, find(name, run)) for run in group]
         for name, group in variants(runs).items()
     }
+
+
+def list_matched(groups: Plotted) -> Iterator[tuple[int, str, list[Run]]]:
+    """Yield the color, the name and the averaged runs of each variant that has a mean."""
+    for color, (variant, group) in enumerate(groups.items()):
+        if runs := [run for run, outcome in group if outcome["matched"]]:
+            yield color, variant, runs
 
 
 def step_curves(groups: Plotted, split: str, metric: str, scored: Sequence[Run] = ()) -> list[Curve]:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from semraft.metrics import ALL, OBJECTS, OF_HEADS, display_name
 from semraft.results.analysis.conclusion import tested_together
+from semraft.results.analysis.means import has_seeds_of_means
 from semraft.results.analysis.records import Comparison, Summary
 from semraft.results.analysis.variants import lower_is_better
 
@@ -66,8 +67,9 @@ def _comparisons(numbers: Summary, split: str) -> list[Comparison]:
 
 
 def index_comparisons(numbers: Summary, split: str) -> dict[tuple[str, str], Comparison]:
-    """Return the comparisons on a validation set by their variant and metric."""
-    return {(entry["variant"], entry["metric"]): entry for entry in _comparisons(numbers, split)}
+    """Return the comparisons on a validation set that may stand beside the means, by variant and metric."""
+    entries = (entry for entry in _comparisons(numbers, split) if has_seeds_of_means(numbers, entry))
+    return {(entry["variant"], entry["metric"]): entry for entry in entries}
 
 
 def shade(comparison: Comparison) -> tuple[str, int]:

@@ -1,4 +1,4 @@
-"""A page that shows the videos, tables and samples of a folder, and names the files that are cut off."""
+"""A page that shows the videos, tables and samples of a folder, and names the files that are truncated."""
 
 import math
 import re
@@ -17,7 +17,7 @@ TEMPLATE = Path(__file__).with_name("gallery.html.jinja")
 SAME_FLOW = tuple(FORMATS[name].ending for name in ("color", "flo", "npy", "kitti"))
 """The endings of the files that show one pair's flow. The first has the colors of the whole video."""
 FLOW_ENDINGS = (*FLOWS, *ARRAYS, *SAME_FLOW)
-"""A file that is cut off counts as flow if it has one of these endings."""
+"""A file that is truncated counts as flow if it has one of these endings."""
 ENDINGS = sorted((ending for kind in FORMATS.values() for ending in kind.endings), key=len, reverse=True)
 FRAME_FOLDERS = re.compile(r"img|image|frame|rgb|clean|final", re.IGNORECASE)
 """Matches the names of the folders in which datasets keep their frames, as opposed to their labels."""
@@ -40,7 +40,7 @@ type Sections = dict[str, list[list[ShownFile]]]
 def list_gallery(folder: Path, files: Mapping[Path, int], contents: Mapping[Path, Content]) -> Sections:
     """Group the files that have `contents` by their samples. `files` holds their times."""
     paths = {path.relative_to(folder): path for path in contents}
-    cut_off = {name for name, path in paths.items() if contents[path] == "cut off"}
+    cut_off = {name for name, path in paths.items() if contents[path] == "truncated"}
     flows = {name for name, path in paths.items() if contents[path] == "flow"}
     flows |= {name for name in paths.keys() - cut_off if name.name.endswith(SAME_FLOW[0])}
     named_flows = flows | {name for name in cut_off if _split_ending(name)[1] in FLOW_ENDINGS}
@@ -97,7 +97,7 @@ def _choose_heading(name: Path, flows: Collection[Path]) -> str:
 
 
 def name_cut_files(sections: Sections) -> list[str]:
-    """Return the names of all files that are cut off."""
+    """Return the names of all files that are truncated."""
     samples = (sample for section in sections.values() for sample in section)
     return [file.name for sample in samples for file in sample if file.is_cut_off]
 

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from semraft.results.analysis.answer import describe_ends, describe_worse_scores
+from semraft.results.analysis.answer import describe_ends
 from semraft.results.analysis.conclusion import capitalize
 from semraft.results.analysis.records import RunOutcome, Summary
+from semraft.results.analysis.run_findings import describe_worse_scores
 from semraft.results.analysis.run_outcomes import is_pending
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.diagnose import experiments_command
@@ -56,7 +57,7 @@ class HealthRow(NamedTuple):
         texts += describe_worse_scores([self.outcome], {})
         texts += describe_ends([self.outcome], {})
         if self.cut_files:
-            texts.append(f"Cut off: {join_some(self.cut_files, MAX_NAMED)}.")
+            texts.append(f"Truncated: {join_some(self.cut_files, MAX_NAMED)}.")
         elif is_pending(self.outcome):
             texts.append("It is unfinished, and has not failed." if self.run else "It has no records.")
         return [*texts, *self.outcome["findings"]]

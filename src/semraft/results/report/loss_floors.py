@@ -1,6 +1,6 @@
 """Show how far each loss term can fall: its value on the prediction beside its value on the ground truth."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -8,7 +8,13 @@ import numpy as np
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import quoted
 from semraft.results.diagnosis.record import Series, lines_with_floor, series
-from semraft.results.report.figures import INITIAL_COLOR, MAX_ITERATION_POINTS, make_chart
+from semraft.results.report.figures import (
+    INITIAL_COLOR,
+    MAX_ITERATION_POINTS,
+    Plotted,
+    list_matched,
+    make_chart,
+)
 from semraft.runs.directory import HEALTH, PULSE
 from semraft.runs.schema import StepLine
 from semraft.storage.pages.charts import Chart, Curve
@@ -69,9 +75,9 @@ def _format_pct(size_pct: float) -> str:
     return f"{size_pct:.0f} %" if size_pct >= 1 else "less than 1 %"
 
 
-def loss_floors(groups: Mapping[str, Sequence[Run]]) -> Iterator[LossFloor]:
+def loss_floors(groups: Plotted) -> Iterator[LossFloor]:
     """Yield an entry for each variant's terms that act on the flow and were evaluated on the ground truth."""
-    for color, (variant, runs) in enumerate(groups.items()):
+    for color, variant, runs in list_matched(groups):
         terms = [term["name"] for term in runs[0].config.get("loss.terms", ())]
         logs = [(_read(run, HEALTH), _read(run, PULSE)) for run in runs if terms]
         for term in terms:

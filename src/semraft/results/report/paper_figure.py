@@ -187,7 +187,7 @@ def _color_iterations(count: int) -> np.ndarray:
 
 
 def _describe_seeds(group: Sequence[PlottedRun]) -> str:
-    """Count the seeds of a variant's mean, or all seeds if it has none, and those that are not sound."""
+    """Count the seeds of a variant's mean, or all seeds if it has none, and those that are not healthy."""
     matched = sum(plotted.outcome["matched"] for plotted in group)
     seeds = f"{matched} of " * (0 < matched < len(group)) + counted(len(group), "seed")
     flaws = Counter(plotted.flaw for plotted in group if plotted.flaw)
@@ -208,7 +208,9 @@ def _draw_variants(axes: Axes, curves: Sequence[Curve]) -> None:
         if curve.kind != "variant":
             style |= {"marker": "x" if curve.is_dotted else "", "linewidth": 0.7 if curve.is_dotted else 0.4}
             marked = [at for at, value in enumerate(curve.y) if math.isfinite(value)][-1:]
-        if curve.kind != "seed" or curve.color in flawed:  # The band stands for the seeds of a sound variant.
+        if (
+            curve.kind != "seed" or curve.color in flawed
+        ):  # The band stands for the seeds of a healthy variant.
             axes.plot(curve.x, curve.y, markevery=marked, **style)
         if not curve.interval:
             continue

@@ -13,14 +13,9 @@ import numpy as np
 from semraft.config.figures import FigureOptions
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.ops.color import color_wheel_legend
-from semraft.results.analysis.answer import answer_lines, shared_reason
+from semraft.results.analysis.answer import answer_lines, describe_starts, shared_reason
 from semraft.results.analysis.comparability import FINGERPRINTS
-from semraft.results.analysis.conclusion import (
-    OUTCOMES,
-    format_change,
-    format_interval,
-    with_unit,
-)
+from semraft.results.analysis.conclusion import OUTCOMES, with_unit
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.metric_names import explain_metrics, main_metric, metric_label, usual_epe
 from semraft.results.analysis.records import Summary
@@ -32,7 +27,6 @@ from semraft.results.analysis.variants import (
     differences,
     format_value,
     lower_is_better,
-    quoted,
     short_setting,
     variants,
 )
@@ -53,13 +47,13 @@ from semraft.results.report.pair_pictures import (
 )
 from semraft.results.report.paper_figure import require_matplotlib, write_figure
 from semraft.results.report.score_grids import curve_grid
-from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.results.report.text_forms import describe_runs, format_tables, full_text, short_summary
 from semraft.results.report.text_layout import mark_commands, unbroken
 from semraft.runs.course import PERCENTAGES
 from semraft.runs.cut_files import describe_cut_files
 from semraft.runs.directory import scalar_name
+from semraft.runs.outcome import name_kind
 from semraft.runs.study_layout import RUNS, STUDY, read_inputs
 from semraft.storage.atomic import write_text
 from semraft.storage.checksums import is_whole
@@ -209,8 +203,8 @@ def write_page(
         "colors": {NAME: INITIAL_COLOR} | {name: color for color, name in enumerate(groups)},
         "cards": list(verdict_cards(numbers)),
         "controls": describe_controls(numbers),
-        "format_change": format_change,
-        "format_interval": format_interval,
+        "name_kind": name_kind,
+        "starts": describe_starts(numbers),
         "with_unit": with_unit,
         "changes": list(change_tables(numbers)),
         "outcomes": OUTCOMES,
@@ -236,10 +230,9 @@ def write_page(
         ],
         "main_charts": list(_main_charts(plotted, score_tables, marks, scored))[:MAIN_CHARTS],
         "head_scores": list(describe_heads(score_tables)),
-        "floors": list(loss_floors(groups)),
-        "histories": list(step_histories(numbers, marks)),
+        "floors": list(loss_floors(plotted)),
         "iteration_errors": list(errors_by_iteration(score_tables)),
-        "iteration_losses": list(losses_at_iterations(groups)),
+        "iteration_losses": list(losses_at_iterations(plotted)),
         "command": command if served_from else hide_in_command(command),
         "health": health,
         "curves": curve_grid(numbers),
@@ -260,17 +253,14 @@ def write_page(
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the anchor and the heading of each question that the page can answer."""
-    compared = [quoted(name) for name in values["numbers"]["against"]]
     if any(floor.holds_v1_up for floor in values["floors"]):
         yield "floors", "Why does the semantic loss hardly fall?"
     elif values["floors"]:
         yield "floors", "How far can each loss term fall?"
-    if values["histories"]:
-        yield "steps", f"Was {compared[0] if len(compared) == 1 else 'a variant'} better at an earlier step?"
     if values["iteration_errors"] or values["iteration_losses"]:
         yield "iterations", "What happens at each iteration?"
     if values["pairs"]:
-        yield "pairs", f"How do the {'versions' if compared else 'predictions'} look?"
+        yield "pairs", f"How do the {'versions' if values['numbers']['against'] else 'predictions'} look?"
 
 
 def _training_charts(groups: Plotted, marks: Sequence[Mark]) -> Iterator[Chart]:

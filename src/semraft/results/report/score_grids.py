@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from semraft.metrics import MIOU
-from semraft.results.analysis.answer import shared_reason, table_rows
+from semraft.results.analysis.answer import group_rows, shared_reason
 from semraft.results.analysis.conclusion import (
     counted,
     format_change,
@@ -21,11 +21,13 @@ from semraft.results.report.changes import tested_changes
 from semraft.results.report.grid import BEST, SIGNIFICANT, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
 from semraft.runs.course import format_score, to_error
+from semraft.runs.outcome import name_kind
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
 """What follows the name of a metric in a heading."""
 MEANS = "mean ± standard deviation over {seeds}"
+SAME_SEEDS = ", with the same seeds in every mean"
 COSTS = {"parameters": ("parameters (M)", 1e6), "time_ms": ("time (ms)", 1)}
 """The heading and the divisor of each of a row's `costs`."""
 CURVE_COLUMNS = (
@@ -36,6 +38,7 @@ CURVE_COLUMNS = (
     "best",
     "last",
     "best at",
+    "last at",
     "worse from",
     "last / zero flow",
 )
@@ -63,21 +66,20 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
     columns = [(table, metric) for table in tables for metric in paper_metrics(table)]
     by_variant: dict[str, dict[str, Row]] = {}
     for table in tables:
-        for row in table.variant_rows:
+        for row in table.mean_rows:
             by_variant.setdefault(row.variant, {})[table.split] = row
-    every = [row for table in tables for row in table.variant_rows]
-    steps = [str(step) for step in sorted({row.step for row in every if row.seeds} - {0})]
+    every = [row for table in tables for row in table.mean_rows]
+    steps = [str(step) for step in sorted({row.step for row in every if row.seeds and row.step})]
     has_seeds = any(row.seeds for row in every)
     costs = [name for name in COSTS if any(name in row.costs for row in every)]
     cells = []
     for variant, rows in by_variant.items():
-        shown = {split: row.matched or row for split, row in rows.items()}
-        seeds = [str(max(len(row.seeds) for row in shown.values()) or "-")] if has_seeds else []
+        seeds = [str(max(len(row.seeds) for row in rows.values()) or "-")] if has_seeds else []
         first = next(iter(rows.values()))
         known = first.costs
         sizes = [_format_cost(known[name] / COSTS[name][1]) if name in known else "-" for name in costs]
         means = [
-            _mean(shown[table.split], metric) + SIGNIFICANT * (metric in rows[table.split].significant)
+            _mean(rows[table.split], metric) + SIGNIFICANT * (metric in rows[table.split].significant)
             if table.split in rows
             else "-"
             for table, metric in columns
@@ -88,7 +90,7 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
     counts = {row[1] for row in cells} - {"-"} if has_seeds else set()
     spread = MEANS.format(seeds=counted(int(*counts), "seed") if len(counts) == 1 else "seeds")
     title += f" at step {list_words(steps, 'or')}" * bool(steps) + f": {spread}" * has_seeds
-    title += " that the variants share" * any(row.matched for row in every)
+    title += SAME_SEEDS * any(table.omits_seeds for table in tables)
     title += "." + " The best mean is marked, whether or not the difference is significant." * any(
         row.best for row in every
     )
@@ -136,6 +138,7 @@ def score_grids(table: Table) -> Iterator[Grid]:
         rows = [row for row in every_row if row.is_variant]
         part = "heads" if metrics[0] in HEAD_METRICS else "flow"
         spread = f", as {MEANS.format(seeds='seeds')}" * any(row.spread for row in rows)
+        spread += SAME_SEEDS * table.omits_seeds
         yield Grid(
             title=f"All scores of the {part} on {describe_set(table)}{spread}.",
             heading=[*keys, *map(_heading, metrics)],
@@ -152,7 +155,7 @@ def _heading(metric: str) -> str:
 
 
 def _keys_of(row: Row) -> list[str]:
-    step = str(row.step) if row.step or row.is_initial else "-"
+    step = str(row.step) if row.step is not None and (row.seeds or row.step or row.is_initial) else "-"
     return [row.variant + row.finish_mark, str(len(row.seeds) or "-"), step]
 
 
@@ -171,17 +174,18 @@ def curve_grid(numbers: Summary) -> Grid:
 
 
 def _list_curves(outcome: RunOutcome) -> Iterator[dict[str, str]]:
-    # The noise of a sound run often has an onset, which the answer does not state either.
+    # The noise of a healthy run often has an onset, which the answer does not state either.
     risen = {score["curve"] for score in outcome["worse_scores"]}
     for name, curve in outcome["curves"].items():
         yield {
             "run": outcome["run"],
-            "outcome": str(outcome["kind"]),
+            "outcome": name_kind(outcome["kind"]),
             "curve": name,
             "first": _format_error(curve["start"]),
             "best": _format_error(curve["best"]),
             "last": _format_error(curve["last"]),
             "best at": str(curve["best_step"]),
+            "last at": str(curve["last_step"]),
             "worse from": str(curve["onset"] or "-") if outcome["first_step"] or name in risen else "-",
             "last / zero flow": _format_error(curve["zero_flow_ratio"]),
         }
@@ -233,15 +237,17 @@ def _relative(change: Change, with_interval: bool, stated: Reason | None) -> str
 
 def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
     """Yield for each metric of the answer the differences from the references, the base and the controls."""
-    by_metric: dict[str, list[tuple[JointComparison, Change]]] = {}
-    for entry in (entry for entry in table_rows(numbers) if entry["split"] == split):
-        for change in tested_changes(numbers, entry):
-            by_metric.setdefault(change["metric"], []).append((entry, change))
+    tabulated: dict[tuple[str, str], list[tuple[JointComparison, Change]]] = {}
+    for title, entries in group_rows(numbers).items():
+        for entry in (entry for entry in entries if entry["split"] == split):
+            # Only the final rows have a sentence, and comparisons in further metrics.
+            for change in tested_changes(numbers, entry) if entry["text"] else entry["changes"]:
+                tabulated.setdefault((title, change["metric"]), []).append((entry, change))
     stated = shared_reason(numbers)
     heading = ["variant", "against", "seeds", "difference", "relative", "95 % interval", "verdict"]
-    for metric, changes in by_metric.items():
+    for (title, metric), changes in tabulated.items():
         yield Grid(
-            title=f"Paired differences on {numbers['split_titles'].get(split, split)} in {_heading(metric)}.",
+            title=f"Paired differences on {title} in {_heading(metric)}.",
             heading=heading,
             rows=[
                 [entry["variant"], entry["against"], str(entry["seeds"]), *_describe(change, stated)]
@@ -250,7 +256,7 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
             key_columns=len(heading),
             name_columns=2,
             remarks=[entry.get("remark", "") for entry, _ in changes],
-            label=f"{split} {metric}",
+            label=f"{split} {metric}" + " earlier" * (not changes[0][0]["text"]),
             sections=[
                 f"against {entry['against']}, {counted(entry['seeds'], 'seed')}" for entry, _ in changes
             ],

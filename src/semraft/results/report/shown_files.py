@@ -15,7 +15,7 @@ from semraft.storage.checksums import is_cut_off
 from semraft.storage.npz import read_npy
 from semraft.storage.records import DamagedFile
 
-type Content = Literal["flow", "map", "media", "table", "cut off"]
+type Content = Literal["flow", "map", "media", "table", "truncated"]
 """A map is an array with one value per pixel, such as a depth. Media are the files that a browser shows."""
 
 PICTURES = {".png": "image/png", ".jpg": "image/jpeg", ".jpeg": "image/jpeg"}
@@ -43,7 +43,7 @@ def find_content(path: Path, stamp: tuple[int, int]) -> Content | None:
         ):
             return None
         if is_cut_off(path):
-            return "cut off"
+            return "truncated"
         if is_table(path):
             return "table"
         if suffix in ARRAYS:

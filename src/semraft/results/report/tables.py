@@ -5,7 +5,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
-from semraft.results.analysis.records import Summary
+from semraft.results.analysis.means import has_seeds_of_means
+from semraft.results.analysis.records import Comparison, Summary
 from semraft.results.analysis.study_file import DEFAULT_METRIC
 from semraft.results.analysis.variants import format_value, is_compared, quoted
 from semraft.results.report.figures import INITIAL_COLOR
@@ -34,15 +35,16 @@ KEY_METRICS = (
 class Row(NamedTuple):
     """One row of a result table: either a variant, averaged over its seeds, or one of its runs.
 
+    The runs of a variant that has no mean count as variants, so that their scores are listed.
+
     Attributes:
-        counted: False for a run that duplicates another seed.
+        matched: False for a run that is not in its variant's mean.
         spread: The standard deviation of each metric over seeds.
         best: The metrics in which the summary calls this mean the best.
-        differences: The differences from the reference variant, over the seeds that both share.
+        differences: The differences from the reference variant, if they cover the same seeds.
         is_initial: Whether the row has the scores of the initial weights, which count as a variant.
-        remark: Which of a variant's runs broke or are missing, or the outcome of a run that is not sound.
+        remark: Which of a variant's runs broke or are missing, or the outcome of a run that is not healthy.
         costs: The network's `parameters` and its `time_ms` for a pair, if `evaluate` has measured them.
-        matched: The row over only the seeds that the other variants have finished, if those are fewer.
         finish_mark: What follows the name of a method whose flow was post-processed.
         significant: The metrics in which the verdict finds a difference from the reference.
     """
@@ -50,17 +52,16 @@ class Row(NamedTuple):
     variant: str
     color: int
     seeds: list[int]
-    step: int
+    step: int | None
     metrics: Mapping[str, float]
     is_variant: bool = False
-    counted: bool = True
+    matched: bool = True
     spread: Mapping[str, float] = {}
     best: Collection[str] = ()
     differences: Mapping[str, float] = {}
     is_initial: bool = False
     remark: str = ""
     costs: Mapping[str, float] = {}
-    matched: Row | None = None
     finish_mark: str = ""
     significant: Collection[str] = ()
 
@@ -80,6 +81,8 @@ class Table(NamedTuple):
     deciding: str = DEFAULT_METRIC
     title: str = ""
     """The name of the validation set for a reader."""
+    omits_seeds: bool = False
+    """Whether the means leave out some runs, in order to cover the same seeds."""
 
     @property
     def key_metrics(self) -> list[str]:
@@ -100,8 +103,13 @@ class Table(NamedTuple):
 
     @property
     def variant_rows(self) -> list[Row]:
-        """The rows of the variants, without the rows of single runs."""
+        """The rows of the variants, with single runs only in place of a mean."""
         return [row for row in self.rows if row.is_variant]
+
+    @property
+    def mean_rows(self) -> list[Row]:
+        """The rows that may be compared with each other, because they cover the same seeds."""
+        return [row for row in self.variant_rows if row.matched]
 
     def by_stratum(self) -> dict[str, dict[str, str]]:
         """Return the full metric names by metric and region, for the metrics that have several regions."""
@@ -126,73 +134,64 @@ def tables(numbers: Summary) -> list[Table]:
 def describe_heads(score_tables: Sequence[Table]) -> Iterator[str]:
     """Yield a sentence with the main scores of each variant that has heads."""
     for table in score_tables:
-        for row in table.variant_rows:
+        for row in table.mean_rows:
             if not row.is_initial and (texts := head_texts(row.metrics)):
                 yield f"On {table.title}, {quoted(row.variant)} has {'; '.join(texts)}."
 
 
 def _table(numbers: Summary, split: str) -> Table:
-    pairs = numbers["splits"][split]["pairs"]
-    is_comparable = numbers["splits"][split]["comparable"]
-    means = [entry for entry in numbers["means"] if entry["split"] == split]
-    measured = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
-    if not any(mean["metrics"].get("valid", 1) for mean in means):  # The set has no ground-truth flow.
-        measured = dict.fromkeys(metric for mean in means for metric in _known(mean["metrics"]))
+    runs = [run for run in numbers["runs"] if run["split"] == split]
+    measured = dict.fromkeys(metric for run in runs for metric in run["metrics"])
+    if not any(run["metrics"].get("valid", 1) for run in runs):  # The set has no ground-truth flow.
+        measured = dict.fromkeys(metric for run in runs for metric in _known(run["metrics"]))
     deciding = numbers["verdict"]["metric"]
-    metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *measured)) if metric in measured]
-    starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]
-
-    def mean_row(mean: dict[str, Any], color: int, seeds: list[int], step: int) -> Row:
-        return Row(
-            mean["variant"],
-            color,
-            seeds,
-            step,
-            _known(mean["metrics"]),
-            is_variant=True,
-            spread=_known(mean["spread"]),
-            best=mean.get("best_in", ()),
-            remark=mean.get("remark", ""),
-        )
-
-    rows = [
-        mean_row(start, INITIAL_COLOR, [], start.get("step", 0))._replace(is_initial=True) for start in starts
-    ]
-    for mean in means:
-        variant, color = mean["variant"], [*numbers["variants"]].index(mean["variant"])
-        runs = [run for run in numbers["runs"] if (run["variant"], run["split"]) == (variant, split)]
-        compared = [e for e in numbers["comparisons"] if (e["variant"], e["split"]) == (variant, split)]
-        seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
-        differences = {entry["metric"]: entry["difference"] for entry in compared}
-        variant_row = mean_row(mean, color, seeds, step)._replace(differences=differences)
-        verdicts = [
-            e for e in numbers["verdict"]["results"] if (e["variant"], e["split"]) == (variant, split)
-        ]
-        significant = [metric for entry in verdicts for metric in (*entry["better_in"], *entry["worse_in"])]
-        variant_row = variant_row._replace(significant=significant)
-        for fewer in numbers["matched_means"]:
-            if (fewer["variant"], fewer["split"]) == (variant, split):
-                runs_behind = [entry for entry in numbers["run_outcomes"] if entry["variant"] == variant]
-                shared = [entry["seed"] for entry in runs_behind if entry["matched"]]
-                variant_row = variant_row._replace(matched=mean_row(fewer, color, shared, step))
-        run_rows = [_run_row(run, color) for run in runs]
-        rows += [variant_row, *(run_rows if len(runs) > 1 else [])]
+    starts = [mean for mean in numbers["initial"]["means"] if mean["split"] == split]
+    rows = [_mean_row(start, INITIAL_COLOR, [])._replace(is_initial=True) for start in starts]
+    for mean in (mean for mean in numbers["means"] if mean["split"] == split):
+        rows += _variant_rows(numbers, mean, [run for run in runs if run["variant"] == mean["variant"]])
     return Table(
-        split, pairs, is_comparable, metrics, rows, deciding, numbers["split_titles"].get(split, split)
+        split=split,
+        pairs=numbers["splits"][split]["pairs"],
+        comparable=numbers["splits"][split]["comparable"],
+        metrics=[name for name in dict.fromkeys((deciding, *KEY_METRICS, *measured)) if name in measured],
+        rows=rows,
+        deciding=deciding,
+        title=numbers["split_titles"].get(split, split),
+        omits_seeds=any(run["counted"] and not run["matched"] for run in runs),
     )
+
+
+def _variant_rows(numbers: Summary, mean: Mapping[str, Any], runs: Sequence[Mapping[str, Any]]) -> list[Row]:
+    """Return the row of a variant's mean, followed by the rows of its runs."""
+    color = [*numbers["variants"]].index(mean["variant"])
+    row = _mean_row(mean, color, [run["seed"] for run in runs if run["matched"]])
+    singles = [_run_row(run, color) for run in runs]
+    if not row.seeds:
+        return [
+            row,
+            *(r._replace(variant=f"{r.variant} seed {r.seeds[0]}", is_variant=True) for r in singles),
+        ]
+
+    def is_beside(entry: Comparison) -> bool:
+        is_own = (entry["variant"], entry["split"]) == (mean["variant"], mean["split"])
+        return is_own and has_seeds_of_means(numbers, entry)
+
+    differences = {
+        entry["metric"]: entry["difference"] for entry in filter(is_beside, numbers["comparisons"])
+    }
+    verdicts = filter(is_beside, numbers["verdict"]["results"])
+    significant = [metric for entry in verdicts for metric in (*entry["better_in"], *entry["worse_in"])]
+    return [row._replace(differences=differences, significant=significant), *(singles if singles[1:] else [])]
+
+
+def _mean_row(mean: Mapping[str, Any], color: int, seeds: list[int]) -> Row:
+    row = Row(mean["variant"], color, seeds, mean["step"], _known(mean["metrics"]), is_variant=True)
+    return row._replace(spread=_known(mean["spread"]), best=mean["best_in"], remark=mean["remark"])
 
 
 def _run_row(run: Mapping[str, Any], color: int) -> Row:
-    kind = run.get("kind") or "sound"
-    return Row(
-        run["variant"],
-        color,
-        [run["seed"]],
-        run["step"],
-        _known(run["metrics"]),
-        counted=run["counted"],
-        remark="" if kind == "sound" else kind,
-    )
+    row = Row(run["variant"], color, [run["seed"]], run["step"], _known(run["metrics"]))
+    return row._replace(matched=run["matched"], remark="" if run["kind"] in ("sound", None) else run["kind"])
 
 
 def _known(values: dict[str, float | None]) -> dict[str, float]:

@@ -1,12 +1,17 @@
 """The text forms of a report: the short and the full text of the terminal, Markdown and LaTeX."""
 
 from collections.abc import Iterator, Sequence
-from itertools import groupby
-from operator import itemgetter
+from itertools import chain
 from pathlib import Path
 
 from semraft.metrics import split_metric_name
-from semraft.results.analysis.answer import answer_lines, select_rows, shared_reason, table_rows
+from semraft.results.analysis.answer import (
+    answer_lines,
+    describe_starts,
+    group_rows,
+    select_rows,
+    shared_reason,
+)
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
 from semraft.results.analysis.records import JointComparison, Summary
@@ -31,7 +36,7 @@ from semraft.storage.pages.places import hide_places
 def short_summary(numbers: Summary) -> str:
     """Return the text that fits on one screen: the question, the answer, the changes and any warning."""
     lines = _open_with_answer(numbers)
-    if shown := select_rows(table_rows(numbers)):
+    if shown := select_rows(list(chain(*group_rows(numbers).values()))):
         grids = _change_grids(numbers, shown, with_intervals=True)
         with_intervals = all(len(grid.split(WIDTH)) == 1 for grid in grids)
         lines.append("\n" + format_grids(_change_grids(numbers, shown, with_intervals)))
@@ -57,12 +62,9 @@ def _open_with_answer(numbers: Summary) -> list[str]:
 
 
 def _change_grids(numbers: Summary, entries: Sequence[JointComparison], with_intervals: bool) -> list[Grid]:
-    return [
-        change_grid(
-            numbers["split_titles"].get(split, split), list(group), with_intervals, shared_reason(numbers)
-        )
-        for split, group in groupby(entries, key=itemgetter("split"))
-    ]
+    shown = {title: [row for row in rows if row in entries] for title, rows in group_rows(numbers).items()}
+    stated = shared_reason(numbers)
+    return [change_grid(title, rows, with_intervals, stated) for title, rows in shown.items() if rows]
 
 
 def _explain_changes(
@@ -83,10 +85,8 @@ def _explain_metrics(metrics: Sequence[str]) -> list[str]:
 
 def full_text(numbers: Summary) -> str:
     """Return the answer and the warnings, followed by the setup, the tables and each comparison's details."""
-    starts = [change["text"] for change in numbers["initial"]["changes"]]
-    starts = [text for text in starts if text not in answer_lines(numbers)]
     opening = [*_open_with_answer(numbers), *(f"! {text}" for text in warning_texts(numbers))]
-    setup = [wrap(numbers["setup"], "Setup:    "), wrap_each(starts, "Start:    ")]
+    setup = [wrap(numbers["setup"], "Setup:    "), wrap_each(describe_starts(numbers), "Start:    ")]
     blocks = ["\n".join(filter(None, lines)) for lines in (opening, setup)]
     score_tables = tables(numbers)
     for grids in (list(_grids(numbers, score_tables)), [curve_grid(numbers)]):
@@ -122,9 +122,7 @@ def format_tables(
     if out.suffix.lower() == ".csv":
         return format_csv_table(numbers, score_tables, notes)
     first, *rest = answer_lines(numbers)
-    starts = [
-        change["text"] for change in numbers["initial"]["changes"] if change["text"] not in (first, *rest)
-    ]
+    starts = describe_starts(numbers)
     warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
     paragraphs = [f"Answer: {first}", *rest, *starts, *filter(None, [numbers.get("note")]), *notes, *warnings]
     return format_document([*_grids(numbers, score_tables), *more], paragraphs, out, width_in)

@@ -27,8 +27,8 @@ def unbroken(text: str) -> str:
 
 
 def mark_commands(text: str) -> Markup:
-    """Escape a text for a page, and set each command in backticks as code that wraps only between words."""
-    parts = re.split("`(semraft [^`]*)`", text)
+    """Escape a text for a page. A command or an option in backticks becomes code that wraps between words."""
+    parts = re.split("`((?:semraft |--)[^`]*)`", text)
     for at in range(1, len(parts), 2):
         words = Markup(" ").join(Markup("<span>{}</span>").format(word) for word in parts[at].split(" "))
         parts[at] = Markup("<code>{}</code>").format(words)

@@ -121,7 +121,7 @@ def test_a_stopped_run_stays_stopped(run: Path) -> None:
     (run / "verdict.json").write_text('{"state": "stopped"}')
     assert diagnose(run).verdict.state == "stopped"
     (run / "verdict.json").write_text("[torn")
-    assert "verdict.json is cut off" in diagnose(run).notes[0]
+    assert "verdict.json is truncated" in diagnose(run).notes[0]
 
 
 def test_a_folder_that_is_no_run_is_one_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

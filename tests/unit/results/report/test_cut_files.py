@@ -1,4 +1,4 @@
-"""A file of a study that is cut off is named, and costs only what it holds."""
+"""A file of a study that is truncated is named, and costs only what it holds."""
 
 import json
 import os
@@ -42,9 +42,9 @@ def test_the_viewer_and_the_report_name_the_file_and_show_the_other_runs(whole, 
     os.truncate(study / name, (study / name).stat().st_size // 2 - 3)
     page = Page(Pages(study / inside).current()).text
     text = " ".join(write_report([study / inside], tmp_path / "table.md").split())
-    assert f"{name} is cut off" in page.partition("Summary")[0]  # The notice stands beside the answer.
+    assert f"{name} is truncated" in page.partition("Summary")[0]  # The notice stands beside the answer.
     for shown in (page, text):
-        assert f"{name} is cut off" in shown
+        assert f"{name} is truncated" in shown
         assert "v1-seed0" in shown
         assert "study is unfinished" not in shown
 
@@ -58,7 +58,7 @@ def test_a_runs_page_names_its_cut_file_and_no_file_of_the_user(tmp_path, name):
     (run / "mine.json").write_text("{", "utf-8")
     os.truncate(run / name, (run / name).stat().st_size - 5)
     page = Page(Pages(tmp_path).current("/run/diagnosis.html")).text
-    assert re.search(rf"run.{name}:? is cut off", page)
+    assert re.search(rf"run.{name}:? is truncated", page)
     assert not any(word in page for word in ("notes.txt", "mine.json", str(tmp_path)))
     assert ("sound (step 120" in page) == (name == "verdict.json")
 

@@ -176,7 +176,7 @@ def test_a_file_that_is_cut_off_keeps_its_whole_records():
         assert load()[0].final("kitti") == (100000, {"epe_image_mean": 2.25})
     with pytest.warns(SemraftWarning, match="cut off"):
         page = Pages(Path("old").resolve()).current()
-    assert f"old/{file.name} is cut off" in page.partition("</header>")[0]
+    assert f"old/{file.name} is truncated" in page.partition("</header>")[0]
     assert "diagnosis.html" not in page
 
 

@@ -249,9 +249,9 @@ def test_a_file_that_is_cut_off_is_named_and_an_intact_one_is_not(tmp_path, endi
     if ending == ".flo5":
         pytest.importorskip("h5py")
     write_any(path := tmp_path / f"a{ending}")
-    assert "cut off" not in shown(tmp_path).text
+    assert "truncated" not in shown(tmp_path).text
     os.truncate(path, int(kept_frac * path.stat().st_size))
-    assert f"a{ending} is cut off" in shown(tmp_path).text
+    assert f"a{ending} is truncated" in shown(tmp_path).text
     assert capfd.readouterr().err == ""
 
 
@@ -261,7 +261,7 @@ def test_a_cut_file_is_named_at_its_sample_which_shows_an_intact_one(tmp_path):
     for name in ("a_flow.png", "b.flo"):
         os.truncate(tmp_path / name, 100)
     text = shown(tmp_path).text.partition("no valid flow")[2]
-    order = ["a.flo", "a_flow.png is cut off", "b_flow.png", "b.flo is cut off", "c_flow.png"]
+    order = ["a.flo", "a_flow.png is truncated", "b_flow.png", "b.flo is truncated", "c_flow.png"]
     assert sorted(order, key=text.index) == order
 
 
