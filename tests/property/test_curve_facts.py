@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from semraft.results.analysis.answer import describe_ends, describe_worse_scores
+from semraft.results.analysis.curve_answer import describe_foreign_runs
 from semraft.results.analysis.foreign_runs import load_curves
 from semraft.results.analysis.run_outcomes import describe_facts
 from semraft.results.report.curve_diagnosis import describe_curves
@@ -52,14 +52,14 @@ def curves(draw):
 
 
 def check_line(line, logged, is_share):
-    """Check what is stated of one curve. Return its last error as a multiple of the best."""
+    """Check what is stated of one curve."""
     finite = {step: value for step, value in logged.items() if math.isfinite(value)}
     undefined = [str(step) for step in logged if step not in finite]
     assert re.findall(r"not finite from step (\d+)", line) == undefined[:1]
     stated = re.findall(r"(first|best|last) ([\d.-]+)( px| %|)(?: at step (\d+))?", line)
     assert [name for name, *_ in stated] == ["first", "best", "last"] * bool(finite)
     if not finite:
-        return math.nan
+        return
     errors = {step: 1 - value if is_share else value for step, value in finite.items()}
     values = list(errors.values())
     width = int(next(iter(re.findall(r"medians of (\d+)", line)), 1))
@@ -78,7 +78,6 @@ def check_line(line, logged, is_share):
         assert healthy_step < worse_step
         assert last > 1.1 * best
         assert median(error for step, error in errors.items() if step >= worse_step) > best
-    return last / best
 
 
 @pytest.mark.extended
@@ -96,12 +95,11 @@ def test_each_stated_number_and_step_is_true(drawn):
         file.close()
         (run,) = load_curves(find_curve_files(Path(folder)))
     lines = " ".join(describe_curves([run]).partition("\n\n")[0].split()).split(" - ")
-    outcomes = [describe_facts(run, "v1")]
-    answer = [*describe_worse_scores(outcomes, {}), *describe_ends(outcomes, {})]
+    answer = describe_foreign_runs([describe_facts(run, "v1")], {})
     for tag, (*_, ends_worse) in drawn.items():
         (line,) = (line for line in lines if line.startswith(NAMES[tag]))
-        ratio = check_line(line, logged[tag], is_share=tag == "1px")
+        check_line(line, logged[tag], is_share=tag == "1px")
         assert ends_worse in (None, "worse" in line)
         cited = " ".join(sentence for sentence in answer if NAMES[tag] in sentence)
         assert ("got worse" in cited, "not finite" in cited) == ("worse" in line, "not finite" in line)
-        assert "best" not in cited or ratio <= 1.05
+        assert ("rose" in cited) == ("had passed" in line)

@@ -67,9 +67,7 @@ def test_each_value_keeps_its_run_and_tag(runs, layout, purges):
             for start, first in enumerate([1, *restarts]):
                 folder = Path(root, layout.format(*key, start=start))
                 steps = range(100 * first, 100 * first + 400, 100)
-                if purges:  # As in TensorBoard, a purge does not reach the folders of `add_scalars`.
-                    spared = () if "start" in layout else GROUPS
-                    logged = {it: logged[it] for it in logged if it[1] < steps[0] or it[0][0] in spared}
+                logged = {it: logged[it] for it in logged if it[1] < steps[0]}
                 logged |= write_start(folder, tags, steps, values, steps[0] if purges else None)
             expected |= {value: (key, tag, step) for (tag, step), value in logged.items()}
         found = read_curves(find_curve_files(Path(root)))

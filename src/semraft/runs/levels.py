@@ -53,7 +53,7 @@ def find_levels(logs: Values) -> Levels:
     noise = 0.0
     ceiling = math.inf
     for width in widths:
-        at = _find_medians(logs, width)
+        at = find_medians(logs, width)
         levels = logs[at]
         if levels[-1] > ceiling:  # A wider median would hide that the curve has come back.
             break
@@ -122,7 +122,7 @@ def _rms(values: Values) -> float:
     return math.sqrt(np.mean(values**2))
 
 
-def _find_medians(logs: Values, width: int) -> Int64[np.ndarray, " M"]:
+def find_medians(logs: Values, width: int) -> Int64[np.ndarray, " M"]:
     """Return the index of the median of each window. They are laid out from the end, and one at the start."""
     starts = np.unique([0, *range(len(logs) - width, 0, -width)])
     return np.asarray(starts + logs[starts[:, None] + np.arange(width)].argsort(axis=1)[:, width // 2])

@@ -55,12 +55,26 @@ def test_two_tasks_of_one_name_stay_apart(tmp_path):
     assert math.isnan(found["bbbbbb"]["train"]["epe"])
 
 
-def test_zero_stands_for_nan_unless_it_can_be_a_value(tmp_path):
-    values = {"kitti-epe": [9, 0], "1px": [0.8, 0], "semantic_loss": [9, 0], "idle_loss": [0, 0]}
-    plots = {tag: {tag: {"x": [5000, 10000], "y": y}} for tag, y in values.items()}
+@pytest.mark.parametrize(
+    ("total", "expected"),
+    [
+        ({}, ["flow_loss"]),
+        ({"loss": [9, 1]}, []),
+        ({"loss": [9, 0]}, ["flow_loss", "semantic_loss", "total_loss"]),
+    ],
+)
+def test_zero_stands_for_nan_unless_it_can_be_a_value(tmp_path, total, expected):
+    values = {
+        "kitti-epe": [9, 0],
+        "1px": [0.8, 0],
+        "flow_loss": [9, 0],
+        "semantic_loss": [9, 0],
+        "idle_loss": [0, 0],
+    }
+    plots = {tag: {tag: {"x": [5000, 10000], "y": y}} for tag, y in (values | total).items()}
     found = read(tmp_path, {"v1.json": plots})["v1"]
     undefined = [name for row in found.values() for name, value in row.items() if math.isnan(value)]
-    assert sorted(undefined) == ["epe_image_mean", "semantic_loss"]
+    assert sorted(undefined) == ["epe_image_mean", *expected]
 
 
 @pytest.mark.parametrize("x", [[0, 1.5], [1681467753000, 1681467754000], ["2023-04-14T10:22:33Z"] * 2, [1]])

@@ -17,8 +17,8 @@ def name(paths, root="/data/seed7-study", pattern=""):
     return [(run.variant, run.seed) for run in name_runs(parts, pattern)]
 
 
-def chains(steps):
-    parts = {Path(place): Part(steps[place], time_s) for time_s, place in enumerate(steps, 1)}
+def chains(steps, has_times=True):
+    parts = {Path(place): Part(steps[place], time_s * has_times) for time_s, place in enumerate(steps, 1)}
     return {run.name: [place.name for place in run.places] for run in name_runs(dict(sorted(parts.items())))}
 
 
@@ -90,14 +90,14 @@ def test_a_start_that_logs_less_often_continues_no_run():
     assert len(chains({"v1/version_0": [100, 200, 300], "v1/version_1": [200, 400]})) == 2
 
 
-def test_two_equally_long_starts_of_one_seed_are_refused():
+def test_without_times_two_equally_long_starts_of_one_seed_are_refused():
     with pytest.raises(ValueError, match=r"version_0 and .*version_1"):
-        chains({"v1-seed0/version_0": [100, 900], "v1-seed0/version_1": [100, 900]})
+        chains({"v1-seed0/version_0": [100, 900], "v1-seed0/version_1": [100, 900]}, has_times=False)
 
 
-def test_the_longer_of_two_starts_of_one_seed_counts():
+def test_without_times_the_longer_of_two_starts_of_one_seed_counts():
     with pytest.warns(SemraftWarning, match="version_1 is left out"):
-        found = chains({"v1-seed0/version_0": [100, 900], "v1-seed0/version_1": [100]})
+        found = chains({"v1-seed0/version_0": [100, 900], "v1-seed0/version_1": [100]}, has_times=False)
     assert found == {"v1-seed0": ["version_0"]}
 
 

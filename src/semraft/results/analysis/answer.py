@@ -3,28 +3,26 @@
 A table holds the other comparisons. Both are derived from the summary, so every form agrees.
 """
 
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from urllib.parse import unquote
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import (
-    MAX_LISTED,
     METRIC,
     OUTCOMES,
     counted,
     format_change,
     list_words,
-    name_variants,
     with_unit,
 )
+from semraft.results.analysis.curve_answer import describe_foreign_runs
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.joint_tests import describe_decided
 from semraft.results.analysis.means import has_seeds_of_means
-from semraft.results.analysis.metric_names import main_metric, metric_label, name_curve
-from semraft.results.analysis.records import CurveFacts, JointComparison, Reason, RunOutcome, Summary
-from semraft.results.analysis.run_findings import describe_findings, describe_worse_scores, format_steps
-from semraft.results.analysis.run_outcomes import find_not_finite, is_broken, is_pending
+from semraft.results.analysis.metric_names import main_metric, metric_label
+from semraft.results.analysis.records import JointComparison, Reason, RunOutcome, Summary
+from semraft.results.analysis.run_findings import describe_findings
+from semraft.results.analysis.run_outcomes import is_broken, is_pending
 from semraft.results.analysis.variants import quoted
 from semraft.runs.outcome import BROKEN, DOUBTFUL
 from semraft.runs.schema import TRAIN_SUFFIX
@@ -147,9 +145,7 @@ def answer_lines(numbers: Summary) -> list[str]:
     if outdated := numbers.get("outdated"):
         return [f"There is no answer: {outdated}.", "All scores are from the earlier code."]
     lines = describe_findings(numbers)
-    foreign = [run for run in numbers["run_outcomes"] if run["kind"] is None]
-    lines += describe_worse_scores(foreign, numbers["split_titles"])
-    lines += describe_ends(foreign, numbers["split_titles"])
+    lines += describe_foreign_runs(numbers["run_outcomes"], numbers["split_titles"])
     if "missing" in numbers and WITH_CUT_FILES not in group_left_out(numbers):
         lines += describe_progress(numbers["run_outcomes"])
     if numbers["verdict"]["checks_fit"]:
@@ -209,32 +205,3 @@ def _describe_scores(numbers: Summary) -> Iterator[str]:
             when = "" if mean["step"] is None else f" at step {mean['step']}"
             place = numbers["split_titles"].get(split, split) + when
             yield f"On {place}, {list_words(scores)} with {quoted(mean['variant'])}."
-
-
-def describe_ends(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> Iterator[str]:
-    """Yield the sentences on the curves of other code that end as not finite, or at their best."""
-    for subject, runs in _group_runs(list(filter(find_not_finite, outcomes))):
-        curves = [facts for run in runs for facts in find_not_finite(run)]
-        names = _list_curves(curves, len(runs), titles)
-        steps = format_steps([facts["not_finite_step"] for facts in curves])
-        yield f"In {subject}, {list_words(names)} {'are' if names[1:] else 'is'} not finite from {steps} on."
-    for subject, runs in _group_runs(list(filter(_find_at_best, outcomes))):
-        names = _list_curves([facts for run in runs for facts in _find_at_best(run)], len(runs), titles)
-        yield f"In {subject}, {list_words(names)} ended at {'their' if names[1:] else 'its'} best."
-
-
-def _find_at_best(outcome: RunOutcome) -> list[CurveFacts]:
-    return [facts for facts in outcome.get("facts", ()) if facts.get("is_at_best")]
-
-
-def _list_curves(curves: Sequence[CurveFacts], runs: int, titles: Mapping[str, str]) -> list[str]:
-    counts = Counter(f"the {name_curve(facts['curve'], facts['metric'], titles)}" for facts in curves)
-    return [name + f" (in {counted(count, 'run')})" * (count < runs) for name, count in counts.items()]
-
-
-def _group_runs(runs: Sequence[RunOutcome]) -> Iterator[tuple[str, list[RunOutcome]]]:
-    """Yield the runs of each variant, or of many variants together, with the words for them."""
-    names = dict.fromkeys(run["variant"] for run in runs)
-    for group in [[name] for name in names] if len(names) <= MAX_LISTED else [list(names)]:
-        members = [run for run in runs if run["variant"] in group]
-        yield f"{counted(len(members), 'run')} of {name_variants(group)}", members

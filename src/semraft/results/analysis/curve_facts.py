@@ -6,11 +6,14 @@ import numpy as np
 
 from semraft.results.analysis.records import CurveFacts, WorseScore
 from semraft.results.analysis.runs import Run
-from semraft.runs.course import SHARES, Curve, to_error
+from semraft.runs.course import LARGE_RISE, SHARES, Curve, to_error
+from semraft.runs.levels import MAX_SINGLE_VALUES, find_medians, lowest_from, measure_noise
 from semraft.runs.onset import fit_onsets
 
-NEAR_BEST = 0.05
-"""A curve that has improved ends at its best if its last error is at most this fraction above the lowest."""
+PEAK_WIDTH = 9
+"""The number of values whose median shows a passing rise in a long curve, whose batches have outliers."""
+PEAK_DEVIATIONS = 7
+"""The least height of such a rise, in standard deviations of the noise."""
 
 
 def find_facts(run: Run) -> list[CurveFacts]:
@@ -79,7 +82,23 @@ def _measure(run: Run, split: str, metric: str) -> tuple[CurveFacts, Curve | Non
     indices = {"first": levels.first, "best": levels.best, "last": levels.last}
     facts["levels"] = {name: (curve.steps[at], float(values[finite[at]])) for name, at in indices.items()}
     facts["width"] = levels.width
-    first, best, last = (curve.errors[at] for at in indices.values())
-    is_near_best = last - best <= NEAR_BEST * abs(best)
-    facts["is_at_best"] = first > last and is_near_best and "not_finite_step" not in facts
+    if rise := _find_passed_rise(curve):
+        facts["passed_step"], peak_step, facts["back_step"] = (curve.steps[at] for at in rise)
+        facts["levels"]["peak"] = peak_step, float(values[finite[rise[1]]])
     return facts, curve if levels.has_risen else None
+
+
+def _find_passed_rise(curve: Curve) -> tuple[int, int, int] | None:
+    """Return the indices of the beginning, the peak and the return of the largest rise that has passed."""
+    width = PEAK_WIDTH if len(curve.steps) > MAX_SINGLE_VALUES else 1
+    at = find_medians(curve.logs, width)
+    logs = curve.logs[at]
+    best = np.minimum.accumulate(logs)
+    # A long rise inflates the first estimate of the noise, and a short curve the second.
+    noise = min(measure_noise(logs), np.median(np.abs(np.diff(logs, prepend=np.inf))))
+    limit = max(np.log(1 + LARGE_RISE), PEAK_DEVIATIONS * noise)
+    heights = np.where(lowest_from(logs) < best + limit / 2, logs - best, 0)
+    if heights[peak := int(heights.argmax())] <= limit:
+        return None
+    usual = np.flatnonzero(logs < best[peak] + limit / 2)
+    return int(at[usual[usual < peak][-1] + 1]), int(at[peak]), int(at[usual[usual > peak][0]])

@@ -34,6 +34,7 @@ def make_run(curves: Curves) -> Run:
         _variant=named.variant,
         _foreign_name=named.name,
         other_curves=curves.others,
+        earlier_attempts=list(map(make_run, curves.earlier)),
     )
     return replace(run, steps=max(validated_steps(run), default=run.last_step))
 

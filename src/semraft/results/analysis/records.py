@@ -211,15 +211,18 @@ class CurveFacts(TypedDict):
     """The validation set, or `train`."""
     metric: str
     levels: NotRequired[dict[str, tuple[int, float]]]
-    """The step and the logged value of the `first`, the `best` and the `last` finite level."""
+    """The step and the logged value of the `first`, `best` and `last` finite level, and of a `peak`."""
     width: NotRequired[int]
     """The number of consecutive values of which a level is the median."""
     skipped: NotRequired[int]
     """The number of values that are not finite, but have a finite one after them."""
-    is_at_best: NotRequired[bool]
     healthy_step: NotRequired[int]
     worse_step: NotRequired[int]
     """The step from which the curve is clearly worse than its best level."""
+    passed_step: NotRequired[int]
+    """The first step of the largest rise that has passed."""
+    back_step: NotRequired[int]
+    """The first step after that rise."""
     not_finite_step: NotRequired[int]
     """The step from which no value is finite."""
 
@@ -247,6 +250,8 @@ class RunOutcome(TypedDict):
     """The scores with a rise that is grave or significant, even if the run only overfits."""
     facts: NotRequired[list[CurveFacts]]
     """The known curves of other code, whose runs have no `kind` and no `curves`."""
+    earlier_attempts: NotRequired[list[list[CurveFacts]]]
+    """The known curves of each attempt that a later start of other code has replaced."""
     reason: str
     """The measured values behind a `kind` that is not healthy."""
     cause: dict[str, str] | None

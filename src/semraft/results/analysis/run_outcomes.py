@@ -54,6 +54,7 @@ def describe_facts(run: Run, variant: str) -> RunOutcome:
     record["kind"] = None
     record["finished"] = True
     record["facts"] = find_facts(run)
+    record["earlier_attempts"] = list(map(find_facts, run.earlier_attempts))
     record["worse_scores"] = list(list_worse_scores(record["facts"]))
     record["first_step"], record["healthy_step"] = date_run(run, record["facts"])
     return record

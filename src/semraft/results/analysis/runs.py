@@ -81,6 +81,8 @@ class Run:
     """The scores on the fixed training pairs, by step."""
     other_curves: dict[int, dict[str, float]] = field(default_factory=dict)
     """The values of other code's tags that semraft does not know, by step."""
+    earlier_attempts: Sequence[Run] = ()
+    """What other code had logged before it started the run again."""
     _whole: Run | None = None
     _variant: str = ""
     """The name of the run's variant, if it is compared with the runs of another study."""

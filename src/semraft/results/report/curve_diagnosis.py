@@ -4,13 +4,12 @@ from collections.abc import Sequence
 from typing import Any
 
 from semraft.results.analysis.conclusion import counted
-from semraft.results.analysis.curve_facts import find_facts
+from semraft.results.analysis.curve_answer import describe_attempts, format_level
 from semraft.results.analysis.metric_names import name_curve
 from semraft.results.analysis.records import CurveFacts
 from semraft.results.analysis.run_outcomes import describe_facts
 from semraft.results.analysis.runs import Run
 from semraft.results.report.diagnosis_section import format_block
-from semraft.results.report.score_grids import format_levels
 from semraft.results.report.text_layout import wrap
 
 LIMIT = (
@@ -23,27 +22,34 @@ def describe_curves(runs: Sequence[Run]) -> str:
     """Format a line for each known curve of each run."""
     blocks = []
     for run in runs:
-        lines = list(map(_describe_curve, find_facts(run))) or ["no tag is a known score or loss"]
-        blocks.append(format_block(f"{run.name} (logged up to step {run.last_step})", [*lines, *run.notes]))
+        outcome = describe_facts(run, run.recipe)
+        lines = list(map(_describe_curve, outcome["facts"])) or ["no tag is a known score or loss"]
+        lines += [*run.notes, *describe_attempts(outcome, {})]
+        blocks.append(format_block(f"{run.name} (logged up to step {run.last_step})", lines))
     return "\n\n".join([*blocks, wrap(LIMIT, "! ")])
 
 
 def curves_to_json(run: Run) -> dict[str, Any]:
     """Return the entry of a run in the output of `--json`, with the keys that curves can fill."""
     record = dict(describe_facts(run, run.recipe))
-    measured = {key: record[key] for key in ("first_step", "healthy_step", "facts", "worse_scores")}
+    keys = ("first_step", "healthy_step", "facts", "worse_scores", "earlier_attempts")
+    measured = {key: record[key] for key in keys}
     return {"run": str(run.path), "step": run.last_step, "outcome": None, **measured, "notes": run.notes}
 
 
 def _describe_curve(facts: CurveFacts) -> str:
     width = facts.get("width", 1)
     levels = (
-        f"{name} {text}" + f" at step {facts['levels'][name][0]}" * (name == "best" or width == 1)
-        for name, text in format_levels(facts).items()
+        f"{name} {format_level(facts, name)}" + f" at step {step}" * (name in ("best", "peak") or width == 1)
+        for name, (step, _) in facts.get("levels", {}).items()
     )
     clauses = [", ".join(levels) + f" (medians of {width} values)" * (width > 1)]
     if skipped := facts.get("skipped"):
         clauses.append(f"without {counted(skipped, 'NaN value')} before that")
+    if "passed_step" in facts:
+        clauses.append(
+            f"a large rise from step {facts['passed_step']} had passed at step {facts['back_step']}"
+        )
     if "worse_step" in facts:
         clauses.append(
             f"worse from step {facts['worse_step']} on, last healthy at step {facts['healthy_step']}"

@@ -121,7 +121,7 @@ def _list_defaults(numbers: Summary, logged: Sequence[Source]) -> Iterator[Sourc
     outcomes = numbers["run_outcomes"]
     yield from cited_curves(outcomes)
     facts = (facts for outcome in outcomes for facts in outcome.get("facts", ()))
-    yield from ((each["curve"], each["metric"]) for each in facts if each.get("is_at_best"))
+    yield from ((each["curve"], each["metric"]) for each in facts if "passed_step" in each)
     # Runs without ground truth have only their loss.
     errors = (("train", EPE), (TRAINING, EPE), ("train", "total_loss"))
     yield from [source for source in errors if source in logged][:1]

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from semraft.results.analysis.answer import describe_ends
 from semraft.results.analysis.conclusion import capitalize
+from semraft.results.analysis.curve_answer import describe_foreign_runs
 from semraft.results.analysis.records import RunOutcome, Summary
 from semraft.results.analysis.run_findings import describe_worse_scores
 from semraft.results.analysis.run_outcomes import is_pending
@@ -54,8 +54,8 @@ class HealthRow(NamedTuple):
     def details(self) -> list[str]:
         """The sentences that explain the outcome."""
         texts = [f"{capitalize(reason)}."] if (reason := self.outcome["reason"]) else []
-        texts += describe_worse_scores([self.outcome], {})
-        texts += describe_ends([self.outcome], {})
+        describe = describe_worse_scores if self.outcome["kind"] else describe_foreign_runs
+        texts += describe([self.outcome], {})
         if self.cut_files:
             texts.append(f"Truncated: {join_some(self.cut_files, MAX_NAMED)}.")
         elif is_pending(self.outcome):

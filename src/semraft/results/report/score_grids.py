@@ -13,14 +13,14 @@ from semraft.results.analysis.conclusion import (
     list_words,
     verdict_of,
 )
+from semraft.results.analysis.curve_answer import format_level
 from semraft.results.analysis.metric_names import main_metric, metric_label, name_curve, usual_epe
-from semraft.results.analysis.records import Change, CurveFacts, JointComparison, Reason, RunOutcome, Summary
+from semraft.results.analysis.records import Change, JointComparison, Reason, RunOutcome, Summary
 from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import tested_changes
 from semraft.results.report.grid import BEST, SIGNIFICANT, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
-from semraft.runs.course import format_score, to_error
 from semraft.runs.outcome import name_kind
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
@@ -40,6 +40,8 @@ CURVE_COLUMNS = (
     "best at",
     "last at",
     "worse from",
+    "peak",
+    "peak at",
     "last / zero flow",
 )
 
@@ -193,18 +195,12 @@ def _list_curves(outcome: RunOutcome) -> Iterator[dict[str, str]]:
         yield {
             "run": outcome["run"],
             "curve": name_curve(facts["curve"], facts["metric"], {}),
-            **format_levels(facts),
+            **{level: format_level(facts, level) for level in facts.get("levels", ())},
             "best at": str(facts["levels"]["best"][0]) if "levels" in facts else "-",
             "worse from": str(facts.get("worse_step", facts.get("not_finite_step", "-"))),
+            **({"peak at": str(facts["levels"]["peak"][0])} if "passed_step" in facts else {}),
             **({"last": "not finite"} if "not_finite_step" in facts else {}),
         }
-
-
-def format_levels(facts: CurveFacts) -> dict[str, str]:
-    """Format the first, the best and the last finite level of a curve of other code, with their unit."""
-    metric = facts["metric"]
-    levels = facts.get("levels", {})
-    return {name: format_score(metric, to_error(metric, value), True) for name, (_, value) in levels.items()}
 
 
 def _format_error(error: float | None) -> str:

@@ -29,6 +29,27 @@ class _Trace(msgspec.Struct, rename="camel"):
 
 def read_clearml(file: Path) -> Iterator[Logged]:
     """Yield the curves of a file, which is named after its run, or after its plot if it was downloaded."""
+    curves = list(_read_curves(file))
+    # ClearML stores NaN and infinity as 0, which no error is. A share or a loss term may really be 0.
+    totals = {
+        (curve.place, curve.task, point.step): point.value
+        for curve in curves
+        if parse_tag(curve.tag) == ("train", "total_loss")
+        for point in curve.points
+    }
+    for curve in curves:
+        _, metric = parse_tag(curve.tag) or ("", "")
+        has_acted = False
+        for at, point in enumerate(curve.points):
+            total = totals.get((curve.place, curve.task, point.step), 0 if metric == "flow_loss" else 1)
+            is_lost_term = metric.endswith("loss") and has_acted and not abs(total) > 0
+            if not point.value and (is_lost_term or metric in (EPE, IMAGE_MEAN, "fl", "total_loss")):
+                curve.points[at] = point._replace(value=math.nan)
+            has_acted |= bool(point.value)
+        yield curve
+
+
+def _read_curves(file: Path) -> Iterator[Logged]:
     content = parse_json(file, "".join(read_lines(file)).encode())
     if not isinstance(content, list):
         for title, plot in validate_schema(file, content, dict[str, dict[str, _Trace]]).items():
@@ -56,11 +77,5 @@ def _to_curve(file: Path, run: str, title: str, series: str, trace: _Trace) -> L
     if not len(steps) == len(trace.x) == len(trace.y):
         raise ValueError(f"{file}: {series} has no step for each value: export it over the axis Iterations")
     tag = series if title in (series, "Scalars") else f"{title}/{series}"
-    _, metric = parse_tag(tag) or ("", "")
-    points = []
-    # ClearML stores NaN and infinity as 0. A share may be 0, and so may a loss term that has not yet acted.
-    is_zero_nan = metric in (EPE, IMAGE_MEAN, "fl", "flow_loss", "total_loss")
-    for step, value in zip(steps, trace.y, strict=True):
-        points.append(Point(0, step, math.nan if value is None or (is_zero_nan and not value) else value))
-        is_zero_nan |= metric.endswith("loss") and bool(value)
+    points = [Point(0, step, math.nan if y is None else y) for step, y in zip(steps, trace.y, strict=True)]
     return Logged(file, file.parent / run.lstrip("/"), tag, points, task=trace.task)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.runs.course import SHARES
+from semraft.runs.foreign.attempts import Attempt, find_attempts
 from semraft.runs.foreign.clearml import read_clearml
 from semraft.runs.foreign.events import read_events
 from semraft.runs.foreign.files import find_foreign_files, is_event_file
@@ -22,8 +23,6 @@ from semraft.runs.scores import EPE, IMAGE_MEAN
 from semraft.system.notices import inform, join_some, warn
 
 MAX_NAMED = 6
-ROUNDING = 1e-2
-"""The relative difference between two copies of a value, one of which a spreadsheet may have rounded."""
 _SPLIT_FOLDER = re.compile(rf"({ROLE})([-_/]({DATASET}))*", re.I)
 
 type Rows = dict[int, dict[str, float]]
@@ -37,6 +36,8 @@ class Curves(NamedTuple):
     logged: dict[str, Rows]
     others: Rows
     notes: list[str]
+    earlier: Sequence[Curves] = ()
+    """The attempts that the last one has replaced."""
 
 
 def find_curve_files(path: Path) -> list[Path]:
@@ -66,7 +67,11 @@ def read_curves(files: Sequence[Path], pattern: str = "", roots: Collection[Path
         parts[place] = Part({point.step for point in points}, min(points).time_s, curves[0].host)
     runs = [(run, [by_place[place] for place in run.places]) for run in name_runs(parts, pattern, roots)]
     meanings = _translate([{curve.tag for curve in chain(*starts)} for _, starts in runs])
-    return [_assemble(run, starts, meanings) for run, starts in runs]
+    found = []
+    for run, starts in runs:
+        *earlier, last = (_assemble(run, attempt, meanings) for attempt in find_attempts(starts))
+        found.append(last._replace(earlier=earlier))
+    return found
 
 
 def _read_files(files: Sequence[Path]) -> Iterator[Logged]:
@@ -124,9 +129,9 @@ def _locate(place: Path, tag: str, folders: Mapping[Path, set[str]]) -> tuple[Pa
 
 def _choose_copy(first: Logged, second: Logged) -> Logged:
     """Return the longer of two copies of a curve, and refuse two different curves of one name."""
-    one, other = ({point.step: point.value for point in curve.points} for curve in (first, second))
+    one, other = ({point.step: point for point in curve.points} for curve in (first, second))
     shared = sorted(one.keys() & other.keys())
-    different = [step for step in shared if _differ(one[step], other[step])]
+    different = [step for step in shared if one[step].differs_from(other[step])]
     if different or not shared:
         raise ValueError(
             f"{first.source} and {second.source} both have {first.tag} of one run, but differ at step "
@@ -144,29 +149,16 @@ def _translate(tags_by_run: Sequence[set[str]]) -> dict[str, Meaning]:
         tags = [tag for tag in meanings if meanings[tag] in shared]
         meanings |= {tag: None if is_final else parse_tag(tag, keeps_val=True) for tag in tags}
     if unknown := sorted(tag for tag in meanings if not meanings[tag]):
-        inform(f"a report's page draws these unknown or ambiguous tags: {join_some(unknown, MAX_NAMED)}")
+        inform(f"these unknown or ambiguous tags are only drawn: {join_some(unknown, MAX_NAMED)}")
     return meanings
 
 
-def _assemble(run: NamedRun, starts: Sequence[list[Logged]], meanings: Mapping[str, Meaning]) -> Curves:
-    """Join the starts of a run. A later value replaces only that of its own step."""
-    kept: dict[str, dict[int, float]] = {}
-    replaced = []
-    for curves in starts:
-        end = min(curve.purge_step for curve in curves)
-        kept = {tag: {step: values[step] for step in values if step < end} for tag, values in kept.items()}
-        for curve in curves:
-            values = kept.setdefault(curve.tag, {})
-            is_timed = all(point.time_s for point in curve.points)
-            for _, step, value in sorted(curve.points, key=lambda point: point.time_s * is_timed):
-                replaced += [step] * (step in values and _differ(values[step], value))
-                values[step] = value if math.isfinite(value) else math.nan
-    notes = [f"it joins {', '.join(place.name for place in run.places)}"] * (len(run.places) > 1)
-    if replaced:
-        steps = f"steps {min(replaced)} to {max(replaced)}"
-        notes.append(f"it logged some of the {steps} again, and the last attempt counts")
+def _assemble(run: NamedRun, attempt: Attempt, meanings: Mapping[str, Meaning]) -> Curves:
+    """Sort the values of an attempt by split, step and metric."""
+    notes = [f"it has logged into {', '.join(place.name for place in run.places)}"] * (len(run.places) > 1)
     logged: dict[str, Rows] = {}
-    for tag, values in kept.items():
+    for tag, points in attempt.items():
+        values = {step: it.value if math.isfinite(it.value) else math.nan for step, it in points.items()}
         split, metric = meanings[tag] or ("", tag)
         if metric in SHARES and sum(value > 1 for value in values.values()) > len(values) / 2:
             notes.append(f"{tag} is only drawn, because it is no fraction: log the share of the right pixels")
@@ -190,7 +182,3 @@ def _describe_jumps(logged: Mapping[str, Rows]) -> Iterator[str]:
         usual = np.maximum(np.maximum(gaps[:-2], gaps[2:]), max(np.median(gaps), steps[-1] / 100))
         if jumps := [f"from {steps[at]} to {steps[at + 1]}" for at in np.flatnonzero(gaps[1:-1] > 3 * usual)]:
             yield f"its steps jump {join_some(jumps, MAX_NAMED)}, so the later ones may be too high"
-
-
-def _differ(value: float, other: float) -> bool:
-    return abs(value - other) > ROUNDING * abs(value) or math.isfinite(value) != math.isfinite(other)

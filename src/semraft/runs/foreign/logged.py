@@ -4,6 +4,9 @@ import math
 from pathlib import Path
 from typing import NamedTuple
 
+ROUNDING = 1e-2
+"""The relative difference between two copies of a value, one of which a spreadsheet may have rounded."""
+
 
 class Point(NamedTuple):
     """One logged value. Its time is 0 if it is unknown."""
@@ -11,6 +14,13 @@ class Point(NamedTuple):
     time_s: float
     step: int
     value: float
+    file: int = 0
+    """The number of its event file in the folder."""
+
+    def differs_from(self, other: Point) -> bool:
+        """Return whether two values are not copies of each other."""
+        is_far = abs(self.value - other.value) > ROUNDING * abs(self.value)
+        return is_far or math.isfinite(self.value) != math.isfinite(other.value)
 
 
 class Logged(NamedTuple):
@@ -24,5 +34,3 @@ class Logged(NamedTuple):
     host: str = ""
     task: str = ""
     """The id of its task in ClearML."""
-    purge_step: float = math.inf
-    """The step from which its folder has purged all earlier values."""

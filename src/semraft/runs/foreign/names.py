@@ -83,7 +83,7 @@ def name_runs(parts: Mapping[Path, Part], pattern: str = "", roots: Collection[P
     runs = []
     for (variant, seed), attempts in starts.items():
         if seed is not None:
-            runs.append(NamedRun(f"{variant}-seed{seed}", variant, seed, _choose_longest(attempts, parts)))
+            runs.append(NamedRun(f"{variant}-seed{seed}", variant, seed, _choose_places(attempts, parts)))
             continue
         above = Path(os.path.commonpath([absolute_path(chain[0]) for chain in attempts]))
         for chain in attempts:  # Nothing calls several starts seeds, so they are variants.
@@ -120,7 +120,11 @@ def rename_places(places: Collection[Path], pattern: str) -> dict[Path, Path]:
     return paths | renamed
 
 
-def _choose_longest(attempts: list[list[Path]], parts: Mapping[Path, Part]) -> list[Path]:
+def _choose_places(attempts: list[list[Path]], parts: Mapping[Path, Part]) -> list[Path]:
+    """Return the places of one seed in the order of time, or else those of its longest attempt."""
+    places = [place for chain in attempts for place in chain]
+    if len({parts[place].time_s for place in places} - {0}) == len(places):
+        return sorted(places, key=lambda place: parts[place].time_s)
     ends = {chain[0]: max(parts[chain[-1]].steps) for chain in attempts}
     *others, longest = sorted(attempts, key=lambda chain: ends[chain[0]])
     for first, *_ in others:

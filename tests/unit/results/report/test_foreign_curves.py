@@ -104,7 +104,8 @@ def test_no_pixel_is_an_outlier_of_a_flow_that_is_not_finite():
     )
     v1 = report("old")["v1"]
     assert v1["fl"] == ""
-    assert "are not finite from step 55000 on" in v1["answer"]
+    assert "EPE on kitti is not finite, beginning at step 55000" in v1["answer"]
+    assert "In base-seed0, no curve got worse" in v1["answer"]
     assert "kitti at step 50000" in v1["answer"]
 
 
@@ -141,14 +142,130 @@ def test_validations_by_epoch_keep_their_own_axis():
     assert "val at step 11," in report("old")["v1"]["answer"]
 
 
-@pytest.mark.parametrize(("purge_step", "last_step"), [(None, 80000), (55000, 65000)])
-def test_a_restart_replaces_only_the_steps_that_it_logs_or_purges(purge_step, last_step):
-    write_events("old", 1e-4, steps=STEPS[:16])
+def errors_of(loaded):
+    return dict(zip(*loaded.curve("kitti", "epe_image_mean"), strict=True))
+
+
+def expected_errors(steps, slope=0.0):
+    return pytest.approx({step: values_at(step, slope)["kitti-epe"] for step in steps})
+
+
+@pytest.mark.parametrize("purge_step", [None, 55000])
+def test_a_restart_replaces_all_later_steps_even_of_the_tags_that_it_has_not_logged(purge_step):
+    write_events("old", 1e-4, steps=STEPS[:16], change=lambda values: values | {"clean": 1})
     write_events("old", steps=STEPS[10:13], time_s=2e9, purge_step=purge_step, new_style=True)
     (loaded,) = load()
-    assert loaded.final("kitti")[0] == last_step
-    assert loaded.logged["kitti"][60000]["epe_image_mean"] == pytest.approx(values_at(60000)["kitti-epe"])
-    assert ["60000 to 65000" in note for note in loaded.notes] == [True] * (not purge_step)
+    assert errors_of(loaded) == expected_errors(STEPS[:13])
+    assert loaded.final("sintel")[0] <= 55000
+    assert list(map(errors_of, loaded.earlier_attempts)) == [expected_errors(STEPS[:16], 1e-4)]
+
+
+@pytest.mark.parametrize("folder", ["old/v1-seed0", "old/v1-seed0/version_1"])
+@pytest.mark.parametrize("steps", [STEPS[:4], STEPS[16:]], ids=["from the beginning", "after a gap"])
+def test_a_start_that_continues_nothing_is_its_own_attempt(folder, steps):
+    write_events("old/v1-seed0", steps=STEPS[:8], change=lambda values: values | {"clean": 1})
+    write_events(folder, 1e-4, steps=steps, time_s=2e9)
+    (loaded,) = load()
+    assert errors_of(loaded) == expected_errors(steps, 1e-4)
+    assert loaded.splits == ("kitti",)
+    assert list(map(errors_of, loaded.earlier_attempts)) == [expected_errors(STEPS[:8])]
+
+
+def test_a_start_continues_the_attempt_that_has_its_step():
+    for time_s, steps in ((1e9, STEPS[:12]), (2e9, STEPS[:2]), (3e9, STEPS[12:])):
+        write_events("old", seed=9 * (time_s == 2e9), steps=steps, time_s=time_s)
+    (loaded,) = load()
+    assert errors_of(loaded) == expected_errors(STEPS)
+    assert [attempt.last_step for attempt in loaded.earlier_attempts] == [10000]
+
+
+def test_scores_that_another_program_adds_are_no_restart():
+    write_events("old", change=lambda values: {"epe": values["epe"]})
+    for step in STEPS[:3]:
+        write_events("old", steps=[step], time_s=2e9 + step, change=lambda it: {"kitti-epe": it["kitti-epe"]})
+    (loaded,) = load()
+    assert (errors_of(loaded), loaded.last_step) == (expected_errors(STEPS[:3]), 100000)
+    assert not loaded.earlier_attempts
+
+
+@pytest.mark.parametrize("has_times", [False, True])
+@pytest.mark.parametrize(
+    ("first", "second", "validated"),
+    [
+        (range(1000, 13000, 1000), range(11000, 31000, 1000), range(5000, 31000, 5000)),
+        (range(1000, 31000, 1000), range(1000, 12000, 1000), [5000, 10000]),
+        (range(1000, 31000, 1000), range(1000, 4000, 1000), []),
+        (range(1000, 4000, 1000), range(1000, 12000, 1000), [5000, 10000]),
+    ],
+)
+def test_one_table_may_hold_two_starts(has_times, first, second, validated):
+    starts = [(step, start) for start, steps in enumerate((first, second), 1) for step in steps]
+    rows = (
+        f"{(1e9 + at) * has_times},{step},{start},{start if step % 5000 == 0 else ''}"
+        for at, (step, start) in enumerate(starts)
+    )
+    Path("v1.csv").write_text("\n".join(["Wall time,Step,epe,kitti-epe", *rows]), "utf-8")
+    (loaded,) = load("v1.csv")
+    assert errors_of(loaded) == {step: 1 + (step >= second[0]) for step in validated}
+    assert (loaded.last_step, len(loaded.earlier_attempts)) == (second[-1], 1)
+
+
+def test_the_answer_and_the_diagnosis_name_an_abandoned_attempt(capsys):
+    write_events("old/base-seed0")
+    write_events("old/v1-seed0", 1e-4)
+    write_events("old/v1-seed0", steps=STEPS[:8], time_s=2e9, seed=5)
+    assert diagnose(capsys) == [None, None]
+    assert run(["diagnose", "old"]) == 0
+    assert "abandoned attempt 1, the EPE on kitti got worse" in capsys.readouterr().out
+    last, earlier = report("old")["v1"]["answer"].split("abandoned attempt 1")
+    assert "In base-seed0 and v1-seed0, no curve got worse" in last
+    assert re.match(r", the EPE on kitti .*step 60000.* 6\.75 px", earlier)
+
+
+def test_each_number_of_the_answer_belongs_to_the_runs_that_it_names(capsys):
+    rises = {0: (1e-4, 0), 1: (2e-4, 10000), 2: (5e-4, 20000)}
+
+    def error_at(step, seed):
+        slope, delay = rises[seed]
+        return values_at(step, seed=seed)["kitti-epe"] + slope * max(0, step - 55000 - delay)
+
+    for seed in rises:
+        write_events(f"old/base-seed{seed}", seed=seed)
+        with SummaryWriter(f"old/v1-seed{seed}") as writer:
+            for step in STEPS:
+                writer.add_scalar("kitti-epe", error_at(step, seed), step)
+                writer.add_scalar("kitti-f1", 3 * error_at(step, seed) if seed else 7, step)
+    assert run(["report", "old", "--out", "table.csv"]) == 0
+    printed = capsys.readouterr().out
+    ends = [error_at(100000, seed) for seed in rises]
+    epe, fl, healthy, *_ = report("old")["v1"]["answer"].split(". ")
+    assert 'all 3 runs of "v1", the EPE on kitti' in epe
+    assert re.findall(r"[\d.]{3,}", epe) == ["60000", "80000", f"{ends[0]:.2f}", f"{ends[2]:.2f}"]
+    assert "v1-seed1 and v1-seed2, the Fl on kitti" in fl
+    assert re.findall(r"[\d.]{3,}", fl) == ["70000", "80000", f"{3 * ends[1]:.1f}", f"{3 * ends[2]:.1f}"]
+    assert 'all 3 runs of "base", no curve got worse' in healthy
+    for seed, (_, delay) in rises.items():
+        (row,) = re.findall(rf"v1-seed{seed} +EPE on kitti(.*)", printed)
+        errors = [f"{error_at(step, seed):.2f}" for step in (5000, 55000 + delay, 100000)]
+        assert re.findall(r"[\d.]+", row) == [*errors, str(55000 + delay), str(60000 + delay)]
+
+
+@pytest.mark.parametrize(("interval", "noise"), [(5000, 0.04), (100, 0.2)])
+def test_a_large_rise_that_has_passed_is_mentioned(rng, interval, noise):
+    for name, factor in (("base", 1), ("v1", 4)):
+        steps = range(interval, 100001, interval)
+        errors = (2 * (factor if 70000 <= step < 85000 else 1) * rng.lognormal(0, noise) for step in steps)
+        Path(f"{name}.csv").write_text(
+            "step,kitti-epe\n" + "\n".join(map("{},{}".format, steps, errors, strict=True)), "utf-8"
+        )
+    passed, healthy, *_ = report("base.csv", "v1.csv")["v1"]["answer"].split(". ")
+    assert passed.startswith("In v1, the EPE on kitti rose")
+    assert list(map(float, re.findall(r"[\d.]{3,}", passed))) == [
+        pytest.approx(8, rel=0.3),
+        pytest.approx(70000, abs=1500),
+        pytest.approx(85000, abs=1500),
+    ]
+    assert healthy == "In base, no curve got worse"
 
 
 def test_a_jump_in_the_steps_gets_a_note():

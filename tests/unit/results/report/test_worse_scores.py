@@ -49,10 +49,9 @@ def test_the_collapse_of_raft_large_is_dated_and_its_controls_are_not_listed(cap
     assert 3000 <= failed["healthy_step"] < failed["first_step"] <= 5000
     assert [(entry["outcome"], entry["worse_scores"]) for entry in runs.values()] == [(None, [])] * 2
     answer, page = report(capsys)
-    (worse,) = (sentence for sentence in answer.split(". ") if "got worse" in sentence)
-    assert re.search(
-        f'"as-committed", the 1 px accuracy on training .* step {failed["first_step"]} on', worse
-    )
+    worse, healthy = (sentence for sentence in answer.split(". ") if "got worse" in sentence)
+    assert re.search(f"In as-committed, the 1 px accuracy on training .* step {failed['first_step']},", worse)
+    assert healthy == "In base and exact-softmax, no curve got worse"
     assert "1 px accuracy on train" in page.partition('class="main-charts"')[2].partition("<main>")[0]
 
 
@@ -89,9 +88,9 @@ def test_a_share_does_not_overrule_an_error_that_falls_far():
 def test_the_answer_dates_a_rise_of_only_the_validation(capsys, rising, named):
     write_study(rising)
     answer, page = report(capsys)
-    first = answer.partition(". ")[0]
+    first = answer.partition("no curve")[0]
     assert re.findall(r"the (\w+) on kitti", first) == named
-    assert "from step 60000 on, last healthy at step 55000" in first
+    assert "beginning at step 60000" in first
     assert "On kitti at step 55000" in answer
     assert page.count('data-label="from step">60000') == 3
 
@@ -99,6 +98,6 @@ def test_the_answer_dates_a_rise_of_only_the_validation(capsys, rising, named):
 def test_seeds_that_differ_get_their_range_and_curves_claim_no_scenes(capsys):
     write_study(["epe", "kitti-epe"], onsets=(55_000, 70_000, 60_000))
     answer, page = report(capsys)
-    assert "worse from steps 60000 to 75000 on, last healthy at steps 55000 to 70000" in answer
+    assert "worse, beginning between steps 60000 and 75000" in answer
     assert "95 % interval over the seeds" in " ".join(page.split())
     assert not re.search("seeds and scenes|on the same pairs|deciding test", page)
