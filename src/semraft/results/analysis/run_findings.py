@@ -203,7 +203,7 @@ def _list_worse_scores(runs: Sequence[RunOutcome], titles: Mapping[str, str]) ->
 
 def _explain_healthy(runs: Sequence[RunOutcome]) -> str:
     """State why the runs count as healthy although a score got worse, unless they have failed."""
-    if any(_has_failed(run) or run["kind"] is None for run in runs):
+    if any(map(_has_failed, runs)):
         return ""
     if any(TRAINING not in run["curves"] for run in runs):
         return f"; {AMBIGUITY}"

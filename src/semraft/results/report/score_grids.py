@@ -196,9 +196,8 @@ def _list_curves(outcome: RunOutcome) -> Iterator[dict[str, str]]:
             "run": outcome["run"],
             "curve": name_curve(facts["curve"], facts["metric"], {}),
             **{level: format_level(facts, level) for level in facts.get("levels", ())},
-            "best at": str(facts["levels"]["best"][0]) if "levels" in facts else "-",
+            **{f"{level} at": str(step) for level, (step, _) in facts.get("levels", {}).items()},
             "worse from": str(facts.get("worse_step", facts.get("not_finite_step", "-"))),
-            **({"peak at": str(facts["levels"]["peak"][0])} if "passed_step" in facts else {}),
             **({"last": "not finite"} if "not_finite_step" in facts else {}),
         }
 

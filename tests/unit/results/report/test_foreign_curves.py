@@ -74,7 +74,7 @@ def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
     v1 = report("old")["v1"]
     assert (v1["epe_image_mean"], v1["epe_image_mean_difference"], v1["seeds"]) == ("6.760", "4.500", "3")
     assert v1["epe_image_mean_verdict"] == "no scores per scene"
-    assert "step 55000" in v1["answer"]
+    assert "Step 55000" in v1["warnings"]
     assert report("old", "--step", "50000")["v1"]["epe_image_mean"] == "2.310"
     assert run(["report", "old", "--out", "curves.html"]) == 0
     page = Path("curves.html").read_text("utf-8")
@@ -106,7 +106,7 @@ def test_no_pixel_is_an_outlier_of_a_flow_that_is_not_finite():
     assert v1["fl"] == ""
     assert "EPE on kitti is not finite, beginning at step 55000" in v1["answer"]
     assert "In base-seed0, no curve got worse" in v1["answer"]
-    assert "kitti at step 50000" in v1["answer"]
+    assert "Step 50000" in v1["warnings"]
 
 
 def test_a_negative_placeholder_is_no_score():
@@ -139,7 +139,7 @@ def test_validations_by_epoch_keep_their_own_axis():
         "train": 60000,
         "val": 12,
     }
-    assert "val at step 11," in report("old")["v1"]["answer"]
+    assert "Step 11 " in report("old")["v1"]["warnings"]
 
 
 def errors_of(loaded):
@@ -247,7 +247,7 @@ def test_each_number_of_the_answer_belongs_to_the_runs_that_it_names(capsys):
     for seed, (_, delay) in rises.items():
         (row,) = re.findall(rf"v1-seed{seed} +EPE on kitti(.*)", printed)
         errors = [f"{error_at(step, seed):.2f}" for step in (5000, 55000 + delay, 100000)]
-        assert re.findall(r"[\d.]+", row) == [*errors, str(55000 + delay), str(60000 + delay)]
+        assert re.findall(r"[\d.]+", row) == [*errors, str(55000 + delay), "100000", str(60000 + delay)]
 
 
 @pytest.mark.parametrize(("interval", "noise"), [(5000, 0.04), (100, 0.2)])
@@ -416,7 +416,7 @@ def test_a_report_on_a_folder_includes_one_on_its_subfolders():
     options = ["--out", "table.csv", "--names", "{variant}_{seed}"]
     folders = ("old/base_0", "old", "old/base_0")
     assert [run(["report", folder, *options]) for folder in folders] == [0, 0, 2]
-    assert [row["seeds"] for row in report("old", *options[2:]).values()] == ["2", "1"]
+    assert "base: 0, 1; v1: 0" in report("old", *options[2:])["v1"]["warnings"]
 
 
 @pytest.mark.parametrize(

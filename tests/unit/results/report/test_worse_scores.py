@@ -91,7 +91,7 @@ def test_the_answer_dates_a_rise_of_only_the_validation(capsys, rising, named):
     first = answer.partition("no curve")[0]
     assert re.findall(r"the (\w+) on kitti", first) == named
     assert "beginning at step 60000" in first
-    assert "On kitti at step 55000" in answer
+    assert "Step 55000" in page
     assert page.count('data-label="from step">60000') == 3
 
 
