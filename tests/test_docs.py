@@ -17,7 +17,7 @@ import torch
 from tensorboard.backend.event_processing.event_multiplexer import EventMultiplexer
 
 from semraft.cli import main, study_commands, train_command
-from semraft.config import ModelConfig, RunConfig
+from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.config.recipes import RECIPES
 from semraft.data import DATASETS
 from semraft.models.weights import build_model
@@ -219,12 +219,12 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     commands = {name: run if name in trained else idle(run) for name, run in main.COMMANDS.items()}
     monkeypatch.setattr(main, "COMMANDS", commands)
     monkeypatch.setattr("semraft.training.loop.train", lambda request: request.run)
-    monkeypatch.setattr(train_command, "_profile", lambda *_: None)
+    monkeypatch.setattr(train_command, "_profile", lambda *_: "")
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints" / "last.pt").touch()
     monkeypatch.setattr(train_command, "require_run", lambda run: tmp_path)
-    monkeypatch.setattr(train_command, "load_config", lambda _: RECIPES["world-base"].config)
-    monkeypatch.setattr(train_command, "read_base", lambda _: (RECIPES["world-base"].config, tmp_path))
+    (tmp_path / "config.json").write_text(to_json(RECIPES["world-base"].config), "utf-8")
+    monkeypatch.setattr(train_command, "_print_summary", lambda _: None)
     monkeypatch.setattr(study_commands, "configure_study", base_only)
     monkeypatch.setattr("semraft.studies.runner.run_study", lambda *_: {})
 

@@ -1,6 +1,7 @@
 """Options and table printing that several commands share."""
 
 from collections.abc import Sequence
+from dataclasses import fields, is_dataclass
 from json import dumps
 from typing import Annotated, Any, Literal
 
@@ -121,6 +122,23 @@ def run_config(
 ) -> RunConfig:
     """Return `default` with the command-line options and what follows from them. See `resolve_config`."""
     return resolve_config(default, *apply_options(default, options, command), is_stored, began_at_random)
+
+
+def parse_fields(default: RunConfig, options: Sequence[str], command: str) -> dict[str, Any]:
+    """Return the fields that command-line options set, with a dict for each group."""
+    config, stated = apply_options(default, options, command)
+
+    def select(old: Any, new: Any, prefix: str) -> dict[str, Any]:
+        selected = {}
+        for name, value in ((field.name, getattr(new, field.name)) for field in fields(new)):
+            if is_dataclass(value):
+                if group := select(getattr(old, name), value, f"{prefix}{name}."):
+                    selected[name] = group
+            elif prefix + name in stated or value != getattr(old, name):
+                selected[name] = value
+        return selected
+
+    return select(default, config, "")
 
 
 def apply_options(default: RunConfig, options: Sequence[str], command: str) -> tuple[RunConfig, set[str]]:

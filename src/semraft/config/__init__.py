@@ -1,5 +1,9 @@
 """The settings of a run as frozen dataclasses, and the named recipes. This package does not import torch."""
 
+from semraft.config.changes import changed as changed
+from semraft.config.changes import flat as flat
+from semraft.config.changes import with_seed as with_seed
+from semraft.config.changes import with_terms as with_terms
 from semraft.config.data import AugmentConfig as AugmentConfig
 from semraft.config.data import DataConfig as DataConfig
 from semraft.config.data import ShapesConfig as ShapesConfig
@@ -19,9 +23,6 @@ from semraft.config.run import OptimConfig as OptimConfig
 from semraft.config.run import Precision as Precision
 from semraft.config.run import Recompute as Recompute
 from semraft.config.run import RunConfig as RunConfig
-from semraft.config.run import changed as changed
-from semraft.config.run import flat as flat
-from semraft.config.run import with_terms as with_terms
 from semraft.config.term import TermConfig as TermConfig
 from semraft.config.term import parse_term as parse_term
 from semraft.config.term import term_text as term_text

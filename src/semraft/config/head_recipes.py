@@ -1,7 +1,8 @@
 """The configurations that train the heads `segmentation` and `warp-occlusion` (docs/train.md)."""
 
+from semraft.config.changes import changed, with_terms
 from semraft.config.data import AugmentConfig, DataConfig
-from semraft.config.run import Head, ModelConfig, OptimConfig, RunConfig, changed, with_terms
+from semraft.config.run import Head, ModelConfig, OptimConfig, RunConfig
 
 Described = dict[str, tuple[str, RunConfig]]
 """The description and the configuration of each recipe, by name."""

@@ -5,8 +5,9 @@ import json
 from pathlib import Path
 from typing import Any
 
+from semraft.config.changes import flat
 from semraft.config.migration import read_upgraded
-from semraft.config.run import RunConfig, flat
+from semraft.config.run import RunConfig
 from semraft.storage.paths import user_path
 from semraft.storage.records import validate_schema
 

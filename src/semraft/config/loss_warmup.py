@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from semraft.config.run import RunConfig, changed
+from semraft.config.changes import changed
+from semraft.config.run import RunConfig
 from semraft.config.term import TermConfig
 
 MEASURED_STEPS = 8

@@ -5,8 +5,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from semraft.config.architectures import architecture_of
+from semraft.config.changes import changed, flat
 from semraft.config.json_files import to_json
-from semraft.config.run import RunConfig, changed, flat
+from semraft.config.run import RunConfig
 from semraft.system.notices import option
 
 MICRO_BATCH = "optim.micro_batch"

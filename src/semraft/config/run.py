@@ -6,11 +6,10 @@ This module does not import torch, which keeps `--help` fast. Each field's docst
 import dataclasses
 import math
 import typing
-from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
-from semraft.config.architectures import ARCHITECTURES, FlowLoss
+from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig
 from semraft.config.ranges import require, require_range
 from semraft.config.term import TermConfig, parse_term
@@ -65,8 +64,8 @@ class ModelConfig:
     weights: str = ""
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, a file of semraft,
     RAFT, SEA-RAFT or torchvision, or the name of a plugin's pretrained network. `random` trains from
-    scratch. Default: the weights that `semraft recipes` names for a fine-tuning recipe, and otherwise random.
-    """
+    scratch. `{seed}` in a path stands for the run's seed. Default: the weights that `semraft recipes` names
+    for a fine-tuning recipe, and otherwise random."""
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Whether batch norm statistics are updated. `auto` freezes them if the network is pretrained. A frozen
     layer always keeps its statistics."""
@@ -330,7 +329,7 @@ class RunConfig(_WithOrigin):
     """Faults and bugs to inject into training for experiments. Leave this empty in a normal run."""
     when_worse: Literal["go-on", "stop", "lower-rate", "drop-term"] = "go-on"
     """What to do when a run goes wrong. `go-on` only reports it, and `stop` ends the run. `lower-rate` rolls
-    back to the last sound checkpoint and halves the learning rate. `drop-term` rolls back and removes the
+    back to the last healthy checkpoint and halves the learning rate. `drop-term` rolls back and removes the
     loss term that caused the problem, or halves the rate if no term did. A run of more than 180 steps acts
     only on a certain fault, or on a divergence that two validations show."""
     saved_pairs: int = 8
@@ -339,9 +338,9 @@ class RunConfig(_WithOrigin):
     """Whether to compile the training step, and on a GPU to replay it as a CUDA graph. `auto` does so on a
     GPU if enough steps remain to repay the compilation."""
     start_step: int = 0
-    """Enter the schedule after this step, which the initial weights have reached in another run. The learning
-    rate, the batches, the terms' schedules and the validations continue from there. The optimizer's moments
-    are estimated before the first update."""
+    """Continue the schedule after this step, which the initial weights have reached in another run. The
+    learning rate, the batches, the terms' schedules and the validations go on from there. The optimizer's
+    moments are estimated before the first update."""
 
     def __post_init__(self) -> None:
         store_plain_values(self)
@@ -353,71 +352,3 @@ class RunConfig(_WithOrigin):
         require(not (self.deterministic and adds_atomically), "model.correlation", "on-demand", expected)
         require(bool(self.clearml_project.strip()), "clearml-project", self.clearml_project, "a name")
         require(0 <= self.seed < 2**63, "seed", self.seed, "0 or more, below 2^63")
-
-
-def changed[Part](config: Part, **fields: Any) -> Part:
-    """Return a copy of a configuration with some fields replaced. A dictionary updates a nested part.
-
-    As with the options of a command, other weights then determine the architecture, the iterations and the
-    weights of the recipe's terms, except for the fields that are given here.
-
-    Examples:
-        >>> changed(RunConfig(), seed=3, data={"crop": (64, 96), "world": {"seed": 7}}).data.world.seed
-        7
-    """
-    values = {
-        name: changed(getattr(config, name), **value) if isinstance(value, dict) else value
-        for name, value in fields.items()
-    }
-    # mypy cannot bound a type variable to all dataclasses.
-    result = dataclasses.replace(config, **values)  # type: ignore[type-var]
-    return _with_origin(result, config, dotted_names(fields))
-
-
-def _with_origin[Part](result: Part, source: Part, written: set[str]) -> Part:
-    if isinstance(source, RunConfig):
-        object.__setattr__(result, "_origin", origin_of(source, written))
-    return result
-
-
-def origin_of(config: RunConfig, later: Collection[str] = ()) -> tuple[RunConfig, set[str]]:
-    """Return the configuration that `changed` and `with_terms` began with, and the fields that were set.
-
-    Args:
-        later: The fields that are set next. Later weights replace a built-in architecture with their own.
-    """
-    origin, written = getattr(config, "_origin", (config, set()))
-    if "model.weights" in later and config.model.arch in ARCHITECTURES:
-        written = written - {"model.arch"}
-    return origin, {*written, *later}
-
-
-def dotted_names(fields: Mapping[str, Any]) -> set[str]:
-    """Return the dotted names of the fields that keywords set. A whole `LossConfig` sets all of its own."""
-    parts = {
-        name: dataclasses.asdict(value)
-        for name, value in fields.items()
-        if dataclasses.is_dataclass(value) and not isinstance(value, type)
-    }
-    return set(flat({**fields, **parts}))
-
-
-def with_terms(config: RunConfig, *terms: str) -> RunConfig:
-    """Return a copy of a configuration with more loss terms, given in the syntax of `parse_term`.
-
-    Examples:
-        >>> [term.name for term in with_terms(RunConfig(), "census:0.5").loss.terms]
-        ['census']
-    """
-    loss = changed(config.loss, terms=(*config.loss.terms, *map(parse_term, terms)))
-    # The other terms stay the recipe's.
-    return _with_origin(dataclasses.replace(config, loss=loss), config, set())
-
-
-def flat(tree: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
-    """Flatten nested fields to dotted names: {"optim": {"batch": 6}} becomes {"optim.batch": 6}."""
-    leaves: dict[str, Any] = {}
-    for name, value in tree.items():
-        path = f"{prefix}{name}"
-        leaves |= flat(value, f"{path}.") if isinstance(value, Mapping) else {path: value}
-    return leaves

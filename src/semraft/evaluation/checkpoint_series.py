@@ -8,6 +8,7 @@ from typing import Any
 
 from torch import Tensor
 
+from semraft.models.tensor_files import read_tensors
 from semraft.runs.checkpoints import UNTRAINED, kept_checkpoints
 from semraft.runs.find import run_of
 from semraft.storage.paths import absolute_path
@@ -20,6 +21,7 @@ NOT_A_STEP = re.compile(
 )
 """A number after one of these words distinguishes runs, and not the checkpoints of one run."""
 STEP_WORD = re.compile(r"(?<![a-z])(step|it|iter|iteration|epoch|ep|e|ckpt|checkpoint|model)s?[-_=]?$")
+MIN_NAMED_STEP = 500
 USUAL_SEEDS = {42, 1234}
 SCORE_OR_EPOCH = re.compile(r"(?<![a-z])(epoch|epe|fl|val|(val|train).loss)[-_=]?$|loss=$")
 """A number after one of these words changes with the step."""
@@ -50,6 +52,15 @@ def read_step(content: Mapping[str, Any]) -> int | None:
         if isinstance(step, int) and 0 <= step < 2**63:
             return step
     return None
+
+
+def step_of_file(file: Path) -> int | None:
+    """Return the step that a checkpoint stores, or else one in its name that is too large for an epoch."""
+    content = read_tensors(file)
+    if isinstance(content, Mapping) and (stored := read_step(content)) is not None:
+        return stored
+    ((named,),) = group_series([CheckpointFile(name="", file=file, arch="", step=None)])
+    return named.step if named.step and named.step >= MIN_NAMED_STEP else None
 
 
 def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointFile]]:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from pathlib import Path
 from statistics import geometric_mean
+from typing import TypeGuard
 
 import torch
 from torch import Tensor
@@ -101,6 +102,13 @@ def capture_upsampling(model: IterativeNetwork, pair: FlowSample) -> tuple[Tenso
     return captured[-1]
 
 
+def can_try_factor(model: FlowNetwork) -> TypeGuard[IterativeNetwork]:
+    """Return whether a network has RAFT's mask, and can run on the trial's pairs."""
+    if model.plugin or not isinstance(model, IterativeNetwork):
+        return False
+    return isinstance(getattr(model, "mask_head", None), MaskHead) and model.conditioning == "none"
+
+
 def measure_ratio(model: IterativeNetwork) -> float:
     """Return the EPE without the factor divided by the EPE with it, as a mean over a few synthetic pairs."""
     ratios = []
@@ -117,10 +125,7 @@ def describe_factor(model: FlowNetwork, weights: object, is_unscaled: bool) -> s
     """Return a notice if a file is stated to lack the factor, or if a trial suggests that. Else return ""."""
     if is_unscaled:
         return f"taken as trained without RAFT's factor 0.25 ({option('unscaled_mask')})"
-    if not is_foreign_file(weights) or model.plugin or not isinstance(model, IterativeNetwork):
-        return ""
-    has_mask = isinstance(getattr(model, "mask_head", None), MaskHead)
-    if not has_mask or model.conditioning != "none" or measure_ratio(model) >= MAX_RATIO:
+    if not (is_foreign_file(weights) and can_try_factor(model)) or measure_ratio(model) >= MAX_RATIO:
         return ""
     return (
         "a short trial on synthetic pairs has a lower error without RAFT's factor 0.25 on the upsampling's "

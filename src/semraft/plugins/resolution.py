@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from semraft.config import ModelConfig, RunConfig, changed
+from semraft.config.changes import SEED_PLACEHOLDER, with_seed
 from semraft.config.run_span import require_start_step
 from semraft.plugins.initial_weights import is_random_start, with_recipe_weights
 from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
@@ -24,6 +25,8 @@ def resolve_config(
 ) -> RunConfig:
     """Resolve the architecture, a plugin's or the recipe's weights, batch norm and the loss, in this order.
 
+    Weights with `{seed}` are read for the seed of `config`, and keep their placeholder for the other seeds.
+
     Args:
         base: The configuration before the options.
         config: The configuration after the options.
@@ -34,6 +37,8 @@ def resolve_config(
         begun: The configuration of a run that the request continues, or of one in its study.
     """
     base, config = map(_with_expanded_paths, (base, config))
+    pattern = config.model.weights
+    base, config = (with_seed(each, config.seed) for each in (base, config))
     is_random = is_random_start(config)
     if is_random:
         config = changed(config, model={"weights": ""})
@@ -57,7 +62,8 @@ def resolve_config(
     if is_stored:
         config = reset_batch_norm(base, config, stated_fields)
     require_start_step(config)
-    return fit_to_network(base, config, stated_fields, begun)
+    config = fit_to_network(base, config, stated_fields, begun)
+    return changed(config, model={"weights": pattern}) if SEED_PLACEHOLDER in pattern else config
 
 
 def _with_expanded_paths(config: RunConfig) -> RunConfig:

@@ -111,7 +111,7 @@ def _holds_config(path: Path, config: str) -> bool:
         if path.read_text(encoding="utf-8") == config:
             return True
         wanted = flat(json.loads(config))
-        settings = {name: wanted[name] for name in RESUMABLE_FIELDS}
+        settings = {name: wanted[name] for name in (*RESUMABLE_FIELDS, "output")}
         return to_json(with_settings(load_config(path), settings)) == config
     except DamagedFile, ValueError, KeyError:
         return False

@@ -7,8 +7,8 @@ from contextlib import contextmanager, redirect_stderr, suppress
 from pathlib import Path
 
 from semraft.config import RunConfig, changed, load_config
+from semraft.config.changes import origin_of
 from semraft.config.loss_warmup import without_loss_warmup
-from semraft.config.run import origin_of
 from semraft.plugins.other_networks import ITERATIONS, find_own_settings
 from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG

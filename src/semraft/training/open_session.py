@@ -42,6 +42,7 @@ from semraft.training import run_data
 from semraft.training.checks.decoder_classes import label_warnings, settle_classes
 from semraft.training.checks.gradient_checks import try_shares
 from semraft.training.checks.plugin_checks import try_plugin_parts, try_validation_pair
+from semraft.training.checks.start_plan import describe_start
 from semraft.training.checks.validation_pairs import separate_validation
 from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.decoded_fields import for_training, for_validation
@@ -113,7 +114,7 @@ def open_session(
             # A function may have imported further files in the trial.
             session.state.plugins = used_plugins(replace(session.config, loss=asked.loss))
             if processes.is_main:
-                _write_records(session, asked, device, record, changes, without_gradient)
+                _write_records(session, request, device, record, changes, without_gradient)
             _open_outputs(session, device, held)
         share_batch_norm(session.state, session.config, device, processes.is_main)
         steps_left = session.last_step - session.state.step
@@ -253,7 +254,7 @@ def _try_first_batch(session: Session) -> list[str]:
 
 def _write_records(
     session: Session,
-    asked: RunConfig,
+    request: RunRequest,
     device: torch.device,
     record: dict[str, Any] | None,
     changes: list[str],
@@ -268,11 +269,11 @@ def _write_records(
             record_code_changes(environment, state, config, without_gradient)
             add_warnings(environment, changes)
             record_new_files(environment, session.validation, config)
-        keep_planned_weights(run, asked, state.step)
-        record_extension(run, asked, device, session.processes)
+        keep_planned_weights(run, request.config, state.step)
+        record_extension(run, request.config, device, session.processes)
     else:
-        if config.model.weights:
-            inform(f"initial weights: {config.model.weights}")
+        if not request.validate_only:
+            inform(f"plan: {describe_start(config, session.last_step)}")
         _write_run(run, config, record | _describe_code(state, without_gradient))
     with editing_environment(run) as environment:
         if state.step < config.optim.steps:

@@ -21,12 +21,14 @@ from semraft.training.faults.fault_config import UNSCALED_MASK
 from semraft.training.state import TrainingState
 
 
-def remove_factor(weights: str, state: TrainingState) -> None:
-    """Give a new run the network that its initial weights describe if the factor is missing.
+def has_enlarged_layer(weights: str) -> bool:
+    """Return whether weights descend from a run without the factor, and so hold its ordinary network."""
+    return any(UNSCALED_MASK in stage.get("altered", ()) for stage in history_of(weights))
 
-    Weights that descend from a run without the factor already have the enlarged layer.
-    """
-    if not any(UNSCALED_MASK in stage.get("altered", ()) for stage in history_of(weights)):
+
+def remove_factor(weights: str, state: TrainingState) -> None:
+    """Give a new run the network that its initial weights describe if the factor is missing."""
+    if not has_enlarged_layer(weights):
         _scale_last_layer(state, 1 / RAFT_FACTOR)
 
 
