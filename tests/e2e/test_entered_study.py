@@ -42,7 +42,7 @@ def test_a_paused_study_is_compared_at_its_pause_and_continues_exactly():
     assert "not done" not in summary["verdict"]["headline"]
     assert "after step 2" in summary["setup"]
     assert {mean["step"] for mean in summary["initial"]["means"]} == {2}
-    assert {entry["step"] for entry in summary["by_step"]} == {3}
+    assert {run["step"] for run in summary["runs"]} == {3}
 
     assert run_study(*OPTIONS) == 0
     assert compared_steps() == [5, 5]

@@ -166,7 +166,6 @@ def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
     }
     assert summary["missing"] == []
     assert summary["verdict"]["results"][0]["control"] == "v1-no-labels"
-    assert {entry["step"] for entry in summary["by_step"]} == {1, 2}
     assert len(list((toy / "study" / "initial" / "runs").iterdir())) == 1
     page = (toy / "study" / "report.html").read_text("utf-8")
     assert "semantic-v1 loss of v1 over step" in page

@@ -189,11 +189,11 @@ def test_settings_that_differ_from_the_run_are_reported(tmp_path: Path) -> None:
     assert why in found[str(path)].to_json()["unlike_validation"]
 
 
-def test_published_scores_stand_beside_ones_own(tmp_path: Path) -> None:
-    for dataset in ("kitti", "viper"):
-        synthesize(tmp_path / dataset, dataset, train=1, val=1, size=(64, 96), seed=0, progress=False)
-        printed = table(scored(tmp_path / dataset, "refuse", dataset=dataset))
-        assert ("RAFT small 7.66 px" in printed) == (dataset == "kitti")
+def test_published_scores_do_not_stand_beside_generated_frames(tmp_path: Path) -> None:
+    synthesize(tmp_path, "kitti", train=1, val=1, size=(64, 96), seed=0, progress=False)
+    printed = table(scored(tmp_path, "refuse", dataset="kitti"))
+    assert "generated" in printed
+    assert "published" not in printed
 
 
 def test_python_has_the_options_and_the_results_of_the_command(tmp_path):

@@ -54,11 +54,11 @@ def describe_findings(numbers: Summary) -> list[str]:
     if risen := list(filter(_measure_rise, others)):
         who = f"{counted(len(risen), 'run')} of {name_variants(run['variant'] for run in risen)}"
         size = f"{'up to ' * (len(risen) > 1)}{100 * max(map(_measure_rise, risen)):.0f} %"
-        return [*lines, *harms, f"{subject} broke{when}, but the error of {who} is {size} above its best."]
+        return [*lines, *harms, f"{subject} diverged{when}, but the error of {who} is {size} above its best."]
     with_start = {change["variant"] for change in numbers["initial"]["changes"]}
     judged = [run for run in others if run["finished"]] or others
     is_known = not harms and all(run["variant"] in with_start or _has_trend(run) for run in judged)
-    return [*lines, *harms, f"{subject} {'got worse' if is_known else 'broke'}{when}."]
+    return [*lines, *harms, f"{subject} {'got worse' if is_known else 'diverged'}{when}."]
 
 
 def _has_failed(run: RunOutcome) -> bool:

@@ -75,11 +75,11 @@ def _format_pct(size_pct: float) -> str:
     return f"{size_pct:.0f} %" if size_pct >= 1 else "less than 1 %"
 
 
-def loss_floors(groups: Plotted) -> Iterator[LossFloor]:
+def loss_floors(groups: Plotted, step: int | None) -> Iterator[LossFloor]:
     """Yield an entry for each variant's terms that act on the flow and were evaluated on the ground truth."""
     for color, variant, runs in list_matched(groups):
         terms = [term["name"] for term in runs[0].config.get("loss.terms", ())]
-        logs = [(_read(run, HEALTH), _read(run, PULSE)) for run in runs if terms]
+        logs = [(_read(run, HEALTH, step), _read(run, PULSE, step)) for run in runs if terms]
         for term in terms:
             records = [lines_with_floor(health, pulse, term) for health, pulse in logs]
             steps, floors, values = _mean_over_seeds(records, f"floor_{term}", f"value_{term}")
@@ -113,9 +113,9 @@ def _find_course(losses: np.ndarray) -> tuple[float, float] | None:
     return (first, float(losses[-quarter:].mean())) if len(losses) > 1 and first > 0 else None
 
 
-def _read(run: Run, name: str) -> Series:
+def _read(run: Run, name: str, step: int | None) -> Series:
     """Read one of the monitor's files up to the reported step."""
-    return series(read_lines(run.path / name, StepLine).records).between(0, run.result_step or run.steps)
+    return series(read_lines(run.path / name, StepLine).records).between(0, step or run.steps)
 
 
 def _mean_over_seeds(records: Sequence[Series], *names: str) -> tuple[np.ndarray, ...]:

@@ -1,4 +1,4 @@
-"""A study's answer begins with the runs that broke, and then says how the variants stood before."""
+"""A study's answer begins with the runs that broke, and its table shows how the variants stood before."""
 
 import json
 import re
@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from semraft.config import changed
+from semraft.results.report.text_forms import full_text, short_summary
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.runner import report
@@ -50,13 +51,13 @@ def summarize(folder, **variants):
 def test_v1_led_and_then_diverged(tmp_path):
     v1 = [((*LEADING[:2], 5, end), None) for end in (6, 19, 21)]
     summary = summarize(tmp_path, base=STABLE, v1=v1)
-    broken, scores, choice, before, end = summary["verdict"]["headline"].split(". ", 4)
+    broken, healthy, end = summary["verdict"]["headline"].split(". ")
     assert all(part in broken for part in ("3 of 3", '"v1"', "diverged", "75000", "healthy at step 50000"))
-    assert all(part in scores for part in ("EPE on training pairs", "EPE on kitti", "75000"))
-    assert all(part in choice for part in ("50000", "afterwards"))
-    assert '"v1" is better than "base" by 10.0 %' in before
+    assert healthy.startswith("No other run got worse")
     assert "no significant" not in end
-    assert [entry["reason"] for entry in summary["by_step"]] == [None, None, None, "broken-runs"]
+    for text in (short_summary(summary), full_text(summary)):
+        assert re.search(r"on kitti at step 50000.*\n(.*\n)?v1 +base .*10\.0 %.*better", text)
+        assert "not a fair test" in " ".join(text.split())
     earlier = summarize_study(tmp_path, 50_000)[1]
     assert earlier["broken"] == summary["broken"]
     assert earlier["verdict"]["headline"].startswith(broken)

@@ -5,7 +5,7 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.results.analysis.caveats import caveats, replicate_caveats
+from semraft.results.analysis.caveats import caveats, replicate_caveats, warning_texts
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare
 from tests.unit.results.analysis.fake_runs import make_config, make_environment, make_run, make_study
@@ -118,7 +118,8 @@ def test_uneven_and_repeated_seeds(tmp_path: Path) -> None:
     ]
     said = texts(runs, "warning")
     assert re.search(r"world-base: .*more than once.*\[0, 0\]", said)
-    assert re.search("seeds.*world-base: 0, 0; world-semantic-v1: 1", said)
+    said = " ".join(warning_texts(compare(runs, {}, "world-base")))
+    assert "only seed 0 (world-base: 0, 0; world-semantic-v1: 1)" in said
 
 
 def test_versions_warnings_and_unreadable_validation_pairs(tmp_path: Path) -> None:

@@ -44,7 +44,7 @@ def test_a_row_has_the_change_and_its_interval(tmp_path):
     assert list(map(float, printed_intervals(numbers)[0][0])) == pytest.approx(ends, abs=0.051)
     assert "80 % power" in list(verdict_cards(numbers))[1].remarks
     assert "no significant" in null["text"]
-    assert numbers["verdict"]["headline"] == f"{good['text']} {null['text']}"
+    assert numbers["verdict"]["headline"] == f"No run got worse up to step 400. {good['text']} {null['text']}"
 
 
 @pytest.mark.extended

@@ -74,7 +74,7 @@ def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
 def test_a_run_outside_a_study_uses_its_own_first_validation(tmp_path):
     run = make_run(tmp_path / "run", validated=(0, 400))
     text = " ".join(write_report([run], tmp_path / "report.html").split())
-    assert re.search(r"2\.000 px with \S+ and 3\.000 px with the initial weights", text)
+    assert re.search(r"initial weights - 3\.000 .* world-base 1 \*2\.000", text)
 
 
 def test_a_start_that_was_scored_on_other_pairs_is_not_used(tmp_path):

@@ -58,7 +58,7 @@ def test_a_run_that_stays_worse_has_not_recovered(tmp_path):
         "suspected"
     ]
     assert claims_of(summary) == {"kitti": "undecided"}
-    assert "start 3.00, best 2.00, last 6.10 or 0.87 times" in summary["verdict"]["headline"]
+    assert "start 3.00, best 2.00, last 6.10 at step 400, or 0.87 times" in summary["verdict"]["headline"]
 
 
 def test_the_gate_reads_the_metric_that_is_compared(tmp_path):
@@ -106,5 +106,5 @@ def test_a_control_without_runs_is_named_and_an_unfinished_run_has_not_failed(tm
     assert summary["verdict"]["results"][0]["untested_control"] == CONTROL
     answer = summary["verdict"]["headline"]
     assert f'its control "{CONTROL}"' in answer
-    assert "Unfinished runs" in answer
+    assert "7 of 8 runs done" in answer
     assert "ailed" not in str([answer, summary["warnings"]])

@@ -49,9 +49,9 @@ def test_a_region_with_other_pixels_is_not_compared(two_runs):
     assert any("boundary" in caveat.text for caveat in caveats(runs, numbers))
 
 
-def test_no_step_is_compared_on_other_ground_truth(two_runs):
+def test_nothing_is_compared_on_other_ground_truth(two_runs):
     runs = [rewrite(run, SPLIT, **{zero_flow_name("epe"): 5 + n}) for n, run in enumerate(two_runs)]
-    assert compare(runs, {}, "base")["by_step"] == []
+    assert compare(runs, {}, "base")["comparisons"] == []
 
 
 @pytest.mark.extended

@@ -50,8 +50,9 @@ def test_the_summary_holds_the_numbers_of_the_files(tmp_path: Path) -> None:
         ("world-semantic-v1", 7, 400, 1.0),
     ]
     means = {mean["variant"]: (mean["seeds"], mean["metrics"]["epe"]) for mean in numbers["means"]}
-    assert means == {"world-base": (2, 2.5), "world-semantic-v1": (2, 1.75)}
-    assert numbers["means"][0]["spread"]["epe"] == pytest.approx(0.5**0.5)
+    assert means == {"world-base": (1, 3.0), "world-semantic-v1": (1, 2.5)}
+    (alone,) = compare(two_variants(tmp_path / "alone")[:2], {}, "world-base")["means"]
+    assert (alone["metrics"]["epe"], alone["spread"]["epe"]) == pytest.approx((2.5, 0.5**0.5))
     assert numbers["splits"] == {SPLIT: {"pairs": 2, "comparable": True}}
 
 
@@ -202,7 +203,7 @@ def test_duplicate_seeds_are_named_and_not_counted(tmp_path: Path) -> None:
     assert numbers["duplicate_seeds"] == [{"variant": "v1", "seed": 2, "of": 0, "same": ["sample order"]}]
     assert comparison(numbers, "v1")["by_seed"].keys() == {"0", "1"}
     assert [run["seed"] for run in numbers["runs"] if not run["counted"]] == [2]
-    assert {mean["variant"]: mean["seeds"] for mean in numbers["means"]} == {"base": 3, "v1": 2}
+    assert {mean["variant"]: mean["seeds"] for mean in numbers["means"]} == {"base": 2, "v1": 2}
     assert comparison(numbers, "v1")["reason"] == "too-few-seeds"
 
 

@@ -78,7 +78,6 @@ def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_
         for reference, words in (("base", '"base"'), ("control", 'its control "control"')):
             assert re.search(f"objects {reference} {row}", text)
             assert f"{words} on people and vehicles by 20.0 % but worse on all pixels by 10.0 %" in text
-    assert re.search(r"most favorable step, \d+, .objects. is better .* but worse on all pixels", page)
 
 
 @pytest.mark.parametrize(("metric", "state"), [("epe", "undecided"), ("epe_objects", "better")])
@@ -116,13 +115,11 @@ def test_the_correction_counts_every_metric_of_the_answer(equal_runs, metric, te
     assert first["p_holm"] == pytest.approx(tests * first["crossed"]["p"])
 
 
-def test_earlier_steps_and_the_initial_weights_show_the_trade_too(equal_runs):
+def test_the_initial_weights_show_the_trade_too(equal_runs):
     runs = planted(equal_runs, objects=(1.1, 0.8))
     start = planted(equal_runs[:1])[0]
     start = replace(start, logged={SPLIT: {0: start.final(SPLIT)[1]}})
     numbers = compare(runs, {}, "base", metric="epe_objects", scored=[start])
-    last = [entry for entry in numbers["by_step"] if (entry["step"], entry["variant"]) == (400, "objects")]
-    assert [entry["outcome"] for entry in last] == [TRADE]
     assert result_of(numbers)["from_initial"] == "trade"
     assert re.search(
         '"objects" is better than the initial weights .* but worse', numbers["initial"]["changes"][1]["text"]

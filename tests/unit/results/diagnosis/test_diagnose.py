@@ -38,7 +38,7 @@ def test_the_terminal_shows_the_symptom_and_the_measured_cause(
 ) -> None:
     assert main.run(["diagnose", str(run)]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == f"{run.name}: sound, with a finding since step {ONSET} (step 120 of 120)"
+    assert lines[0] == f"{run.name}: healthy, with a finding since step {ONSET} (step 120 of 120)"
     assert lines[lines.index("Symptoms") + 1].startswith(f"  - spike since step {ONSET}: ")
     assert re.match("  - learning rate since step 61: .* 30 times", lines[lines.index("Measured causes") + 1])
     assert lines[-1] == f"page: {run / 'diagnosis.html'}"

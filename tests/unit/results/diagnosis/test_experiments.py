@@ -24,6 +24,7 @@ TUNED = changed(
 SOUND = (4.0, 3.0, 2.6, 2.4, 2.3, 2.2, 2.15, 2.1, 2.05, 2.02, 2.0)
 LATE = (*SOUND, 2.5, 3.5, 4.0, *[5.0] * 7)
 TERM, RATE, LOWER = "without semantic-v1", "at 0.1 times the learning rate", "at 0.01 times the learning rate"
+HOLDS = "first train with `--optim.learning-rate 0.0002` instead of 0.002"
 
 
 def write(folder, errors, config=TUNED, first_step=0, training=None, pulses=None):
@@ -168,14 +169,14 @@ def test_changes_that_do_not_apply_are_skipped(tmp_path):
     ("errors", "cures", "cause", "said"),
     [
         pytest.param({TERM: 1.9, RATE: 2.05}, [TERM], "semantic-v1", "the cause is", id="a rate that hides"),
-        pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "the cause is", id="hiding is best"),
+        pytest.param({TERM: 2.1, RATE: 1.95}, [TERM], "semantic-v1", "the weight 1 of", id="hiding is best"),
         pytest.param({RATE: 1.7}, [RATE], "rate", "the cause is", id="a rate that learns"),
-        pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "the cause is", id="in steps"),
-        pytest.param({RATE: 2.0, LOWER: 2.01}, [], "", "hides any fault", id="only a rate holds"),
+        pytest.param({RATE: 2.9, LOWER: 1.7}, [LOWER], "rate", "learning-rate 2e-05", id="in steps"),
+        pytest.param({RATE: 2.0, LOWER: 2.01}, [], "", HOLDS, id="only a rate holds"),
         pytest.param({TERM: 1.9, RATE: 1.7}, [RATE, TERM], "", "Several", id="several"),
-        pytest.param({"with other batches": 2.9, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="chance"),
+        pytest.param({"with other batches": 2.9, RATE: 2.0, LOWER: 2.0}, [], "", HOLDS, id="chance"),
         pytest.param({"unchanged": 2.1, TERM: 1.5}, [], "", "does not match", id="not again"),
-        pytest.param({"unchanged": 5.5, TERM: 2.8, RATE: 2.0, LOWER: 2.0}, [], "", "No change", id="nearly"),
+        pytest.param({"unchanged": 5.5, TERM: 2.8, RATE: 2.0, LOWER: 2.0}, [], "", HOLDS, id="nearly"),
     ],
 )
 def test_the_conclusion_from_the_errors(tmp_path, errors, cures, cause, said):
@@ -211,14 +212,17 @@ def test_the_terminal_the_page_and_the_report_show_the_result(tmp_path, capsys):
     repeat(run, {TERM: 1.9, RATE: 2.05})
     assert main.run(["diagnose", str(run), "--json"]) == 0
     first, second, *others = json.loads(capsys.readouterr().out)["experiments"]
-    assert first == {"change": TERM, "epe": 1.9, "cures": True}
-    assert second == {"change": RATE, "epe": 2.05, "cures": False}
+    assert first == {"change": TERM, "epe": 1.9, "cures": True, "holds": True}
+    assert second == {"change": RATE, "epe": 2.05, "cures": False, "holds": True}
     page = Page((run / "diagnosis.html").read_text("utf-8"))
     assert ("div", {"class": "verdict ill"}) in page.tags
     chart = json.loads(
         next(attributes["data-chart"] for _, attributes in page.tags if "data-chart" in attributes)
     )
     assert [line["y"][-1] for line in chart["lines"]] == [1.9, 2.05, *[4.0] * len(others)]
+    assert chart["logarithmic"]
+    assert "`" not in page.text
+    assert all(part in page.text for part in ("peak 0.002", "semantic-v1: weight 1", "only holds the error"))
     assert "the loss term semantic-v1" in write_report([run], tmp_path / "report.html")
 
 

@@ -98,15 +98,17 @@ def test_the_guard_acts_on_the_step_after_the_second_high_validation():
     assert not any(map(guard.find_stop, guard.late_records()[:2]))
 
 
-def test_an_overview_counts_a_recovered_run_as_sound():
+def test_an_overview_counts_a_recovered_run_as_healthy():
     records = {
         "recovered": validated((*HEALTHY, 1.9, 1.9, 1.0, 1.0)),
         "diverged": validated((*HEALTHY, 2.5, 3.0)),
     }
     without_details = {"experiments": None, "against": None, "other": None, "notes": (), "cut_logs": ()}
     diagnoses = [
-        Diagnosis(run=Path(name), record=record, verdict=judge(record), **without_details)
+        Diagnosis(
+            run=Path(name), record=record, optim=record.config.optim, verdict=judge(record), **without_details
+        )
         for name, record in records.items()
     ]
     assert [diagnosis.outcome for diagnosis in diagnoses] == list(records)
-    assert overview(None, diagnoses).startswith("1 of 2 runs are sound\n")
+    assert overview(None, diagnoses).startswith("1 of 2 runs are healthy\n")

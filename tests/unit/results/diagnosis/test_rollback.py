@@ -60,7 +60,7 @@ def test_the_settings_that_a_rollback_changes(
     wish: Literal["lower-rate", "drop-term"], term: str, dropped: str, rate_frac: float
 ) -> None:
     config = replace(CONFIG, when_worse=wish, optim=CONFIG.optim.extended(9, peak=1e-5))
-    found = plan(config, wrong(101, term), seen_at=130, sound=(0, 60, 100, 120))
+    found = plan(config, wrong(101, term), seen_at=130, saved=(0, 60, 100, 120))
     assert found is not None
     assert (found.step, found.dropped, found.rate_frac) == (100, dropped, rate_frac)
     after = apply_rollbacks(config, [found, found])
@@ -80,4 +80,4 @@ def test_a_dead_term_does_not_discard_a_run_after_its_last_step() -> None:
 
 
 def test_a_checkpoint_of_the_first_bad_step_is_not_sound() -> None:
-    assert plan(CONFIG, wrong(100), seen_at=130, sound=(100, 120)) is None
+    assert plan(CONFIG, wrong(100), seen_at=130, saved=(100, 120)) is None

@@ -11,6 +11,7 @@ from semraft.config import changed
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.update_size import largest_update
+from semraft.results.diagnosis.verdict import judge
 from semraft.results.report.diagnosis_section import as_text
 from semraft.system.quoting import shell_command
 from tests.unit.results.diagnosis.made_runs import (
@@ -153,7 +154,7 @@ def test_a_folder_of_runs_gets_one_line_per_run(tmp_path, capsys):
     (tmp_path / "other" / "config.json").write_text("{}")
     assert main.run(["diagnose", str(tmp_path)]) == 0
     title, bad, good, details = capsys.readouterr().out.splitlines()
-    assert ("2 of 2" in title, "learning rate" in bad, "sound (" in good) == (True, True, True)
+    assert ("2 of 2" in title, "learning rate" in bad, "healthy (" in good) == (True, True, True)
     assert details.endswith(shell_command("semraft", "diagnose", runs / "bad one"))
     (runs / "good" / "pulse.jsonl").write_text("corrupt\n")
     assert main.run(["diagnose", str(tmp_path), "--json"]) == 1
@@ -162,3 +163,26 @@ def test_a_folder_of_runs_gets_one_line_per_run(tmp_path, capsys):
         ["worse"],
         [str(runs / "good")],
     )
+
+
+@pytest.mark.parametrize(("best", "healthy_step"), [(FLOOR, None), (FLOOR / 2, 300)])
+def test_a_run_that_never_beat_zero_flow_was_never_healthy(tmp_path, best, healthy_step):
+    diagnosis = diagnosed(tmp_path, scored({100: 1.1 * best, 200: best, 300: best, 400: 9, 500: 20}), 500)
+    assert diagnosis.to_json()["healthy_step"] == healthy_step
+    assert ("healthy" in as_text(diagnosis)) == bool(healthy_step)
+
+
+def test_a_score_before_a_loss_that_was_not_finite_has_its_step(tmp_path):
+    run = write_run(tmp_path / "run", pulses=[{"step": 3, "flow_loss": None}], metrics=scored({0: 0.41}))
+    text = as_text(diagnose(run))
+    assert "0.41 at step 0" in text
+    assert "last 0.41" not in text
+
+
+@pytest.mark.parametrize(("values", "is_dead"), [((0, 0), True), ((0.3, 0.3), True), ((0, 0.3), False)])
+def test_a_paused_run_has_a_dead_term_unless_it_met_its_pixels_after_the_trial(values, is_dead):
+    lines = [
+        {"step": at, "value_matching": value, "weight_matching": 1} for at, value in enumerate(values, 1)
+    ]
+    record = replace(made(lines, healths=()), without_gradient=("matching",))
+    assert bool(judge(record).symptoms_named("dead-term")) == is_dead

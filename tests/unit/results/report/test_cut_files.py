@@ -60,7 +60,7 @@ def test_a_runs_page_names_its_cut_file_and_no_file_of_the_user(tmp_path, name):
     page = Page(Pages(tmp_path).current("/run/diagnosis.html")).text
     assert re.search(rf"run.{name}:? is truncated", page)
     assert not any(word in page for word in ("notes.txt", "mine.json", str(tmp_path)))
-    assert ("sound (step 120" in page) == (name == "verdict.json")
+    assert ("healthy (step 120" in page) == (name == "verdict.json")
 
 
 def test_a_variant_may_have_a_title_that_is_no_file_name(whole, tmp_path):

@@ -120,7 +120,7 @@ def test_a_variant_is_drawn_as_its_seeds_and_their_mean(tmp_path: Path) -> None:
         "world-base seed 42": ("seed", 0, [3.0]),
         "world-base seed 7 (unfinished)": ("apart", 0, [9.0]),
         "world-base mean of 2": ("variant", 0, [2.5]),  # Only steps that both seeds have.
-        "world-semantic-v1": ("variant", 1, [2.0, 1.0]),
+        "world-semantic-v1": ("apart", 1, [2.0, 1.0]),  # It has none of the base's seeds.
     }
     assert step_curves(plotted(runs), "kitti", "epe") == []
 

@@ -181,3 +181,9 @@ def test_a_divergence_shows_the_cited_curves_in_their_earlier_range(tmp_path, fi
     axes = figures[0].axes[0]
     assert 2.4 < axes.get_ylim()[1] < 3
     assert "6.52" in axes.texts[0].get_text()
+
+
+def test_the_bare_name_of_a_metric_selects_its_validation_curves(tmp_path, figures):
+    study = make_study(tmp_path, {"base": [0]}, scenes=2)
+    write_report([study], tmp_path / "curves.svg", figure=FigureOptions(curves=("epe_moving",)))
+    assert list(panels_of(figures[0])) == [(SPLIT, "EPE on moving objects (px)")]

@@ -53,16 +53,6 @@ def study(tmp_path):
 
 
 @pytest.mark.extended
-def test_the_difference_is_plotted_with_its_interval_over_seeds_and_scenes(study):
-    page = render(study)
-    assert [(e["step"], e["state"]) for e in page.summary["by_step"]] == [(200, "better"), (400, "worse")]
-    line, _ = lines_of(page, f"overall EPE on {SPLIT}: {V1} minus base")
-    assert line["y"] == pytest.approx([-0.3, 0.5])
-    half_px = 2.262 * np.linspace(-0.2, 0.2, 10).std(ddof=1) / 10**0.5  # The scenes dominate the variation.
-    assert [end[0] for end in line["interval"]] == pytest.approx([-0.3 - half_px, -0.3 + half_px], abs=0.002)
-
-
-@pytest.mark.extended
 def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(study):
     render(study)
     summary = (study / "summary.json").read_text("utf-8")
@@ -119,9 +109,7 @@ def test_a_step_without_a_validation_is_rejected(study, capsys):
 def test_runs_without_earlier_scores_per_pair_get_no_verdict_there(study):
     for run in (study / "runs").iterdir():
         shutil.rmtree(run / "validations")
-    early, last = render(study).summary["by_step"]
-    assert (early["reason"], early["interval"]["basis"]) == ("no-scene-scores", "only-seeds")
-    assert last["state"] == "worse"
+    assert render(study, step=200).summary["verdict"]["results"][0]["reason"] == "no-scene-scores"
 
 
 @pytest.mark.extended

@@ -38,7 +38,7 @@ def test_runs_are_diagnosed_without_their_pages(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(output_places, "TemporaryFile", refusing(errno.EACCES))
     assert main.run(["diagnose", str(runs[0])]) == 0
     printed = capsys.readouterr()
-    assert "sound" in printed.out
+    assert "healthy" in printed.out
     assert "--out" in printed.err
     assert main.run(["diagnose", str(tmp_path), "--json"]) == 0
     assert [entry["page"] for entry in json.loads(capsys.readouterr().out)["runs"]] == [None, None]

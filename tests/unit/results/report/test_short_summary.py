@@ -47,7 +47,11 @@ def test_any_result_gives_plain_sentences_and_a_short_table(equal_runs, seed):
     answer = numbers["verdict"]["headline"]
     assert max(sentence.count(";") for sentence in answer.split(". ")) <= 2
     assert "(" not in answer
-    assert all(row["text"] in answer for row in table_rows(numbers) if row["better_in"] or row["worse_in"])
+    rows = [row for row in table_rows(numbers) if "no-labels" not in row["variant"]]
+    results = [(row["variant"], row["against"], row["better_in"], row["worse_in"]) for row in rows]
+    stated = [result for row, result in zip(rows, results, strict=True) if row["text"] in answer]
+    assert stated == [r for at, r in enumerate(results) if at < 4 or (any(r[2:]) and r not in results[:at])]
+    assert answer.count(". ") == len(stated)
     text = short_summary(numbers)
     assert answer in " ".join(text.split())
     assert max(map(len, text.splitlines())) <= WIDTH
@@ -78,7 +82,6 @@ def test_the_records_declare_the_keys_of_a_summary(equal_runs):
         records.Result: numbers["verdict"]["results"][0],
         records.Comparison: numbers["comparisons"][0],
         records.ControlResult: numbers["controls"][0],
-        records.StepResult: numbers["by_step"][0],
     }
     for record, example in examples.items():
         assert record.__required_keys__ <= example.keys() <= record.__annotations__.keys()

@@ -24,17 +24,16 @@ def table_of(runs: list[Run]) -> Table:
     return table
 
 
-@pytest.mark.parametrize(("metric", "winner"), [("epe", 1.0), ("fl", 1.0), ("1px", 1.0), ("wauc", 1.0)])
-def test_the_best_follows_the_direction_of_the_metric(tmp_path: Path, metric: str, winner: float) -> None:
-    runs = two_variants(tmp_path)
-    table = table_of([runs[0], runs[3]])
+@pytest.mark.parametrize("metric", ["epe", "fl", "1px", "wauc"])
+def test_the_best_follows_the_direction_of_the_metric(tmp_path: Path, metric: str) -> None:
+    table = table_of(two_variants(tmp_path)[1:3])
     marked = [row.metrics["epe"] for row in table.variant_rows if metric in row.best]
-    assert marked == [winner]
+    assert marked == [2.5]
 
 
 def test_equal_as_written_is_equally_best(tmp_path: Path) -> None:
     runs = two_variants(tmp_path)
-    close = [rewrite(runs[0], SPLIT, epe=1.23411), rewrite(runs[3], SPLIT, epe=1.23409)]
+    close = [rewrite(runs[1], SPLIT, epe=1.23411), rewrite(runs[2], SPLIT, epe=1.23409)]
     table = table_of(close)
     assert [("epe" in row.best, row.text("epe")) for row in table.variant_rows] == [(True, "1.234")] * 2
 

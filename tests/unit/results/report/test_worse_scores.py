@@ -99,5 +99,4 @@ def test_seeds_that_differ_get_their_range_and_curves_claim_no_scenes(capsys):
     write_study(["epe", "kitti-epe"], onsets=(55_000, 70_000, 60_000))
     answer, page = report(capsys)
     assert "worse, beginning between steps 60000 and 75000" in answer
-    assert "95 % interval over the seeds" in " ".join(page.split())
     assert not re.search("seeds and scenes|on the same pairs|deciding test", page)
