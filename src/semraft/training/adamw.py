@@ -12,6 +12,8 @@ from torch.optim.adamw import adamw
 from semraft.training.muon import update_with_muon
 
 BETAS = 0.9, 0.999
+TORCH_SETTINGS = {"betas": BETAS, "amsgrad": False, "maximize": False, "decoupled_weight_decay": True}
+"""The fixed settings, which `torch.optim.AdamW` expects in the groups of a state that it loads."""
 
 
 class AdamW:
@@ -89,7 +91,7 @@ class AdamW:
         """Return the groups and the moments, with each weight replaced by its position."""
         positions = {weight: position for position, weight in enumerate(self.weights)}
         groups = [
-            group | {"params": [positions[weight] for weight in group["params"]]}
+            TORCH_SETTINGS | group | {"params": [positions[weight] for weight in group["params"]]}
             for group in self.param_groups
         ]
         state = {positions[weight]: moments for weight, moments in self.state.items()}

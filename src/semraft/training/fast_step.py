@@ -96,6 +96,7 @@ class FastStep:
                     return "a part of it waits for the GPU"
                 fast = compiled._replace(step=capture(compiled.step, batch, scalars))
         # The eager trial also shows that the memory suffices for a run's eager passes beside the graph.
+        # `grad` then keeps the eager gradients, whereas a graph writes its own, so only a step may read it.
         trials = [run_trial(passes, state, batch, scalars) for passes in (fast, eager)]
         problem = describe_difference(*trials)
         self._step = None if problem else fast.step

@@ -136,5 +136,7 @@ def undoing_steps(state: TrainingState) -> Iterator[None]:
             for tensor in state.optimizer.state[weight].values():
                 tensor.zero_()
         state.scaler.load_state_dict(scaler)
+        if state.scaler.is_enabled():  # Its state lacks the stage in which an error may have left it.
+            state.scaler._per_optimizer_states.clear()
         set_rate(state.optimizer, rate)
         state.whole = whole

@@ -11,6 +11,7 @@ import torch
 
 import semraft
 from semraft.config import changed, with_terms
+from semraft.data.block import block_of
 from semraft.losses.auxiliary_term import TermInputs
 from semraft.losses.terms import TERMS
 from semraft.models import memory
@@ -134,6 +135,23 @@ def test_a_run_continues_eagerly_as_if_nothing_had_been_tried(call, reason, eage
     assert "eager step" in (tmp_path / "environment.json").read_text("utf-8")
     for part in ("model", "unaveraged"):
         torch.testing.assert_close(last(tmp_path)[part], last(eager)[part], rtol=0, atol=0)
+
+
+def test_a_trial_that_fails_in_its_update_leaves_the_loss_scaler_usable(monkeypatch):
+    def fail_once(*_):
+        monkeypatch.undo()
+        raise torch.OutOfMemoryError("CUDA out of memory")
+
+    state = initial_state(CONFIG, torch.device("cpu"))
+    state.scaler = torch.amp.GradScaler("cpu", init_scale=4.0)
+    batch = block_of([semraft.open_dataset("world", size=(64, 64))[0]]).on(torch.device("cpu"))
+    monkeypatch.setattr(fast_step, "compile_regions", lambda: regions._call)
+    monkeypatch.setattr(state.optimizer, "step", fail_once)
+    with pytest.warns(SemraftWarning, match="eager step.*out of memory"):
+        result = training_step(
+            state, batch, CONFIG, fast_step=fast_step.FastStep(form="compiled", loss=CONFIG.loss)
+        )
+    assert result.row.pulse["optimizer_steps"] == 1
 
 
 def test_the_fast_step_waits_until_every_term_has_its_weight(tmp_path, monkeypatch):

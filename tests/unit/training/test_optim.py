@@ -1,5 +1,7 @@
 """The schedule is torch's OneCycleLR, as a pure function of the step."""
 
+import copy
+
 import pytest
 import torch
 from torch import nn
@@ -136,3 +138,19 @@ def test_a_layer_with_two_names_moves_once() -> None:
     model[0].running_mean.fill_(1)
     move_average(average, model, torch.tensor(0.9))
     assert (average[0].bias.item(), average[0].running_mean.item()) == pytest.approx((0.1, 0.1))
+
+
+def test_torchs_optimizer_continues_from_the_saved_state():
+    ours, theirs = (torch.nn.Parameter(torch.tensor([1.0, -2.0, 3.0])) for _ in range(2))
+    optimizer = make_optimizer(
+        torch.nn.ParameterList([ours]), OptimConfig(learning_rate=1.0, weight_decay=0.5)
+    )
+    ours.grad = torch.tensor([0.5, 0.1, -0.2])
+    optimizer.step()
+    theirs.data.copy_(ours)
+    loaded = torch.optim.AdamW([theirs])
+    loaded.load_state_dict(copy.deepcopy(optimizer.state_dict()))
+    ours.grad = theirs.grad = torch.tensor([-0.3, 0.4, 0.1])
+    optimizer.step()
+    loaded.step()
+    torch.testing.assert_close(theirs, ours)
