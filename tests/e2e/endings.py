@@ -39,6 +39,7 @@ from semraft.training.monitor import monitor
 from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState
 from tests.systems import kill_this_process
+from tests.unit.training.tiny_run import SHARED
 
 CONFIG = RunConfig(
     data=DataConfig(crop=(64, 64), workers=0, validation_pairs=1, world=WorldConfig(size=(64, 72), scenes=4)),
@@ -143,6 +144,10 @@ def sound(patch: Patch) -> None:
     """Patch nothing, for a healthy run."""
 
 
+def shared(patch: Patch) -> None:
+    """Patch nothing, for the comparison with one process."""
+
+
 def killed(patch: Patch) -> None:
     """Kill rank 1 in its fourth step. This must be the last case, because only rank 0 remains."""
     if RANK == 1:
@@ -155,10 +160,12 @@ def resumed(patch: Patch) -> None:
 
 
 AGREED = (not_finite, not_finite_scaled, gone_back, damaged, no_data, disk_full, no_gradient)
-CASES = (sound, asked, resumed, *AGREED, killed)
+CASES = (sound, shared, asked, resumed, *AGREED, killed)
 
 
 def config_of(case: Callable[[Patch], None]) -> RunConfig:
+    if case is shared:
+        return SHARED
     if case is gone_back:
         return replace(CONFIG, when_worse="lower-rate")
     if case is no_gradient:

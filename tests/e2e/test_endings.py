@@ -15,11 +15,15 @@ from pathlib import Path
 import pytest
 import torch
 
+from semraft.models.weights import build_model
+from semraft.training import loop
+from semraft.training.request import RunRequest
 from tests.e2e.commands import lines, on_two_processes, weights
 from tests.e2e.running import WHOLE, family, logged
 from tests.patience import PATIENCE_S
 from tests.preloaded import start_python, wait_for_exit
 from tests.systems import KILLED
+from tests.unit.training.tiny_run import SHARED
 
 pytestmark = pytest.mark.extended
 
@@ -52,6 +56,19 @@ def ended(folder: Path, case: str) -> list[str]:
 
 def last_step(folder: Path, case: str) -> int:
     return int(torch.load(folder / case / "checkpoints" / "last.pt", weights_only=True)["step"])
+
+
+def test_two_processes_train_as_one(endings: Path, tmp_path: Path) -> None:
+    assert ended(endings, "shared") == ["together: done"] * 2
+    runs = endings / "shared", loop.train(RunRequest(SHARED, tmp_path))
+    for name in ("flow_loss", "total_loss", "gradient_norm"):
+        two, one = ([line[name] for line in lines(run) if line["split"] == "train"] for run in runs)
+        assert two == pytest.approx(one, rel=1e-3)
+    initial = build_model(SHARED.model, SHARED.seed).state_dict()
+    two, one = (
+        torch.cat([(w - initial[name]).flatten() for name, w in weights(run).items()]) for run in runs
+    )
+    assert (two - one).norm() < 0.01 * one.norm()
 
 
 def test_both_ranks_stop_when_one_is_signaled_and_resume_exactly(endings: Path) -> None:

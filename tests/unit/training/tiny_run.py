@@ -31,6 +31,15 @@ CONFIG = RunConfig(
     checkpoint_every=1,
     saved_pairs=0,
 )
+SHARED = replace(
+    CONFIG,
+    model=ModelConfig(arch="tiny", batch_norm="freeze"),
+    loss=LossConfig(terms=(parse_term("semantic-v1:1"),)),
+    # With this epsilon, an update is proportional to the gradient, so it does not amplify the rounding.
+    optim=OptimConfig(steps=2, batch=2, learning_rate=0.01, epsilon=1.0, clip_norm=0.0, weight_decay=0.0),
+    log_every=1,
+)
+"""A run that one process or two can train."""
 
 
 class Killed(Exception):
