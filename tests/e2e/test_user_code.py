@@ -124,7 +124,7 @@ def test_a_run_without_a_record_of_edits_resumes_with_a_notice(monkeypatch, caps
     assert [entry["after_step"] for entry in environment("run")["edits"]] == [1]
 
 
-def test_a_term_without_a_gradient_is_named_first_and_a_zero_term_at_the_end(capsys):
+def test_a_term_without_a_gradient_is_named_before_the_first_step(capsys):
     def step(*arguments):
         printed.append(capsys.readouterr().err)
         return training_step(*arguments)
@@ -135,8 +135,7 @@ def test_a_term_without_a_gradient_is_named_first_and_a_zero_term_at_the_end(cap
     config = with_terms(load_study(Path("mine.py")).variants["base"], *(f"{name}:1" for name in names))
     with use_plugins("terms.py"):
         loop.train(RunRequest(config, Path("run"), step=step))
-    assert [name for name in names if f"'{name}' has no gradient" in printed[0]] == ["detached", "rounded"]
-    assert "absent was 0 in every step" in capsys.readouterr().err
+    assert [name for name in names if f"'{name}' has no gradient" in printed[0]] == list(names[:3])
     verdict = json.loads(Path("run/verdict.json").read_text("utf-8"))
     assert [one["term"] for one in verdict["symptoms"] if one["name"] == "dead-term"] == list(names[:3])
 

@@ -81,6 +81,5 @@ def _run_steps(session: Session, step: Step) -> bool:
             return False
         session.validate_and_save()
         session.end_if_agreed(stop_reason)
-    session.timer.warn_if_waiting()
-    session.monitor.end()
+    session.end()
     return True

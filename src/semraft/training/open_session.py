@@ -33,12 +33,14 @@ from semraft.runs.schema import ClassEntry, CodeEdits, RunData, warnings_of
 from semraft.runs.study_layout import find_scenes, study_of
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
+from semraft.storage.identity import ACCEPTS_EDITS
 from semraft.storage.output_places import require_output_folder
 from semraft.storage.own_code import find_edits
 from semraft.system.extras import install_command
 from semraft.system.notices import collect_warnings, inform, option, warn
 from semraft.system.progress_bar import ProgressBar
 from semraft.training import run_data
+from semraft.training.checks.dead_terms import find_dead_terms
 from semraft.training.checks.decoder_classes import label_warnings, settle_classes
 from semraft.training.checks.gradient_checks import try_shares
 from semraft.training.checks.plugin_checks import try_plugin_parts, try_validation_pair
@@ -52,6 +54,7 @@ from semraft.training.faults.fault_config import UNSCALED_MASK
 from semraft.training.faults.unscaled_mask import remove_factor
 from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.head_training import head_warnings, record_frame_height
+from semraft.training.monitor.empty_steps import EmptySteps
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.plan import plan_steps
 from semraft.training.progress.clearml_tracker import ClearMLSession, check_credentials
@@ -107,7 +110,7 @@ def open_session(
             if UNSCALED_MASK in asked.altered and not resume:
                 remove_factor(asked.model.weights, session.state)
         with by_all(processes):
-            without_gradient = _try_first_batch(session)
+            without_gradient = _try_first_batch(session, resume)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
             if processes.is_main and not is_locked:
                 held.enter_context(lock_run(run))
@@ -234,6 +237,7 @@ def _prepare(
         upcoming=first,
         validation=validation,
         fixed_pairs=FixedPairs(config=config, datasets=training, weights=weights, seed=seed),
+        empty_steps=EmptySteps(config, training),
         is_late=is_late,
         is_asked=is_asked,
         saved_step=state.step,
@@ -242,14 +246,15 @@ def _prepare(
     return session, record, changes
 
 
-def _try_first_batch(session: Session) -> list[str]:
+def _try_first_batch(session: Session, resume: bool) -> list[str]:
     """Run the trials that need a batch, and return the terms that had no gradient."""
     if not isinstance(session.upcoming, TrainingBatch):
         return []
-    without_gradient = try_plugin_parts(session.state, session.upcoming.batch, session.config)
+    try_plugin_parts(session.state, session.upcoming.batch, session.config)
     try_shares(session.state, session.upcoming.batch, session.config)
     try_validation_pair(session.state, session.validation, session.config)
-    return without_gradient
+    # A resumed run has had this trial, unless its code has changed.
+    return find_dead_terms(session) if not resume or ACCEPTS_EDITS.get() else []
 
 
 def _write_records(

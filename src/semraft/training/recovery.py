@@ -1,4 +1,4 @@
-"""Recovery from a failing run, by stopping it or rolling it back to the last sound checkpoint."""
+"""Recovery from a failing run, by stopping it or rolling it back to the last healthy checkpoint."""
 
 from dataclasses import asdict
 from pathlib import Path
@@ -38,7 +38,7 @@ def goes_back(monitor: Monitor, state: TrainingState) -> bool:
     Only the causes that `diagnosis.rollback.acted_on` accepts have an effect.
 
     Returns:
-        True if last.pt was replaced by the last sound checkpoint, from which the run must be resumed.
+        True if last.pt was replaced by the last healthy checkpoint, from which the run must be resumed.
 
     Raises:
         TrainingFailed: The run is configured to stop, or it cannot be rolled back.

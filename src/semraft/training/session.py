@@ -33,21 +33,19 @@ from semraft.training.checks.gradient_checks import describe_failed_step
 from semraft.training.fast_step import FastStep
 from semraft.training.fixed_pairs import FixedPairs
 from semraft.training.head_training import supervised_heads
+from semraft.training.monitor.empty_steps import EmptySteps
 from semraft.training.monitor.gradient_stats import has_statistics
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.progress.clearml_tracker import ClearMLSession
 from semraft.training.progress.run_timer import RunTimer
 from semraft.training.progress.score_lines import validation_line
 from semraft.training.progress.window_metrics import add_step, end_window
-from semraft.training.records.environment import record_plan
+from semraft.training.records.environment import add_warnings, editing_environment, record_plan
 from semraft.training.records.resuming import has_finished
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.row import Row, start_reading
 from semraft.training.state import TrainingState, link_checkpoint
 from semraft.training.step import StepResult
-
-MAX_IDLE_STEPS = 100
-"""Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
 
 
 class UnreadStep(NamedTuple):
@@ -87,8 +85,7 @@ class Session:
     is_asked: Callable[[], bool]
     saved_step: int
     """The step of checkpoints/last.pt, or the start step if there is no checkpoint."""
-    idle_steps: int = 0
-    """Number of consecutive steps with a zero gradient, up to the last logged step."""
+    empty_steps: EmptySteps
     skipped: tuple[Any, ...] = ()
     """The corrupt pairs that were skipped for the current batch."""
     clearml: ClearMLSession | None = None
@@ -165,6 +162,7 @@ class Session:
             if self._is_logged(result.step):
                 with self.timer.timing("statistics"):
                     self._end_window(result, batch)
+            self.empty_steps.add(result.step, result.row.logged)
         return False
 
     def _is_ordinary(self, step: int) -> bool:
@@ -201,31 +199,20 @@ class Session:
         return result, unread.batch
 
     def _end_window(self, result: StepResult, batch: FlowBatch) -> None:
-        self._count_idle()
         values = end_window(self.state, result, batch, self.config)  # All processes take part.
         if self.tracker is not None:
             self.tracker.log(result.step, "train", values)
             epe = "" if math.isnan(values.get("epe", math.nan)) else f", train EPE={values['epe']:.2f}"
             self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}", refresh=False)
 
-    def _count_idle(self) -> None:
-        """Count the consecutive steps with a zero gradient, and end the run if there are too many."""
-        self.idle_steps += int(self.state.window["steps"])
-        if float(self.state.window["gradient_norm"]) != 0:
-            self.idle_steps = 0
-        if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps - self.config.start_step):
-            cause = (
-                "No pixel has ground-truth flow shorter than "
-                f"{option('loss.max_flow_px')} {self.config.loss.max_flow_px:g} (`semraft data check` counts "
-                "them), and no loss term has a gradient. For frames without ground truth, use files-frames "
-                "or files-unsupervised"
-            )
-            if self.config.model.has_frozen_flow:
-                cause = "No pixel has a target for the heads (`semraft data check` counts the usable labels)"
-            raise TrainingFailed(
-                f"there is no training signal: the gradient of {self.idle_steps} steps up to step "
-                f"{self.state.step} is 0. {cause}"
-            )
+    def end(self) -> None:
+        """Report what the steps of a session that has reached its last one have shown."""
+        self.timer.warn_if_waiting()
+        if self.processes.is_main and (notice := self.empty_steps.describe()):
+            warn(notice)
+            with editing_environment(self.run) as environment:
+                add_warnings(environment, [notice])
+        self.monitor.end()
 
     def validate_and_save(self) -> None:
         """Validate and write a checkpoint, if either is due after this step."""

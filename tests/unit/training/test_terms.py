@@ -68,7 +68,7 @@ def test_backward_flow_is_computed_where_a_term_reads_it(
         assert (there - back).abs().mean() > 0.05 * there.abs().mean()
     seen.clear()
     loop.train(RunRequest(config_of("label-warp:1", steps=2), tmp_path / "without"))
-    assert [prediction.backward_flow for prediction, _ in seen] == [None, None]
+    assert [prediction.backward_flow for prediction, _ in seen] == [None] * 3  # The trial and two steps.
 
 
 def test_a_term_that_needs_a_head_is_refused_before_the_first_step(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Trial passes that find the losses whose gradient is missing, not finite, or unfit for a share."""
+"""Trial passes that find the losses whose gradient is not finite, or unfit for a share."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,13 +9,12 @@ from torch import nn
 
 from semraft.config import RunConfig
 from semraft.losses.auxiliary_term import PASSES
-from semraft.losses.matching import MATCHING
 from semraft.losses.objective import Objective
 from semraft.losses.shares import FLOW, gradients_of, never_acting, require_shared_parameters
 from semraft.losses.terms import TERMS
-from semraft.models.freezing import has_frozen_features
+from semraft.ops.kernels.backends import cudnn_benchmark
 from semraft.sample import FlowBatch
-from semraft.system.notices import option, warn
+from semraft.system.notices import option
 from semraft.training.micro_batches import explain_out_of_memory, split_batch
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult, predict, select_loss_function
@@ -32,6 +31,7 @@ def trial_pass(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Ite
     model.zero_grad(set_to_none=True)
     try:
         with (
+            cudnn_benchmark(),  # The steps would keep the algorithms that cuDNN selects here.
             explain_out_of_memory(config, device),
             seeded_step(config.seed, state.step, device),
             keeping_buffers(model),
@@ -48,29 +48,6 @@ def has_finite_gradient(model: nn.Module) -> bool:
     )
 
 
-def find_terms_without_gradient(state: TrainingState, losses: Objective, config: RunConfig) -> list[str]:
-    """Warn of each weighted term that is not zero and reaches no trained parameter, and list these terms."""
-    trained = state.trained
-    names = []
-    for chosen in config.loss.terms:
-        values = losses.values[TERMS[chosen.name].scalar]
-        if not (chosen.weight or chosen.share) or not values.any():  # A batch may lack the term's pixels.
-            continue
-        is_inseparable = values.requires_grad and not state.can_separate_terms
-        is_frozen = TERMS[chosen.name] is MATCHING and has_frozen_features(state.model, config.data.crop)
-        if is_inseparable or is_frozen:  # These have their own warnings.
-            continue
-        # The loss scale keeps a small gradient from vanishing in float16.
-        gradients = gradients_of(state.scaler.scale(values.sum()), trained)
-        if not any(gradient.any() for gradient in gradients if gradient is not None):
-            names.append(chosen.name)
-            warn(
-                f"loss term {chosen.name!r} has no gradient on the batch of step {state.step + 1}, so it "
-                "trains nothing: compute it from outputs that are not frozen, without detach, argmax or NumPy"
-            )
-    return names
-
-
 def describe_singular_loss(state: TrainingState, batch: FlowBatch, config: RunConfig) -> str:
     """Name the terms whose gradient on a batch is not finite at any scale, or return an empty string.
 
@@ -83,7 +60,7 @@ def describe_singular_loss(state: TrainingState, batch: FlowBatch, config: RunCo
     for scalar in scalars:
         with trial_pass(state, batch, config):
             for part in split_batch(batch, config.optim):
-                values = _losses_of(state, part, config).values.get(scalar)
+                values = trial_losses(state, part, config).values.get(scalar)
                 if values is not None and values.requires_grad:
                     has_overflow |= scalar == FLOW and not values.isfinite().all()
                     # Times zero, a large derivative cannot overflow, whereas an infinite one becomes NaN.
@@ -131,12 +108,13 @@ def try_shares(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Non
         return
     trained = state.trained
     with trial_pass(state, batch, config):
-        values = _losses_of(state, split_batch(batch, config.optim)[0], config).values
+        values = trial_losses(state, split_batch(batch, config.optim)[0], config).values
         of_flow = gradients_of(values[FLOW].sum(), trained)
         for name in doubtful:
             require_shared_parameters(name, of_flow, gradients_of(values[TERMS[name].scalar].sum(), trained))
 
 
-def _losses_of(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Objective:
+def trial_losses(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Objective:
+    """Compute the losses of a batch inside `trial_pass`."""
     unwrapped = replace(state, network=state.model)  # A trial exchanges no gradients.
     return select_loss_function(config)(predict(unwrapped, batch, config), batch, config.loss)

@@ -15,19 +15,16 @@ from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.models.network import reference_tensor
 from semraft.sample import FlowBatch, Prediction, join_predictions
-from semraft.storage.own_code import find_edits
 from semraft.storage.records import DamagedFile
 from semraft.storage.user_code import KINDS, CodeLocation, PluginError, report_errors
 from semraft.system.notices import option, warn
 from semraft.training.checks.gradient_checks import (
     EPSILON_ADVICE,
     describe_singular_loss,
-    find_terms_without_gradient,
     has_finite_gradient,
     trial_pass,
 )
 from semraft.training.micro_batches import add_losses, count_pixels, micro_batch_losses, split_batch
-from semraft.training.read_fields import has_custom_terms
 from semraft.training.state import TrainingState
 from semraft.training.step import predict, select_loss_function
 from semraft.training.trials import seeded_step
@@ -36,13 +33,10 @@ ROUNDING = 1e-4
 """The relative difference between two sums in float32 that still counts as rounding."""
 
 
-def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> list[str]:
+def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
     """Run a forward and a backward pass that change nothing, if a user has written the network or a term.
 
     A mistake in a plugin is then reported before the run's folder is written.
-
-    Returns:
-        The terms that have a value but no gradient. Each gets a warning.
 
     Raises:
         PluginError: A part of a plugin failed, or the trained flow or the loss has no finite gradient.
@@ -51,11 +45,11 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     model = state.model
     has_only_data = all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"])
     if has_only_data and not isinstance(model, CustomNetwork):
-        return _try_own_terms(state, batch, config)
+        return
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
     parts = split_batch(batch, config.optim)
     with trial_pass(state, batch, config):
-        without_gradient = _try_backward(state, parts[0], config, where)
+        _try_backward(state, parts[0], config, where)
         is_broken = torch.tensor(float(not has_finite_gradient(model)), device=batch.image1.device)
     if largest_over_processes(is_broken) and (culprit := describe_singular_loss(state, batch, config)):
         problem = f"the gradient of {culprit} is not finite on the batch of step {state.step + 1}"
@@ -65,23 +59,10 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     if len(parts) > 1:
         with trial_pass(state, batch, config):
             _compare_micro_batches(state, batch, config)
-    return without_gradient
 
 
-def _try_own_terms(state: TrainingState, batch: FlowBatch, config: RunConfig) -> list[str]:
-    """Check the gradients of the terms of a run without plugins, unless they are the published ones."""
-    if not config.loss.terms or not (has_custom_terms(config) or find_edits()):
-        return []
-    part = split_batch(batch, config.optim)[0]
-    with trial_pass(state, batch, config):
-        losses = select_loss_function(config)(predict(state, part, config), part, config.loss)
-        return find_terms_without_gradient(state, losses, config)
-
-
-def _try_backward(
-    state: TrainingState, batch: FlowBatch, config: RunConfig, where: CodeLocation
-) -> list[str]:
-    """Find out whether the terms can be separated, and return those without a gradient."""
+def _try_backward(state: TrainingState, batch: FlowBatch, config: RunConfig, where: CodeLocation) -> None:
+    """Run a backward pass, and find out whether the terms can be separated."""
     model = state.model
     prediction = predict(state, batch, config)
     require_outputs(prediction, model.arch, config)
@@ -99,7 +80,6 @@ def _try_backward(
         gradients_of(total, state.trained)
     except Exception:  # An error that has another cause recurs in the backward pass.
         state.can_separate_terms = False
-    without_gradient = find_terms_without_gradient(state, losses, config)
     with report_errors(where, f"the backward pass of {'the network or ' * is_custom}a loss term"):
         torch.autograd.backward(total)
     if not state.can_separate_terms:
@@ -110,7 +90,6 @@ def _try_backward(
         if config.loss.has_surgery or any(chosen.share is not None for chosen in config.loss.terms):
             raise PluginError(f"{problem}, or use plain weights for the terms")
         warn(f"{problem}. The run records no statistics of these gradients")
-    return without_gradient
 
 
 def try_validation_pair(state: TrainingState, validation: Validation, config: RunConfig) -> None:

@@ -21,7 +21,7 @@ def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validatio
         start = _overlap_warnings(config.model.weights, validation)
     else:
         start = _random_start_warnings(model)
-    idle = [*_idle_term_warnings(config, model), *_idle_rate_warnings(config)]
+    idle = [*describe_frozen_terms(config, model).values(), *_idle_rate_warnings(config)]
     separate = filter(None, [describe_separate_decoder(config, model)])
     return [*start, *_frozen_weights_warnings(config, model), *idle, *separate]
 
@@ -90,17 +90,18 @@ def _idle_rate_warnings(config: RunConfig) -> list[str]:
     ]
 
 
-def _idle_term_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
-    """Warn of terms that could only train frozen weights."""
+def describe_frozen_terms(config: RunConfig, model: FlowNetwork) -> dict[str, str]:
+    """Return a warning for each term that could only train frozen weights."""
     if config.model.has_frozen_flow:
-        return [
-            f"loss term {chosen.name!r} has no effect, because it trains no head and the flow is frozen"
-            for chosen in config.loss.terms
-            if given_by(config.model.heads).isdisjoint(TERMS[chosen.name].taught_heads(chosen))
-        ]
-    return [
-        f"loss term {chosen.name!r} has no effect, because the features are frozen: to save its time, "
-        f"set {option('loss.terms')} without it"
-        for chosen in config.loss.terms
-        if TERMS[chosen.name].acts_on == "features" and has_frozen_features(model, config.data.crop)
-    ]
+        return {
+            term.name: f"loss term {term.name!r} has no effect, because it trains no head and the flow is "
+            "frozen"
+            for term in config.loss.terms
+            if given_by(config.model.heads).isdisjoint(TERMS[term.name].taught_heads(term))
+        }
+    return {
+        term.name: f"loss term {term.name!r} has no effect, because the features are frozen: to save its "
+        f"time, set {option('loss.terms')} without it"
+        for term in config.loss.terms
+        if TERMS[term.name].acts_on == "features" and has_frozen_features(model, config.data.crop)
+    }

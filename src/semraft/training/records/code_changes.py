@@ -39,7 +39,7 @@ def record_code_changes(
     """Report the code of a resumed run that has changed, and add it to the run's record.
 
     Args:
-        without_gradient: The result of `try_plugin_parts`.
+        without_gradient: The result of `find_dead_terms`.
     """
     environment.setdefault("layers", sorted(layers_of(state.model)))
     of_plugins, of_semraft = _find_changes(environment, config)

@@ -79,40 +79,12 @@ def test_only_a_clear_trial_refutes_the_factor(altered, start_step, refused, mon
 @pytest.mark.extended
 def test_each_seed_continues_its_own_file_and_pauses(capsys):
     continuing("seed3_step-4.pt", 0, {"step": 4})
-    words = [
-        "train",
-        "world-base",
-        "--weights",
-        "seed{seed}_step-4.pt",
-        "--seed",
-        "3",
-        "--out",
-        "run",
-        "--optim.steps",
-        "9",
-        "--optim.batch",
-        "1",
-        "--data.world.size",
-        "64",
-        "72",
-        "--data.crop",
-        "64",
-        "64",
-        "--data.workers",
-        "0",
-        "--data.validation-pairs",
-        "1",
-        "--num-updates",
-        "1",
-        "--validation-updates",
-        "1",
-        "--validate-every",
-        "1",
-        "--start-step",
-        "1",
-        "--stop-after",
-        "2",
-    ]
+    command = (
+        "train world-base --weights seed{seed}_step-4.pt --seed 3 --out run --optim.steps 9 --optim.batch 1 "
+        "--data.world.size 64 72 --data.crop 64 64 --data.workers 0 --data.validation-pairs 1 "
+        "--num-updates 1 --validation-updates 1 --validate-every 1 --start-step 1 --stop-after 2"
+    )
+    words = command.split()
     assert main.run(words) == 2
     assert "--start-step 4, or --accept-weights" in capsys.readouterr().err
     assert not Path("run").exists()
