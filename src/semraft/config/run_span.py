@@ -4,7 +4,7 @@ from semraft.config.run import RunConfig
 from semraft.system.notices import option
 
 MOMENT_BATCHES = 32
-"""The number of batches from which a run that enters its schedule estimates the optimizer's moments."""
+"""The number of batches from which a warm start estimates the optimizer's moments."""
 
 
 def count_moment_batches(config: RunConfig) -> int:

@@ -87,7 +87,7 @@ def _estimate_moments(session: Session, step: Step, count: int) -> None:
         for term in config.loss.terms
     )
     if session.processes.is_main:
-        inform(f"entering the schedule after step {start}, with optimizer moments from {count} batches")
+        inform(f"continuing the schedule after step {start}, with optimizer moments from {count} batches")
     for _ in _run_steps(session, step, changed(config, loss={"terms": fixed}), range(start - count, start)):
         pass
     # A momentum from unchanging weights has never been corrected by its own updates, and would overshoot.

@@ -175,6 +175,7 @@ def test_a_run_with_further_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         "zero-forcing:0.1", "transform-consistency:0.2,where=things,mask=forward-backward", steps=2
     )
     loop.train(RunRequest(config, tmp_path / "run"))
+    del seen[0]  # The trial of the terms.
     views = [prediction.viewed.view for prediction, _ in seen]
     assert len(set(views)) == 2
     prediction, batch = seen[0]
