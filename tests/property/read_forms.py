@@ -74,6 +74,8 @@ def _read_grids(text: str, grids: Iterable[tuple[str, list[list[str]]]], bold: s
     form = Form(plain(text))
     for title, rows in grids:
         split = re.search(r" on ([\w-]+)", title)[1]
+        if title.startswith(f"Paired differences on {split} at step"):  # It precedes a failure.
+            continue
         for name, *cells in rows if title.startswith(("All scores", "Paired")) else ():
             if "differences" in title:
                 form.differences[split, name, cells[0]] = Difference(

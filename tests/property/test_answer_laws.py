@@ -92,10 +92,15 @@ def check_changes(answer, drawn, summary):
         assert metrics, f"false change: {change}"
         for words, suffix in REGIONS.items():
             assert words not in places or {f"epe{suffix}", f"fl{suffix}"} & metrics, f"false region: {change}"
-    for pair in required_pairs(drawn, summary):
-        assert not drawn.metrics("worse", *pair) or ("worse", *pair) in stated, f"omitted harm: {pair}"
-        if drawn.study.metric in drawn.metrics("better", *pair):
-            assert ("better", *pair) in stated, f"omitted gain: {pair}"
+    # The table holds a control's own comparisons, and a set that repeats the result of another.
+    on_any_set = {(state, variant, other) for state, _, variant, other in stated}
+    controls = {result["variant"] for result in summary["verdict"]["results"] if result["is_control"]}
+    for split, variant, other in required_pairs(drawn, summary):
+        if variant not in controls and drawn.metrics("worse", split, variant, other):
+            assert ("worse", variant, other) in on_any_set, f"omitted harm: {variant}"
+        is_asked = variant not in controls and other == summary["against"][variant]
+        if is_asked and drawn.study.metric in drawn.metrics("better", split, variant, other):
+            assert ("better", variant, other) in on_any_set, f"omitted gain: {variant}"
     for sentence, splits in sentences_of(answer, drawn):
         pattern = rf"{NAMES} shows no significant difference from (?:its control )?{NAME}"
         for names, other in re.findall(pattern, sentence):
@@ -147,20 +152,24 @@ def check_breaks(answer, drawn, summary):
             if any(drawn.accidents[name, seed] == "diverged" for seed in drawn.broken_seeds(name)):
                 assert f"step {drawn.middle_step + 1} " in sentence, f"false step: {sentence}"
     assert counts == {name: len(drawn.broken_seeds(name)) for name, _ in expected}
+    while sentences and re.search(
+        r"worse than the initial|^No (other )?run (got worse|diverged)", sentences[0]
+    ):
+        assert not (expected and sentences[0].startswith("No run")), "denied break"
+        sentences.pop(0)
     runs = [(name, seed) for name in drawn.variants for seed in drawn.study.seeds]
     if {drawn.accidents.get(run) for run in runs} & {"missing", "interrupted"}:
         done = sum(len(drawn.finished_seeds(name)) for name in drawn.variants)
         assert f" {done} of {len(runs)} run" in sentences.pop(0)
     assert summary["before_break"] or not expected
-    if not (summary["before_break"] and summary["before_break"]["results"]):
-        return " ".join(sentences)
-    assert re.search(rf"step {drawn.middle_step}\b.*chosen afterwards", sentences[0])
-    earlier = [sentence for sentence in sentences if f"at step {drawn.middle_step}," in sentence]
-    is_planned_base = summary["base"] == drawn.study.base or drawn.study.base not in drawn.variants
-    check_changes(
-        " ".join(earlier), drawn.before_break(), summary if is_planned_base else {"base": drawn.study.base}
-    )
-    return " ".join(sentence for sentence in sentences if sentence not in earlier)
+    if summary["before_break"] and (earlier := summary["before_break"]["results"]):
+        assert summary["before_break"]["step"] == drawn.middle_step
+        for row in earlier:
+            if drawn.before_break().is_testable(row["variant"], row["against"]):
+                for state in ("better", "worse"):
+                    true = drawn.metrics(state, row["split"], row["variant"], row["against"])
+                    assert {*row[f"{state}_in"]} == true & {change["metric"] for change in row["changes"]}
+    return " ".join(sentences)
 
 
 def check_compared(drawn, summary):
@@ -184,11 +193,15 @@ def check_accidents(answer, drawn, summary):
     expected = [
         (name, remarks[what]) for name, what in accidents if what in UNFINISHED or drawn.broken_seeds(name)
     ]
-    compared = [result["variant"] for result in summary["verdict"]["results"]]
+    compared = [result["variant"] for result in summary["verdict"]["results"] if not result["is_control"]]
     expected += [(name, "never acted") for name in compared if drawn.has_idle_loss(name)]
     sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
     for name, remark in expected:
-        assert any(f'"{name}"' in one and remark in one for one in sentences), f"omitted {remark}: {name}"
+        if remark == "left out":
+            assert any(run.startswith(f"{name}-seed") for run in summary["missing"])
+            assert any(remark in warning["text"] for warning in summary["warnings"])
+        else:
+            assert any(f'"{name}"' in one and remark in one for one in sentences), f"omitted {remark}: {name}"
     worse = {(entry["variant"], entry["seed"]) for entry in summary["run_outcomes"] if entry["worse_scores"]}
     for (name, seed), accident in drawn.accidents.items():
         if accident == "overfitted" and not drawn.study.variants[name].model.has_frozen_flow:

@@ -77,7 +77,7 @@ def onset_of(errors):
     return INTERVAL * (1 + max(at for at, error in enumerate(errors) if error < 1.2 * min(errors)))
 
 
-def check_steps(answer, variants, kinds):
+def check_steps(answer, variants, kinds, before):
     curves = [errors for runs in variants.values() for run in runs if run for errors in run.values()]
     onsets = [
         onset_of(errors)
@@ -86,8 +86,8 @@ def check_steps(answer, variants, kinds):
         for errors in variants[variant][seed].values()
         if stays_high(errors)
     ]
-    if printed := re.search(r"before any run got worse is at step (\d+)", answer):
-        step = int(printed[1])
+    if before and before["results"]:
+        step = before["step"]
         assert all(step < onset for onset in onsets)
         assert all(ratios_to_best(errors)[step // INTERVAL] < 1.3 for errors in curves)
     if (
@@ -110,9 +110,7 @@ def check_claims(answer, variants):
         assert not any(stays_high(run[split]) or run[split][-1] >= ZERO_FLOW_PX for run in runs)
     if is_whole and all(errors[-1] == min(errors) < 2.5 for run in runs for errors in run.values()):
         has_gained = variants["v1"][0]["kitti"][-1] < 2
-        assert claims == dict.fromkeys(
-            runs[0].keys() - {"training"}, "labels help" if has_gained else "labels do harm"
-        )
+        assert list(claims.values()) == ["labels help" if has_gained else "labels do harm"]
 
 
 @settings(max_examples=search_size(20, 120), deadline=None, derandomize=True)
@@ -122,8 +120,17 @@ def test_the_answer_agrees_with_the_raw_curves(variants):
         summary = summarize(Path(folder), variants)
     answer = summary["verdict"]["headline"]
     kinds = {(run["variant"], run["seed"]): run["kind"] for run in summary["run_outcomes"]}
-    check_steps(answer, variants, kinds)
+    check_steps(answer, variants, kinds, summary["before_break"])
     check_claims(answer, variants)
+    if "No run got worse" in answer:
+        validations = (
+            run[name]
+            for runs in variants.values()
+            for run in runs
+            if run
+            for name in run.keys() - {"training"}
+        )
+        assert not any(errors[-1] > max(1.1 * min(errors), min(errors) + 0.1) for errors in validations)
     for (variant, seed), kind in kinds.items():
         if kind == "recovered":
             assert not any(map(stays_high, variants[variant][seed].values()))

@@ -58,7 +58,11 @@ def check_named_runs(study: DrawnStudy, text: str) -> None:
     listed = re.search(r"Runs that broke: (.*?)\.", text)
     expected = [f"{run.variant}-seed{run.seed}" for run in study.runs if run.is_broken]
     assert sorted(re.findall(r"(\S+) \(", listed[1]) if listed else []) == sorted(expected)
-    assert bool(re.search("broke|diverged|collapsed", text.partition(" Curves A thin")[0])) == bool(expected)
+    assert bool(
+        re.search(
+            "broke|(?<!No run )(?<!No other run )diverged|collapsed", text.partition(" Curves A thin")[0]
+        )
+    ) == bool(expected)
 
 
 def lacks_runs(study: DrawnStudy, *variants: str) -> bool:
@@ -93,7 +97,9 @@ def check_form(study: DrawnStudy, form: Form, numbers) -> None:
     means = {key: shown for key, shown in form.means.items() if key[1] in study.levels}
     assert not form.means or means.keys() == records.means.keys()
     for key, shown in means.items():
-        assert shown.is_marked == lacks_runs(study, key[1])
+        seeds = {run["seed"] for run in numbers["runs"] if run["variant"] == key[1] and run["matched"]}
+        assert seeds in (set(), set(numbers["seeds_of_means"]))
+        assert shown.is_marked == (lacks_runs(study, key[1]) or not seeds)
         assert shown.epe == records.means[key].epe
         assert shown.is_best in (None, records.means[key].is_best)
         if shown.is_best:
