@@ -39,7 +39,7 @@ from semraft.sample.geometry.sizes import reduced_size, shrink
 from semraft.storage.digests import digest
 from semraft.storage.hashes import hash_file, join_hashes
 from semraft.storage.identity import Inputs
-from semraft.storage.paths import absolute_path, below_common_folder
+from semraft.storage.paths import absolute_path, below_common_folder, user_path
 from semraft.system.notices import inform, option, warn
 
 SCALE_PAIRS = 7
@@ -52,6 +52,11 @@ STILL_WORDS = re.compile(
     r"thumb|preview|poster|(?<![a-z])(thm|thmbnl|cover|photo|snap|snapshot)s?(?![a-z])", re.IGNORECASE
 )
 """Words in the path of an image beside videos that mark a thumbnail or a photo."""
+GENERIC_FOLDER = re.compile(
+    r"(data|frames?|images?|imgs?|pictures?|rgb|colou?r|png|jpe?g|left|right|cam|camera)[-_]?\d{0,2}",
+    re.IGNORECASE,
+)
+"""The name of a folder of frames that does not tell its drive from others."""
 
 
 class Clip:
@@ -79,6 +84,8 @@ class Clip:
         path = common_folder(inputs) if are_listed_frames(inputs) else absolute_path(inputs[0])
         video = frame_pairs.video
         self.name = name or (path.name if path.is_dir() else path.stem)
+        self.title = _title_folder(path) if path.is_dir() and not name else self.name
+        """The name that the page shows."""
         self.files = list(frame_pairs.names) if video is None else list(inputs)
         rate = frame_pairs.timing.frames_per_s
         self.frames_per_s = rate / self.cut.every if rate else None
@@ -235,6 +242,15 @@ class Clip:
             at for at in fresh[:: 1 + len(fresh) // (SCALE_PAIRS + 1)] if not is_scene_change(*pairs[at])
         )
         return choose_scale(zooms[at] * opencv_flow(*pairs[at]) for at in chosen)
+
+
+def _title_folder(folder: Path) -> str:
+    """Return a folder's name with as many parents as identify it, such as `drive_0013/image_02/data`."""
+    top = folder
+    # The name of the home folder is the user's.
+    while GENERIC_FOLDER.fullmatch(top.name) and top.parent.name and top.parent != user_path("~"):
+        top = top.parent
+    return folder.relative_to(top.parent).as_posix()
 
 
 def videos_below(folder: Path) -> list[Path]:

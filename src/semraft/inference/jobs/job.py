@@ -19,6 +19,7 @@ from semraft.inference.jobs.identity import describe_job, identify_job, identify
 from semraft.inference.jobs.input_watch import InputWatch
 from semraft.inference.jobs.job_folder import find_lost, open_job_folder
 from semraft.inference.jobs.meters import report_unknown_scale
+from semraft.inference.jobs.page import copies_overlay, lacks_video, name_video
 from semraft.inference.jobs.pipeline import Pipeline
 from semraft.inference.jobs.publisher import (
     Publisher,
@@ -77,6 +78,7 @@ class Job:
         self.meter = meter
         self.against = against
         self._color_scale_px: float | None = None
+        self._scale_advice = ""
         has_sequence = max(map(len, clip.sequences), default=0) > 1
         self._shares_scale = "color" in options.formats and bool(options.overlay_scale or has_sequence)
 
@@ -103,7 +105,7 @@ class Job:
             self._folder = open_job_folder(options, key, identity, clip, self._description)
             progress = self._resume(workspace)
             is_stale = bool(progress.done and find_stale_drawing(progress, workspace, options))
-            if progress.report is None or is_stale:
+            if progress.report is None or is_stale or lacks_video(clip, options, progress):
                 publisher = Publisher(
                     clip,
                     options,
@@ -123,7 +125,7 @@ class Job:
                         # Finished pairs are read again, because the numbers of later frames depend on them.
                         self._predict(islice(pairs, 0 if is_stale else progress.done, None), publisher)
                     else:
-                        publisher.join_overlay()
+                        publisher.update_video(self._pipeline.source)
                 finally:
                     publisher.leave()
                 progress = publisher.progress
@@ -155,6 +157,8 @@ class Job:
             else:
                 self._folder.require_free([name_settings(clip.name)] if clip.frame_pairs.count > 1 else [])
                 self._folder.require_same_origin(clip.is_result)
+        if self._folder is not None and copies_overlay(options):
+            self._folder.require_free([name_video(clip, options)])
         if self._overlay is not None:
             self._overlay.check(creates_folder=True)
 
@@ -237,6 +241,10 @@ class Job:
             for solved in results:
                 publisher.publish(solved, *network_steps)
                 self.meter.record(self.clip.name, publisher.progress.done, frame_pairs.count)
+                if "driving" in publisher.progress.counts:
+                    self._advise_on_scale()
+        if "standing" not in publisher.progress.counts:
+            self._advise_on_scale()
         publisher.finish(self._pipeline.source)
 
     def _observe(
@@ -335,4 +343,9 @@ class Job:
         if "assumed" not in self._description:
             self._description["assumed"] = describe_assumed(camera)
             if not (camera.has_scale or self.options.is_for_training):
-                report_unknown_scale(camera, self.options, self._pipeline.is_drive)
+                self._scale_advice = report_unknown_scale(camera, self.options, self._pipeline.is_drive)
+
+    def _advise_on_scale(self) -> None:
+        if self._scale_advice:
+            inform(self._scale_advice)
+            self._scale_advice = ""

@@ -49,13 +49,20 @@ def describe_other_cameras(scaled: str) -> str:
     )
 
 
-def report_unknown_scale(camera: Camera, options: JobOptions, is_drive: bool) -> None:
-    """Say how to get meters if an output lacks them, and raise a ValueError if every output is empty."""
+def report_unknown_scale(camera: Camera, options: JobOptions, is_drive: bool) -> str:
+    """Say how to get meters if an output lacks them, and raise a ValueError if every output is empty.
+
+    Returns:
+        The advice that the job withholds if the camera only stands, or an empty string.
+    """
     formats = set(options.formats)
     if formats and formats <= ONLY_METERS and options.overlay is None:
         raise ValueError(describe_unknown_scale(camera, f"{option('formats')} {min(formats)} would be empty"))
     line = describe_unknown_scale(camera)
     if formats & ONLY_METERS:
         warn(line)
-    elif "objects" in formats or (is_drive and (options.overlay is not None or formats & WITH_METERS)):
+    elif is_drive and (options.overlay is not None or formats & WITH_METERS):
+        return line
+    elif "objects" in formats:
         inform(line)
+    return ""

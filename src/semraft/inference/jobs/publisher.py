@@ -17,6 +17,7 @@ from semraft.inference.jobs.clips import Clip
 from semraft.inference.jobs.growing_table import GrowingTable
 from semraft.inference.jobs.identity import Description
 from semraft.inference.jobs.job_folder import JobFolder
+from semraft.inference.jobs.page import publish_page
 from semraft.inference.jobs.resume import MARKS, PROGRESS, Progress, Workspace, write_description
 from semraft.inference.jobs.steps import Steps, Task
 from semraft.inference.jobs.summary import describe_incomplete_pairs, list_outcomes
@@ -28,7 +29,7 @@ from semraft.inference.writers.class_comparison import ClassCounts
 from semraft.inference.writers.comparison import Comparison
 from semraft.inference.writers.drive_log import ROW
 from semraft.inference.writers.flow_picture import Marks, Outlines
-from semraft.inference.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
+from semraft.inference.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair
 from semraft.inference.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
 from semraft.inference.writers.tables import TABLES, PairFacts
 from semraft.inference.writers.trajectory import Waypoint, extend_path
@@ -180,47 +181,42 @@ class Publisher:
         """Store the job's description in its workspace, and for the user."""
         if self.folder is not None and self.clip.frame_pairs.count > 1:
             file = name_settings(self.clip.name)
-            write_description(self.stage(file), description)
-            self.folder.move_in(self.stage(file), file, None)
+            write_description(self.workspace.stage(file), description)
+            self.folder.move_in(self.workspace.stage(file), file, None)
         self.workspace.begin(description)
 
-    def join_overlay(self) -> None:
-        """Write the overlay after the last pair."""
-        if self.parts is not None and self._overlay_file is not None:
-            with self._overlay_file.writing() as path:
-                self.parts.join()
-            state = OverlayState(self.parts.state.fastest_px)
-            self.progress = replace(self.progress, overlay=state, overlay_digest=digest_files([path]))
+    def _join_overlay(self) -> Progress:
+        """Write the overlay after the last pair, and return the progress with it."""
+        if self.parts is None or self._overlay_file is None:
+            return self.progress
+        with self._overlay_file.writing() as path:
+            self.parts.join()
+        state = OverlayState(self.parts.state.fastest_px)
+        return replace(self.progress, overlay=state, overlay_digest=digest_files([path]))
 
     def finish(self, source: ObjectSource | None) -> None:
         """Complete the overlay and the page after the last pair, and mark the progress as finished."""
         frame_pairs = self.clip.frame_pairs
-        progress = self.progress
         if source is not None:
             source.finish()
-        sizes = dict(progress.table_bytes)
         if self.folder is not None:
-            for file, size in sizes.items():
+            for file, size in self.progress.table_bytes.items():
                 self._open_table(self.folder, file, size).complete()
-        if self._page is not None and self.folder is not None and progress.logbook is not None:
+        frame_pairs.notices += describe_incomplete_pairs(self.progress, self.options.formats)
+        report = {name: getattr(frame_pairs, name) for name in _REPORTED}
+        progress = replace(self._join_overlay(), steps=None, against_steps=None, report=report)
+        if self.folder is not None and progress.logbook is not None:
             self._keep_other_ranges(self.folder)  # Another job may have written a page in the meantime.
-            page = self.stage(self._page)
-            objects = source.description if source else ""
-            log = self.workspace.path / LOG
-            known_speed = self.options.known_speed
-            write_page(page, self.clip.name, log, progress.logbook, frame_pairs, objects, known_speed)
-            sizes[self._page] = page.stat().st_size
-            self.folder.move_in(page, self._page, 0, is_table=True)
-        frame_pairs.notices += describe_incomplete_pairs(progress, self.options.formats)
-        self.join_overlay()
-        self.progress = replace(
-            self.progress,
-            steps=None,
-            against_steps=None,
-            logbook=None,
-            table_bytes=sizes,
-            report={name: getattr(frame_pairs, name) for name in _REPORTED},
-        )
+            progress = publish_page(self.clip, self.options, self.folder, self.workspace, progress, source)
+        self.progress = progress
+
+    def update_video(self, source: ObjectSource | None) -> None:
+        """Write the overlay of a finished job if it was drawn again, and let the page play it."""
+        self.progress = self._join_overlay()
+        if self.folder is not None and self.progress.logbook is not None and self.options.overlay is not None:
+            self.progress = publish_page(
+                self.clip, self.options, self.folder, self.workspace, self.progress, source
+            )
 
     def leave(self) -> None:
         """Keep what is needed to resume the job, or to know that it is finished."""
@@ -246,12 +242,8 @@ class Publisher:
             elif not folder.overwrite and (obstacle := folder.describe_obstacle(file)):
                 warn(f"{path} {obstacle}, so it stays: {option('camera')} uses its values")
             else:
-                write_camera(self.stage(file), task.seen.pinhole.camera)
-                folder.move_in(self.stage(file), file, None)
-
-    def stage(self, file: str) -> Path:
-        """Return the place in the workspace where a file is written before it is moved in."""
-        return self.workspace.path / f"staged{Path(file).suffix}"
+                write_camera(self.workspace.stage(file), task.seen.pinhole.camera)
+                folder.move_in(self.workspace.stage(file), file, None)
 
     def _log(self, facts: PairFacts, camera: Camera, row: bytes) -> Logbook:
         """Append a pair's row to the log of the page, and return the logbook after the pair."""
@@ -272,8 +264,10 @@ class Publisher:
             folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
             if not done:
-                sizes[file] = self.stage(file).write_bytes(TABLES[name].header() if name in TABLES else b"")
-                folder.move_in(self.stage(file), file, 0, is_table=True)
+                sizes[file] = self.workspace.stage(file).write_bytes(
+                    TABLES[name].header() if name in TABLES else b""
+                )
+                folder.move_in(self.workspace.stage(file), file, 0, is_table=True)
             table = self._open_table(folder, file, sizes[file])
             table.append(rows.get(name, b""))
             sizes[file] = table.size
@@ -312,7 +306,9 @@ class Publisher:
             if facts.lens is not None and not (facts.has_scale or self.progress.done):
                 lines = f"# {describe_unknown_scale(facts.lens)}\n"
             rows["trajectory"] = lines.encode()
-            rows["report"] = format_row(facts, options.cut.every, self.progress.path, path, guesses)
+            rows["report"] = format_row(
+                self.progress.done, facts, options.cut.every, self.progress.path, path, guesses
+            )
         return path, rows, guesses if "trajectory" in options.formats else []
 
 

@@ -77,9 +77,9 @@ def redraw(
             estimate = Estimate(flows=[flow], classes=classes)
             if has_new_colors:
                 output = PairOutput(pair, estimate, color_scale_px=color_scale_px)
-                write_files(output, ["color"], publisher.stage)
+                write_files(output, ["color"], workspace.stage)
                 file = files["color"].relative_to(folder.path).as_posix()
-                folder.move_in(publisher.stage(file), file, index, publisher.clip.digest_sources(pair))
+                folder.move_in(workspace.stage(file), file, index, publisher.clip.digest_sources(pair))
             if publisher.parts is not None:
                 estimate = replace(
                     estimate,

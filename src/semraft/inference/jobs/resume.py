@@ -14,7 +14,7 @@ import numpy as np
 from semraft.inference.jobs.identity import Description, JobKey
 from semraft.inference.jobs.steps import StepsState
 from semraft.inference.writers.class_comparison import ClassCounts
-from semraft.inference.writers.logbook import Logbook
+from semraft.inference.writers.logbook import LOG, Logbook
 from semraft.inference.writers.overlay import OverlayState
 from semraft.inference.writers.tables import MeanSpeed
 from semraft.inference.writers.trajectory import Waypoint
@@ -66,6 +66,8 @@ class Progress:
     overlay_scale: float | None = None
     """The option with which the pairs were drawn."""
     marks_bytes: int = 0
+    page_video: str = ""
+    """The file in the output folder that the page plays."""
 
 
 class Workspace(ExitStack):
@@ -116,6 +118,10 @@ class Workspace(ExitStack):
             if other.name.split("-")[1] != self.key.settings:
                 shutil.rmtree(other, ignore_errors=True)
 
+    def stage(self, file: str) -> Path:
+        """Return the place where a file is written before it is moved to the output folder."""
+        return self.path / f"staged{Path(file).suffix}"
+
     def list_others(self) -> list[Path]:
         """Return the folders of this input's other jobs that are known not to be running."""
         folders = self.path.parent.glob(f"{self.key.input}-*")
@@ -124,7 +130,7 @@ class Workspace(ExitStack):
     def clear(self) -> None:
         """Remove what only an unfinished job needs."""
         for path in self.path.iterdir():
-            if path.name not in (LOCK, PROGRESS, SETTINGS, MARKS):
+            if path.name not in (LOCK, PROGRESS, SETTINGS, MARKS, LOG):
                 remove_file(path)
 
     def remove(self) -> None:

@@ -70,6 +70,7 @@ def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
     applies = {
         "rejected": scene.is_rejected,
         "refined": not scene.is_rejected,
+        "driving": facts.status == "driving",
         "standing": facts.status == "standing",
         "no road": not (scene.is_rejected or scene.has_road or facts.status == "standing"),
         "no distance": is_metric and facts.travel.distance_m is None,

@@ -6,6 +6,7 @@ import numpy as np
 
 ROW = np.dtype(
     [
+        ("pair", "<u4"),  # The index among the job's pairs, which is the frame of the overlay.
         ("time", "<f8"),  # Seconds, or the frame's number if the input has no times.
         ("duration", "<f4"),  # In the unit of the time.
         ("speed_m_s", "<f4"),  # NaN if it is not known.

@@ -3,7 +3,7 @@
 import base64
 import math
 from collections.abc import Sequence
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 import msgspec
@@ -12,9 +12,10 @@ from jaxtyping import Float64
 
 from semraft.inference.writers.drive_log import CAUSES, MOTIONS, Encounter
 from semraft.inference.writers.drive_map import draw_map
+from semraft.inference.writers.drive_video import PageVideo
 from semraft.storage.pages.charts import Chart, Curve, Mark, format_clock
 from semraft.storage.pages.drives import DriveSummary
-from semraft.storage.pages.page import printable, write_html
+from semraft.storage.pages.page import address_of, printable, write_html
 
 TEMPLATE = Path(__file__).with_name("drive.html.jinja")
 KM_H_PER_M_S = 3.6
@@ -23,21 +24,23 @@ MAX_POINTS = 2400
 SPARK_POINTS = 48
 """The number of speeds that the index draws for a drive."""
 MAX_STRETCHES = 100
-"""Only the longest stretches without a speed are listed."""
+"""Only the longest stops, and the longest stretches without a speed, are listed."""
 MIN_GAP_PAIRS = 1.5
 """Frames are missing if two pairs start further apart than the duration of this many pairs."""
 MAX_PADDING_S = 0.11
 """Repeats up to this duration only pad the frame rate. Longer ones are a frozen or blank picture."""
+MAX_CLOCK_DIFFERENCE_S = 0.02
+"""The page also states the input's times if its video differs from them by more."""
 TIMELINE_PARTS = 600
 _CAUSE = {name: index for index, name in enumerate(CAUSES)}
 
 
 class Stretch(NamedTuple):
-    """An interval without a speed estimate."""
+    """A stop or an interval without a speed estimate, on the clock of the input."""
 
     start: float
     stop: float
-    cause: str
+    cause: str = ""
 
 
 class PageFacts(NamedTuple):
@@ -56,6 +59,20 @@ class PageFacts(NamedTuple):
     turn_std: float = 0.0
     overlay: tuple[int, bytes] | None = None
     """A row, and a JPEG file of its overlay."""
+    video: PageVideo | None = None
+    tables: Sequence[str] = ()
+    """The names of the tables beside the page."""
+
+
+class Clock(NamedTuple):
+    """Converts the input's times to the page's, which are the times of the video if the page has one."""
+
+    of_input: Float64[np.ndarray, " times"]
+    """The start of each pair, followed by the end of the last one."""
+    of_page: Float64[np.ndarray, " times"]
+
+    def __call__(self, time: float) -> float:
+        return round(float(np.interp(time, self.of_input, self.of_page)), 3)
 
 
 def write_drive_page(
@@ -67,37 +84,53 @@ def write_drive_page(
     times = _continuous_times(rows)
     stretches = _find_stretches(rows, times)
     summary = _summarize(name, rows, times, stretches, encounters)
-    longest = sorted(stretches, key=lambda stretch: stretch.start - stretch.stop)[:MAX_STRETCHES]
+    stops = _find_stops(rows, times)
+    longest = _keep_longest(stretches)
+    of_input = np.append(times, times[-1] + rows["duration"][-1])
+    video = facts.video
+    frames = np.append(rows["pair"], rows["pair"][-1] + 1)
+    clock = Clock(of_input, of_input if video is None else video.times_s[frames])
+    format_input_time = format_clock if is_timed else "frame {:.0f}".format
+    is_stationary = bool(stops) and MOTIONS.index("driving") not in rows["motion"]
     is_measured = np.isin(rows["cause"], [_CAUSE[cause] for cause in ("measured", "unscaled", "uncertain")])
+    # A scale would not help a clip without a road, unless some of its pairs have a speed.
+    needs_scale = not is_stationary and (is_measured.any() or not summary.lacks_road)
     values = {
         "title": summary.name,
         "summary": summary,
         "drive_meta": msgspec.json.encode(summary).decode(),
         "clock": format_clock,
-        "moment": format_clock if is_timed else "frame {:.0f}".format,
+        "to_page_time": clock,
+        "format_time": format_input_time if video is None else format_clock,
+        "format_input_time": format_input_time,
+        "has_other_clock": not np.allclose(*clock, rtol=0, atol=MAX_CLOCK_DIFFERENCE_S),
         "is_timed": is_timed,
-        "chart": _speed_chart(rows, times, longest, encounters),
-        "map": draw_map(rows, [encounter.row for encounter in encounters]),
+        "is_stationary": is_stationary,
+        "video": video and video._replace(file=printable(video.file)),
+        "video_address": video and address_of(PurePosixPath(video.file)),
+        "tables": [(address_of(PurePosixPath(table)), printable(table)) for table in facts.tables],
+        "chart": None if is_stationary else _speed_chart(rows, clock, longest, encounters),
+        "map": None if is_stationary else draw_map(rows, [encounter.row for encounter in encounters]),
         "encounters": [
             (encounter, float(times[encounter.row]), base64.b64encode(encounter.picture).decode())
             for encounter in encounters
         ],
-        "stretches": sorted(longest),
-        "unlisted": len(stretches) - len(longest),
-        "timeline": _draw_timeline(rows, times),
-        "span": (float(times[0]), float(times[-1] + rows["duration"][-1])),
-        "motion_fracs": _sum_motions(rows),
+        "stops": _keep_longest(stops),
+        "stop_count": len(stops),
+        "stretches": longest,
+        "stretch_count": len(stretches),
+        "timeline": _draw_timeline(rows, clock),
+        "span": (float(of_input[0]), float(of_input[-1])),
         "overlay": facts.overlay
         and (float(times[facts.overlay[0]]), base64.b64encode(facts.overlay[1]).decode()),
         "camera": [printable(line) for line in facts.camera],
         "notes": [printable(line) for line in facts.notes],
-        # A scale would not help a clip without a road, unless some of its pairs have a speed.
-        "scale_warning": facts.scale_warning if is_measured.any() or not summary.lacks_road else "",
+        "scale_warning": facts.scale_warning if needs_scale else "",
         "known_speed": facts.known_speed,
         "turn_std": facts.turn_std,
         "objects": printable(facts.objects),
     }
-    write_html(path, TEMPLATE, values, ["drive.css"])
+    write_html(path, TEMPLATE, values, ["drive.css", "drive.js"])
 
 
 def _find_runs(is_true: np.ndarray) -> np.ndarray:
@@ -124,11 +157,11 @@ def _sum_motions(rows: np.ndarray) -> dict[str, float]:
     return dict(zip(MOTIONS, (durations / durations.sum()).round(4).tolist(), strict=True))
 
 
-def _draw_timeline(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[tuple[str, float, float]]:
+def _draw_timeline(rows: np.ndarray, clock: Clock) -> list[tuple[str, float, float]]:
     """Return the intervals in which the camera drives or stands, at the resolution of the page."""
-    ends = times + rows["duration"]
-    edges = np.linspace(times[0], ends[-1], TIMELINE_PARTS + 1)
-    middles = (edges[1:] + edges[:-1]) / 2
+    times = clock.of_input[:-1]
+    edges = np.linspace(clock.of_page[0], clock.of_page[-1], TIMELINE_PARTS + 1)
+    middles = np.interp((edges[1:] + edges[:-1]) / 2, clock.of_page, clock.of_input)
     shown = np.searchsorted(times, middles, side="right") - 1
     is_covered = middles < times[shown] + MIN_GAP_PAIRS * rows["duration"][shown]
     return [
@@ -146,6 +179,26 @@ def _continuous_times(rows: np.ndarray) -> Float64[np.ndarray, " pairs"]:
     return np.asarray(times + np.concatenate([[0], np.cumsum(restarts)]))
 
 
+def _find_gaps(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> np.ndarray:
+    """Return for each pair but the last whether frames are missing after it."""
+    return np.asarray(np.diff(times) > MIN_GAP_PAIRS * rows["duration"][:-1])
+
+
+def _find_stops(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[Stretch]:
+    """Return the intervals in which the camera stands. A gap ends a stop, because it may hide a drive."""
+    ends = times + rows["duration"]
+    parts = np.split(np.arange(len(rows)), np.flatnonzero(_find_gaps(rows, times)) + 1)
+    return [
+        Stretch(float(times[part[first]]), float(ends[part[stop - 1]]))
+        for part in parts
+        for first, stop in _find_runs(rows["motion"][part] == MOTIONS.index("standing"))
+    ]
+
+
+def _keep_longest(stretches: Sequence[Stretch]) -> list[Stretch]:
+    return sorted(sorted(stretches, key=lambda stretch: stretch.start - stretch.stop)[:MAX_STRETCHES])
+
+
 def _find_stretches(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[Stretch]:
     """Return the intervals without a speed, each with its most frequent cause."""
     ends = times + rows["duration"]
@@ -154,9 +207,8 @@ def _find_stretches(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> l
         cause = list(CAUSES.values())[np.bincount(rows["cause"][first:stop]).argmax()]
         stretches.append(Stretch(float(times[first]), float(ends[stop - 1]), cause))
     has_speed = np.isfinite(rows["speed_m_s"])
-    is_gap = times[1:] - times[:-1] > MIN_GAP_PAIRS * rows["duration"][:-1]
     # A gap between two pairs without a speed lies within their stretch.
-    for before in np.flatnonzero(is_gap & (has_speed[1:] | has_speed[:-1])):
+    for before in np.flatnonzero(_find_gaps(rows, times) & (has_speed[1:] | has_speed[:-1])):
         stretches.append(Stretch(float(ends[before]), float(times[before + 1]), CAUSES["missing"]))
     return sorted(stretches)
 
@@ -181,13 +233,14 @@ def _top_speed_m_s(rows: np.ndarray) -> float:
 
 def _speed_chart(
     rows: np.ndarray,
-    times: Float64[np.ndarray, " pairs"],
+    clock: Clock,
     stretches: Sequence[Stretch],
     encounters: Sequence[Encounter],
 ) -> Chart | None:
     """Return the chart of the speed, or None if fewer than two pairs have one."""
     if np.isfinite(rows["speed_m_s"]).sum() < 2:
         return None
+    times = clock.of_page[:-1]
     marks = [
         Mark(round(float(times[encounter.row]), 2), f"encounter {number}", 1)
         for number, encounter in enumerate(encounters, 1)
@@ -197,7 +250,7 @@ def _speed_chart(
     # The errors of neighboring pairs are correlated, so their mean is no more certain than each of them.
     spread = np.nan_to_num(_window_means(rows, "speed_std_m_s", pairs))
     curve = Curve("km/h", 0, times[::pairs], speeds.round(1), spread=spread.round(1))
-    shaded = [(round(stretch.start, 2), round(stretch.stop, 2)) for stretch in stretches]
+    shaded = [(clock(stretch.start), clock(stretch.stop)) for stretch in stretches]
     return Chart("km/h", "", "time", False, pairs, [curve], marks, shaded)
 
 
@@ -233,4 +286,5 @@ def _summarize(
         closest_m=encounters[0].distance_m if encounters else None,
         speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
         lacks_road=bool(np.isin(rows["cause"], [_CAUSE["no road"], _CAUSE["unknown"]]).mean() > 0.5),
+        motion_fracs=_sum_motions(rows),
     )

@@ -9,7 +9,6 @@ from pathlib import Path
 import cv2
 import numpy as np
 
-from semraft.data.frames import FramePairs
 from semraft.inference.estimator.tracking.motions import ObjectMotion
 from semraft.inference.lens.calibration.stated import describe_missing_distances, describe_unknown_scale
 from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter, Sighting
@@ -54,10 +53,13 @@ class Logbook:
     """The row of a pair with a scene, and a JPEG file of its overlay."""
 
 
-def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, guesses: list[str]) -> bytes:
+def format_row(
+    index: int, facts: PairFacts, every: int, before: Waypoint, after: Waypoint, guesses: list[str]
+) -> bytes:
     """Return the row of a pair.
 
     Args:
+        index: The position of the pair among the job's pairs.
         every: The difference of the numbers of the pair's frames.
         before: The end of the path before the pair.
         after: The end of the path that `extend_path` has returned for the pair.
@@ -66,6 +68,7 @@ def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, 
     travel = facts.travel
     cause = _cause(facts)
     row = np.zeros((), ROW)
+    row["pair"] = index
     row["is_timed"] = facts.time_s is not None and bool(facts.pair.duration_s)
     row["time"] = facts.time_s if row["is_timed"] else facts.frame
     row["duration"] = facts.pair.duration_s if row["is_timed"] else every
@@ -94,24 +97,17 @@ def log_camera(book: Logbook, name: str, camera: Camera) -> Logbook:
     return replace(book, cameras=cameras, scale_warning=book.scale_warning or warning, turn_std=turn_std)
 
 
-def write_page(
-    path: Path,
-    name: str,
-    log: Path,
-    book: Logbook,
-    frame_pairs: FramePairs,
-    objects: str,
-    known_speed: tuple[float, float] | None = None,
-) -> None:
-    """Write the page of a finished drive from its logbook and the file of its rows."""
+def write_page(path: Path, name: str, log: Path, book: Logbook, of_job: PageFacts) -> None:
+    """Write the page of a finished drive from its logbook, the file of its rows, and what its job adds."""
     camera = [
         line if len(book.cameras) == 1 else f"from {first} on, {line}"
         for first, lines in book.cameras
         for line in lines
     ]
-    notes = [f"Parts of the input were left out, such as {part}" for part in frame_pairs.left_out[:1]]
     rows = np.fromfile(log, ROW, book.rows)
-    facts = PageFacts(camera, notes, objects, book.scale_warning, known_speed, book.turn_std, book.overlay)
+    facts = of_job._replace(
+        camera=camera, scale_warning=book.scale_warning, turn_std=book.turn_std, overlay=book.overlay
+    )
     write_drive_page(path, name, rows, list_closest(book.encounters, book.sightings.values()), facts)
 
 

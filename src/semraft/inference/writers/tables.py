@@ -88,7 +88,9 @@ class MeanSpeed(NamedTuple):
         if not self.duration_s:
             return ""
         speed_km_h, std_km_h = (3.6 * meters / self.duration_s for meters in (self.distance_m, self.std_m))
-        return f"{speed_km_h:.0f} +- {std_km_h:.0f} km/h on average, over {self.duration_s:.1f} s"
+        decimals = 0 if std_km_h >= 1 else 1
+        spread = f" +- {std_km_h:.{decimals}f}" if round(std_km_h, decimals) else ""
+        return f"{speed_km_h:.{decimals}f}{spread} km/h on average, over {self.duration_s:.1f} s"
 
 
 class Table(NamedTuple):

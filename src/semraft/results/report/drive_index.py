@@ -2,19 +2,17 @@
 
 import html
 import math
-import os
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
-from urllib.parse import quote
 
 import msgspec
 
 from semraft.config.formats import FORMATS
 from semraft.storage.pages.charts import format_clock
 from semraft.storage.pages.drives import DriveSummary
-from semraft.storage.pages.page import printable, read_head, render_html
+from semraft.storage.pages.page import address_of, printable, read_head, render_html
 
 TEMPLATE = Path(__file__).with_name("drive_index.html.jinja")
 PAGE_ENDING = FORMATS["report"].ending
@@ -30,6 +28,7 @@ class _Entry(NamedTuple):
     summary: DriveSummary
     spark: str
     tables: list[tuple[str, str]]
+    is_cut_off: bool
 
 
 def read_summary(page: Path) -> DriveSummary | None:
@@ -48,16 +47,18 @@ def find_drives(folder: Path, files: Iterable[Path]) -> dict[Path, DriveSummary]
     return {file.relative_to(folder): summary for file in files if (summary := read_summary(file))}
 
 
-def find_tables(page: Path) -> dict[Path, str]:
+def _find_tables(page: Path) -> dict[Path, str]:
     """Return the format of each table that lies beside the page of a drive."""
     name = page.name.removesuffix(PAGE_ENDING)
     tables = {page.with_name(name + ending): kind for ending, kind in TABLES.items()}
-    return {table: kind for table, kind in tables.items() if name != page.name and table.is_file()}
+    return {table: kind for table, kind in tables.items() if table.is_file()}
 
 
-def address_of(path: Path) -> str:
-    """Return the relative address of a relative path."""
-    return quote(os.fsencode(path.as_posix()))
+def _name_drive(page: Path, summary: DriveSummary) -> str:
+    """Return the path of a page without its ending, or with the title if that adds the frames' folders."""
+    name = page.as_posix().removesuffix(PAGE_ENDING)
+    adds_folders = summary.name.endswith(f"/{Path(name).name}") and not name.endswith(summary.name)
+    return (page.parent / summary.name).as_posix() if adds_folders else name
 
 
 def render_index(
@@ -82,13 +83,14 @@ def render_index(
     entries = [
         _Entry(
             address_of(page),
-            page.as_posix().removesuffix(PAGE_ENDING),
+            _name_drive(page, drives[page]),
             drives[page],
             _spark(drives[page].speeds_km_h, top_km_h),
             [
                 (address_of(table.relative_to(folder)), kind)
-                for table, kind in find_tables(folder / page).items()
+                for table, kind in _find_tables(folder / page).items()
             ],
+            page.as_posix() in cut_files,
         )
         for page in sorted(sorted(drives), key=natural_order)
     ]
@@ -100,7 +102,6 @@ def render_index(
         "problems": problems,
         "videos": videos,
         "cut_files": cut_files,
-        "page_ending": PAGE_ENDING,
         "links": links,
         "clock": format_clock,
         "spark_size": (SPARK_WIDTH, SPARK_HEIGHT),

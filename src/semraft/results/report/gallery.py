@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from semraft.config.formats import FORMATS
 from semraft.ops.color import color_wheel_legend
-from semraft.results.report.drive_index import address_of, natural_order
+from semraft.results.report.drive_index import natural_order
 from semraft.results.report.pair_pictures import data_uri
 from semraft.results.report.shown_files import ARRAYS, FLOWS, VIDEOS, Content, is_table
-from semraft.storage.pages.page import printable, render_html
+from semraft.storage.pages.page import address_of, printable, render_html
 
 TEMPLATE = Path(__file__).with_name("gallery.html.jinja")
 SAME_FLOW = tuple(FORMATS[name].ending for name in ("color", "flo", "npy", "kitti"))

@@ -19,7 +19,7 @@ from werkzeug.utils import send_file
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report import diagnosis_section
-from semraft.results.report.drive_index import address_of, find_drives, find_tables, render_index
+from semraft.results.report.drive_index import find_drives, render_index
 from semraft.results.report.gallery import gallery_page, list_gallery, name_cut_files
 from semraft.results.report.report import write_report
 from semraft.results.report.shown_files import ARRAYS, MEDIA_TYPES, Content, draw_file, find_content
@@ -42,7 +42,8 @@ LIVE_REPORT = "/report"
 FILES = "/files"
 """The address of the flow files, images and videos, for a folder whose main page lists its drives."""
 INDEX_VIDEOS = 2
-"""The number of videos above the list of drives. Each takes a screen on a phone."""
+"""The number of videos below the list of drives."""
+TEXT_TYPES = {".json": "application/json", ".csv": "text/csv"}
 
 
 def make_server(folder: Path, port: int) -> WSGIServer:
@@ -117,8 +118,6 @@ class Pages:
             raise NotFound("This folder has no such page.") from error
         page = stored or self.current(address, request.args.get("page", 1, type=int))
         links = [] if address == HOME else [HOME_LINK]
-        for table in find_tables(file) if file else ():
-            links.append((f"/{address_of(table.relative_to(self.folder))}", table.name))
         version = hashlib.sha256(page.encode()).hexdigest()
         response = Response(make_live(page, version, links), mimetype="text/html")
         response.set_etag(version)
@@ -222,9 +221,13 @@ def _send(file: Path, request: Request) -> Response:
     if (content := _content_of(file)) in ("flow", "map"):
         image, media_type = draw_file(file, content)
         return Response(image, mimetype=media_type)
-    media_type = (MEDIA_TYPES | {".json": "application/json"}).get(file.suffix.lower(), "text/plain")
+    media_type = (MEDIA_TYPES | TEXT_TYPES).get(file.suffix.lower(), "text/plain")
     # By default, the name and the tag are made from the path, which may not be valid in a header.
-    return send_file(file, request.environ, media_type, download_name="", etag=str(file.stat().st_mtime_ns))
+    etag = str(file.stat().st_mtime_ns)
+    response = send_file(file, request.environ, media_type, download_name="", etag=etag)
+    if content == "table":  # The browser names the download after its address.
+        response.headers["Content-Disposition"] = "attachment"
+    return response
 
 
 def _content_of(file: Path) -> Content | None:

@@ -301,6 +301,6 @@ smoothButton?.addEventListener("click", () => {
   for (const chart of charts) chart.smooth();
 });
 if (smoothButton) smoothButton.hidden = !charts.some((chart) => chart.canSmooth);
-wholeButton.addEventListener("click", () => charts.forEach((chart) => chart.reset()));
+wholeButton?.addEventListener("click", () => charts.forEach((chart) => chart.reset()));
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => charts.forEach((chart) => chart.plot.redraw(false)));
-document.querySelector(".tools").hidden = charts.length === 0;
+document.querySelector(".tools")?.toggleAttribute("hidden", charts.length === 0);

@@ -27,6 +27,8 @@ class DriveSummary(msgspec.Struct, frozen=True):
     """A few speeds from the start to the end."""
     lacks_road: bool = False
     """Whether most pairs show neither a road nor a stop."""
+    motion_fracs: dict[str, float] = {}
+    """The fractions of the time that are "driving", "standing" and "unknown". Early pages lack them."""
 
 
 def record_failure(out: Path, name: str, problem: str) -> None:

@@ -6,11 +6,13 @@ the inlined script to run.
 
 import base64
 import hashlib
+import os
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any
+from urllib.parse import quote
 
 import jinja2
 from markupsafe import Markup
@@ -81,12 +83,12 @@ def render_message(title: str, message: str, links_home: bool = False) -> str:
 
 
 def make_live(page: str, version: str, links: Sequence[tuple[str, str]]) -> str:
-    """Let a rendered page load its server's images and videos, and update itself (see live.js).
+    """Let a rendered page load its server's images, and update itself (see live.js).
 
     `links` holds the address and the text of each link that the page gets at its top.
     """
     script = (_HERE / "live.js").read_text(encoding="utf-8")
-    page = page.replace("img-src data:;", "img-src data: 'self'; media-src 'self'; connect-src 'self';", 1)
+    page = page.replace("img-src data:;", "img-src data: 'self'; connect-src 'self';", 1)
     page = page.replace("script-src ", f"script-src 'sha256-{_hash(script)}' ", 1)
     page = page.replace("</head>", '<link rel="icon" href="data:,"></head>', 1)  # The server has no icon.
     if links:
@@ -104,6 +106,11 @@ def read_head(page: Path) -> str:
 def is_page(path: Path) -> bool:
     """Return whether a file is a page that semraft has written."""
     return path.suffix.lower() in (".html", ".htm") and "<title>semraft: " in read_head(path)
+
+
+def address_of(path: PurePath) -> str:
+    """Return the relative address of a relative path."""
+    return quote(os.fsencode(path.as_posix()))
 
 
 def _render_links(links: Sequence[tuple[str, str]]) -> Markup:

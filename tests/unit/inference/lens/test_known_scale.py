@@ -196,7 +196,7 @@ def test_a_known_speed_gives_the_meters_of_the_default_table_and_the_mean_speed(
     assert measured_km_h == pytest.approx([45] * 4, rel=0.1)
     out, err = capsys.readouterr()
     assert err.count("times of ") == 1
-    printed_km_h = float(re.search(r"^speed: (\d+) \+- \d+ km/h", out, re.MULTILINE)[1])
+    printed_km_h = float(re.search(r"^speed: ([\d.]+) \+- [\d.]+ km/h", out, re.MULTILINE)[1])
     assert printed_km_h == pytest.approx(np.mean(measured_km_h), abs=0.51)
     assert read_camera(tmp_path / "in_camera.yaml").has_scale
     assert predict(frames, tmp_path, "--frames 4 8") == 2

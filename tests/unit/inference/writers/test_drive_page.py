@@ -9,44 +9,20 @@ from urllib.request import ProxyHandler, build_opener
 import numpy as np
 import pytest
 
-from semraft.inference.writers.drive_log import CAUSES, MOTIONS, ROW, Encounter
+from semraft.inference.writers.drive_log import MOTIONS
 from semraft.inference.writers.drive_map import draw_map
 from semraft.inference.writers.drive_page import PageFacts, write_drive_page
+from semraft.inference.writers.drive_video import PageVideo
+from semraft.inference.writers.tables import MeanSpeed
 from semraft.results.report.drive_index import find_drives, read_summary, render_index
 from semraft.results.report.viewer import FILES, Pages, make_server
 from semraft.storage.pages.charts import format_clock
 from semraft.storage.pages.drives import record_failure
 from semraft.system import IS_LINUX
+from tests.unit.inference.writers.drive_rows import encounter, lose_speed, make_rows, write
 from tests.unit.results.analysis.page import Page
 
 HOSTILE = "<img src=x onerror=alert(1)>\"'&amp;#?%41"
-
-
-def make_rows(count, speed_m_s=10.0, rate=10):
-    rows = np.zeros(count, ROW)
-    rows["time"] = np.arange(count) / rate
-    rows["duration"] = 1 / rate
-    rows["is_timed"] = True
-    rows["motion"] = MOTIONS.index("driving")
-    rows["speed_m_s"] = speed_m_s
-    rows["speed_std_m_s"] = 0.5
-    rows["ahead_m"] = speed_m_s / rate
-    return rows
-
-
-def lose_speed(rows, where, cause):
-    rows["speed_m_s"][where] = np.nan
-    rows["cause"][where] = list(CAUSES).index(cause)
-    rows["is_bridged"][where] = cause != "repeated"
-
-
-def encounter(row, name="a_000001", picture=b"jpeg", distance_m=4.25):
-    return Encounter(row, name, 1, name, distance_m, 1.5, False, True, 10, 400, picture)
-
-
-def write(path, rows, name="a", encounters=(), **facts):
-    write_drive_page(path, name, rows, encounters, PageFacts([f"lens of {name}"], [name], name, **facts))
-    return Page(path.read_text("utf-8"))
 
 
 def test_the_page_shows_the_speed_and_what_is_not_known(tmp_path):
@@ -180,7 +156,7 @@ def test_the_list_names_folders_tables_and_the_videos_that_failed(tmp_path):
     for name, problem in (("b", "b.mp4 has no index"), ("c", "c.mp4 is empty"), ("c", "")):
         record_failure(tmp_path / "monday", name, problem)
     page = Page(Pages(tmp_path).current())
-    assert re.search("flow.mp4.*b.mp4 has no index.*monday/a.*pairs.*tuesday/a", page.text, re.DOTALL)
+    assert re.search("b.mp4 has no index.*monday/a.*pairs.*tuesday/a.*flow.mp4", page.text, re.DOTALL)
     assert "c.mp4" not in page.text
     assert ("a", {"href": "monday/a_pairs.csv"}) in page.tags
 
@@ -201,3 +177,72 @@ def test_pairs_of_unknown_motion_do_not_count_as_standing(tmp_path, unknown, res
     text = write(tmp_path / "a_report.html", rows).text
     assert f"driving{header}" in text
     assert "driving: 0 %" not in text
+
+
+def test_stops_are_listed_with_their_times_and_a_gap_ends_one(tmp_path):
+    rows = make_rows(60)
+    rows["motion"][10:20] = rows["motion"][40:] = MOTIONS.index("standing")
+    rows["time"][50:] += 2
+    text = write(tmp_path / "a_report.html", rows).text
+    assert "0:01.00:02.01.00 s0:04.00:05.01.00 s0:07.00:08.01.00 s" in text
+    assert "stops3" in text
+
+
+@pytest.mark.parametrize(
+    ("is_timed", "row"), [(True, "0:02.00:03.01.00 s2:10.4"), (False, "0:02.00:03.010 framesframe 104")]
+)
+def test_the_page_has_the_clock_of_its_video(tmp_path, is_timed, row):
+    """The input starts at frame 84, and has a pause of two minutes, which an overlay skips."""
+    rows = make_rows(40, rate=10 if is_timed else 1)
+    rows["is_timed"] = is_timed
+    rows["time"] += 8.4 if is_timed else 84
+    rows["time"][10:] += 120 if is_timed else 0
+    rows["motion"][20:30] = MOTIONS.index("standing")
+    page = write(tmp_path / "a_report.html", rows, video=PageVideo("a b.mp4", np.arange(41) / 10))
+    assert row in page.text
+    assert "standing from 0:02.0 to 0:03.0" in page.text
+    assert ("a", {"class": "moment", "href": "a%20b.mp4#t=2.0", "data-time": "2.0"}) in page.tags
+    assert "--overlay" not in page.text
+
+
+@pytest.mark.parametrize("first", ["driving", "unknown"])
+def test_a_clip_that_only_stands_gets_no_advice_on_speeds(tmp_path, first):
+    rows = make_rows(20)
+    lose_speed(rows, slice(None), "unscaled")
+    rows["motion"] = MOTIONS.index("standing")
+    rows["motion"][:5] = MOTIONS.index(first)
+    text = write(tmp_path / "a_report.html", rows, scale_warning="pass a speedometer's reading").text
+    assert ("speed" in text) == ("speedometer" in text) == (first == "driving")
+
+
+def test_the_list_shows_the_motions_and_only_the_columns_that_a_drive_has(tmp_path):
+    def list_cells():
+        text = render_index(tmp_path, find_drives(tmp_path, tmp_path.iterdir()))
+        return [
+            (heading, re.sub("<.*?>", "", cell))
+            for heading, cell in re.findall('<td data-heading="(.*?)">(.*?)</td>', text)
+        ]
+
+    rows = make_rows(40)
+    lose_speed(rows, slice(None), "unscaled")
+    rows["motion"][:10] = MOTIONS.index("standing")
+    rows["motion"][10:14] = MOTIONS.index("unknown")
+    write(tmp_path / "a_report.html", rows)
+    assert list_cells() == [
+        ("duration", "0:04"),
+        ("driving", "65 %"),
+        ("standing", "25 %"),
+        ("unknown", "10 %"),
+    ]
+    write(earlier := tmp_path / "b_report.html", make_rows(9))
+    earlier.write_text(re.sub(r",&#34;motion_fracs.*?}", "", earlier.read_text("utf-8"), count=1), "utf-8")
+    assert {("mean speed", "unknown"), ("mean speed", "36 km/h"), ("driving", "not recorded")} < {
+        *list_cells()
+    }
+
+
+@pytest.mark.parametrize(
+    ("speed_km_h", "std_km_h", "text"), [(97.4, 3.2, "97 +- 3"), (5.2, 0.3, "5.2 +- 0.3"), (0, 0, "0.0")]
+)
+def test_the_printed_uncertainty_is_never_rounded_to_zero(speed_km_h, std_km_h, text):
+    assert MeanSpeed(3.6, speed_km_h, std_km_h).describe().startswith(f"{text} km/h")

@@ -8,9 +8,10 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.data.frames import Cut, FramePairs
+from semraft.data.frames import Cut
 from semraft.inference.writers import logbook
 from semraft.inference.writers.drive_log import CAUSES, ROW
+from semraft.inference.writers.drive_page import PageFacts
 from semraft.inference.writers.trajectory import Waypoint, extend_path
 from semraft.results.report.drive_index import read_summary
 from semraft.results.report.viewer import Pages
@@ -66,9 +67,9 @@ def test_a_clip_without_a_road_says_so_and_does_not_blame_the_lens(tmp_path, has
     facts = facts_of(distance_m=2.0 if has_road else None)._replace(lens=camera)
     facts = facts._replace(scene=replace(facts.scene, has_road=has_road))
     book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts, 10.0)
-    (tmp_path / "log").write_bytes(logbook.format_row(facts, 1, Waypoint(), Waypoint(), []))
+    (tmp_path / "log").write_bytes(logbook.format_row(0, facts, 1, Waypoint(), Waypoint(), []))
     path = tmp_path / "a_report.html"
-    logbook.write_page(path, "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
+    logbook.write_page(path, "a", tmp_path / "log", book, PageFacts())
     page, index = Page(path.read_text("utf-8")).text, Page(Pages(tmp_path).current()).text
     assert ("known_speed" in page) == ("not known well enough" in page) == has_road
     assert ("No road was found" in page) == ("no road" in index) != has_road
@@ -90,7 +91,7 @@ def test_without_distances_the_lower_foot_is_closer_than_the_taller_object():
 def test_a_repeat_is_logged_as_one_without_a_scale():
     lens = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
     facts = facts_of(is_repeated=True)._replace(lens=replace(lens, height_certainty=ASSUMED_HEIGHT))
-    (row,) = np.frombuffer(logbook.format_row(facts, 1, Waypoint(), Waypoint(), []), ROW)
+    (row,) = np.frombuffer(logbook.format_row(0, facts, 1, Waypoint(), Waypoint(), []), ROW)
     assert list(CAUSES)[row["cause"]] == "repeated"
 
 
@@ -105,18 +106,18 @@ def test_only_the_closest_encounters_are_kept():
 def test_a_row_has_the_step_and_the_turn_to_the_right():
     facts = facts_of(3, distance_m=2.0, turn_deg=(0, 10, 0))
     after, _, guesses = extend_path(Waypoint(), facts, 1)
-    (row,) = np.frombuffer(logbook.format_row(facts, 1, Waypoint(), after, guesses), ROW)
+    (row,) = np.frombuffer(logbook.format_row(0, facts, 1, Waypoint(), after, guesses), ROW)
     assert (row["time"], row["speed_m_s"], row["ahead_m"]) == pytest.approx((1.5, 4, 2))
     assert np.degrees(row["turn_rad"]) == pytest.approx(10)
     lost = facts_of(distance_m=None)
-    (row,) = np.frombuffer(logbook.format_row(lost, 1, Waypoint(), after, ["bridged"]), ROW)
+    (row,) = np.frombuffer(logbook.format_row(0, lost, 1, Waypoint(), after, ["bridged"]), ROW)
     assert (list(CAUSES)[row["cause"]], row["is_bridged"]) == ("no scale", True)
 
 
 def test_a_sideways_step_is_positive_to_the_right():
     pose = np.eye(4)
     pose[:3, 3] = 0.5, 0, 2
-    (row,) = np.frombuffer(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(pose=pose), []), ROW)
+    (row,) = np.frombuffer(logbook.format_row(0, facts_of(), 1, Waypoint(), Waypoint(pose=pose), []), ROW)
     assert (row["right_m"], row["ahead_m"]) == pytest.approx((0.5, 2))
 
 
@@ -163,8 +164,8 @@ def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, heig
     camera = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
     camera = replace(camera, focal_certainty=lens, height_certainty=height, measured_scale_std=scale_std)
     book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of(), 10.0)
-    (tmp_path / "log").write_bytes(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(), []))
-    logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
+    (tmp_path / "log").write_bytes(logbook.format_row(0, facts_of(), 1, Waypoint(), Waypoint(), []))
+    logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, PageFacts())
     header, _, body = (tmp_path / "page.html").read_text("utf-8").partition("</header>")
     assert named in header
     assert ("known_speed" in header) == bool(named and not scale_std)

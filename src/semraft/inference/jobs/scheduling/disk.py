@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from semraft.config.formats import FORMATS
 from semraft.inference.job_options import JobOptions
+from semraft.inference.jobs.page import copies_overlay
 from semraft.storage.output_folder import RECORD, name_starts, written_before
 from semraft.system.disks import existing_parent, format_bytes, free_disk_bytes
 from semraft.system.notices import inform, option, warn
@@ -57,6 +58,8 @@ def _estimate_needs(extents: Sequence[Extent], options: JobOptions) -> dict[Path
     needs: dict[Path, Counter[str]] = {}
     if options.out is not None:
         needs[existing_parent(options.out)] = _estimate_files(extents, options.out, options)
+        if copies_overlay(options):
+            needs[existing_parent(options.out)]["copy of the overlay"] = sum(overlays)
     if options.overlay is not None and any(overlays):
         place = existing_parent(options.overlay.parent)
         place = next((other for other in needs if other.stat().st_dev == place.stat().st_dev), place)
