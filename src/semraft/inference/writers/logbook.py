@@ -146,7 +146,7 @@ def _cause(facts: PairFacts) -> str:
         return "measured"
     if not facts.pair.duration_s:
         return "untimed"
-    if facts.step.is_cut or facts.scene.is_rejected or facts.step.travel.may_stand:
+    if facts.step.is_cut or facts.scene.is_rejected or facts.status == "unknown":
         return facts.status
     return "no scale" if facts.scene.has_road else "no road"
 

@@ -76,7 +76,7 @@ def render_index(
         problems: The lines about videos that failed.
         links: The address and the text of further links.
         videos: The videos to show, as `list_gallery` returns them.
-        cut_files: The names of the files that are cut off.
+        cut_files: The names of the files that are truncated.
     """
     summaries = drives.values()
     top_km_h = max((speed or 0 for summary in summaries for speed in summary.speeds_km_h), default=0)

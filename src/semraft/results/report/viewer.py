@@ -110,7 +110,9 @@ class Pages:
                 return _send(file, request)
             stored = None if file is None else file.read_text("utf-8", errors="replace")
             if file is not None and is_cut_off(file):
-                stored = render_message(file.name, "This page is cut off. Copy it again, or write it again.")
+                stored = render_message(
+                    file.name, "This page is truncated. Copy it again, or write it again."
+                )
             is_rendered = address in (HOME, REPORT, LIVE_REPORT, FILES) or self._diagnosed_run(address)
             if not (stored or is_rendered):
                 raise NotFound("This folder has no such page.")
@@ -132,7 +134,9 @@ class Pages:
         logs = path.with_name(METRICS)
         if path.name == DIAGNOSIS and logs.is_file() and logs.stat().st_mtime > path.stat().st_mtime:
             return None  # The run has trained on, so this page could contradict the report.
-        if path.suffix == ".json":  # Settings are listed if they are cut off, but they may name local paths.
+        if (
+            path.suffix == ".json"
+        ):  # Settings are listed if they are truncated, but they may name local paths.
             return path if path.name == SUMMARY and path.with_name(STUDY).is_file() else None
         return path if _content_of(path) or is_page(path) else None
 

@@ -199,6 +199,12 @@ def test_a_score_that_leaves_nothing_is_reported(tmp_path):
         open_for_video(write(tmp_path, "a.txt", MOT), min_score=0.95)
 
 
+@pytest.mark.parametrize(("options", "reason"), [({}, "0.25"), ({"min_score": 0.3}, "min_score")])
+def test_the_description_blames_only_a_stated_option(options, reason, tmp_path):
+    source = open_for_video(write(tmp_path, "a.txt", f"{MOT}1,9,60,10,20,20,0.1,-1,-1,-1\n"), **options)
+    assert f"1 of 3 left out for a score below {reason};" in source.description
+
+
 @pytest.mark.extended
 def test_the_work_grows_linearly_with_the_frames(tmp_path):
     def count_calls(frames):

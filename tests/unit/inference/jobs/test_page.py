@@ -1,6 +1,5 @@
 """The page that a job writes, and the video that it plays."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -58,12 +57,12 @@ def test_a_later_overlay_replaces_no_file_of_the_user():
 
 
 def test_the_page_names_the_drive_but_no_local_path(tmp_path):
-    labels = tmp_path / "Lee, Ann" / "boxes.json"
+    labels = tmp_path / "Lee, Ann" / "boxes.csv"
     labels.parent.mkdir()
-    labels.write_text(json.dumps([{"frame": 0, "class": "car", "box": [10, 40, 50, 70]}]), "utf-8")
+    labels.write_text("frame,left,top,right,bottom\n0,10,40,50,70\n1,11,40,51,70\n", "utf-8")
     predict(objects=labels, overlay=tmp_path / "a.mp4")
     text = PAGE.read_text("utf-8")
-    assert "Objects: boxes.json" in text
+    assert "Objects: boxes.csv" in text
     assert tmp_path.name not in text
     assert "<h1>jam/frames</h1>" in text
     assert ">jam/frames</a>" in Pages(tmp_path / "out").current()

@@ -301,7 +301,7 @@ def test_a_page_that_is_cut_off_is_not_served_as_if_it_were_whole(tmp_path):
     write_any(path := tmp_path / "a_report.html")
     os.truncate(path, path.stat().st_size // 2)
     with serving(tmp_path) as site:
-        assert b"is cut off" in get(site, "/a_report.html")[1]
+        assert b"is truncated" in get(site, "/a_report.html")[1]
 
 
 def test_a_depth_is_drawn_and_other_arrays_are_omitted(tmp_path):

@@ -64,6 +64,8 @@ class DetectionFiles:
         self.held: dict[str, list[Detection]] = {}
         """The detections of files that hold many frames. Other files are read again when they are needed."""
         self.counts: dict[str, tuple[int, int]] = {}
+        self.reasons: set[str] = set()
+        """Why detections were left out."""
         """The number of detections under each name, before and after filtering by score and class."""
         self.found_classes = Counter[str]()
         self.images: set[str] = set()
@@ -104,6 +106,7 @@ class DetectionFiles:
                 place = file.name if key is None else f"frame {key} of {file.name}"
                 self.files[name] = file
                 self.counts[name] = sum(detection.has_area for detection in detections), len(wanted)
+                self.reasons.update(filter(None, map(self._find_objection, detections)))
                 self.found_classes.update(detection.name for detection in detections)
                 unnamed.update(
                     detection.name for detection in detections if detection.name == detection.number
@@ -194,12 +197,17 @@ class DetectionFiles:
         return content
 
     def _select(self, detections: list[Detection]) -> list[Detection]:
-        min_score = MIN_SCORE if self.options.min_score is None else self.options.min_score
+        return [box for box in detections if box.has_area and not self._find_objection(box)]
+
+    def _find_objection(self, box: Detection) -> str:
+        """Return why a detection is left out, or an empty string. Only a stated option is named."""
+        min_score = self.options.min_score
         classes = self.options.object_classes
-        kept = (
-            detection for detection in detections if detection.has_area and _reaches(detection, min_score)
-        )
-        return [box for box in kept if is_wanted(box.name, classes) or box.number in classes]
+        if not _reaches(box, MIN_SCORE if min_score is None else min_score):
+            return f"a score below {MIN_SCORE if min_score is None else option('min_score')}"
+        if is_wanted(box.name, classes) or box.number in classes:
+            return ""
+        return f"a class outside {option('object_classes')}" if classes else "a class of the scenery"
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
         """Return the frames to sample and a description."""
@@ -209,9 +217,9 @@ class DetectionFiles:
         total, kept = np.sum([self.counts[names[0]] for names in labels.values()] or [(0, 0)], axis=0)
         description = " and ".join(filter(None, self.formats)) or "empty files"
         if kept < total:
-            flags = f"{option('min_score')} or {option('object_classes')}"
+            reasons = " or ".join(sorted(self.reasons))
             classes = ", ".join(name or "none" for name, _ in self.found_classes.most_common(12))
-            description += f" ({total - kept} of {total} left out by {flags}; all classes: {classes})"
+            description += f" ({total - kept} of {total} left out for {reasons}; all classes: {classes})"
         return self.sample(labels), description
 
     def sample(self, labels: dict[FrameKey, list[str]]) -> list[FrameKey]:
