@@ -70,7 +70,8 @@ def main(name: Literal["scenes", "validation", "loader"], /, steps: int | None =
         _, true_s = run_semraft(study, folder)
         # last.pt and best.pt are links to other checkpoints.
         sizes = {path.stat().st_ino: path.stat().st_size for path in Path(folder, "study").rglob("*")}
-    estimate_s = 3600 * float(re.findall(r"about (\S+) hours", printed)[0])
+    number, unit = re.findall(r"Time: about (\S+) (\w+)", printed)[0]
+    estimate_s = float(number) * {"s": 1, "minutes": 60, "hours": 3600}[unit]
     print(f"{printed}\nThe dry run answered in {answer_s:.0f} s.")
     print(f"estimated {estimate_s:.0f} s, true {true_s:.0f} s: {100 * (estimate_s / true_s - 1):+.0f} %")
     print(f"true disk space: {sum(sizes.values()) / 1e6:.3g} MB")

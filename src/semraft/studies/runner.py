@@ -60,6 +60,15 @@ class Execution:
     command: str = ""
     """The command that continues the study, without the options that select variants or place the runs."""
 
+    @property
+    def is_local(self) -> bool:
+        """Whether the runs train on this machine."""
+        return not (self.launcher or self.ray)
+
+    def for_start(self) -> Execution:
+        """Return how the study's start is run, which is always in full."""
+        return replace(self, only=["*"], extend=None, stop_after=None)
+
 
 class Request(NamedTuple):
     """A command's study, as far as it follows from the weights and the folder."""
@@ -155,8 +164,7 @@ def _run_start(request: Request) -> dict[str, str]:
     """Run the start if it is needed. Otherwise, store only its settings, which complete the stored study."""
     folder = request.folder
     if request.requested_study.start and request.needs_start:
-        execution = replace(request.execution, only=["*"], extend=None, stop_after=None)
-        return run_study(request.requested_study.start, folder / START, execution, is_start=True)
+        return run_study(request.requested_study.start, folder / START, request.execution.for_start(), True)
     for start in request.study.with_starts[1:]:
         folder /= START
         prepare(start, folder, ())
@@ -300,10 +308,9 @@ def check_request(request: Request) -> tuple[list[int], StudyInputs]:
         require_same_study(folder / START, study.start)
     for job in unfinished if request.needs_start else ():
         data_checks.require_roots(job.variant, study.variants[job.variant].data)
-    is_local = not (execution.launcher or execution.ray)
-    inputs = data_checks.check_data(study, folder, unfinished, is_local, is_start)
+    inputs = data_checks.check_data(study, folder, unfinished, execution.is_local, is_start)
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
-    network_checks.check_networks(study, new, copies, is_local)
+    network_checks.check_networks(study, new, copies, execution.is_local)
     _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
     inputs["plugins"] = _relative_files(study, folder)

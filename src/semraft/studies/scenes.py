@@ -5,15 +5,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from itertools import islice
 from math import prod
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.config import DataConfig, WorldConfig
+from semraft.config import DataConfig, RunConfig, WorldConfig, changed
 from semraft.data.sample_cache import WORLD_MEMORY_MB
 from semraft.data.stored_scenes import folder_of, is_stored, render_files, store_scene
+from semraft.data.synthetic.world import world_dataset
 from semraft.runs.study_layout import STUDY, scenes_of
 from semraft.sample import FlowDataset, Pair
 from semraft.studies.preview import Stage
@@ -87,16 +87,33 @@ def is_worth_storing(study: Study, data: DataConfig) -> bool:
     return "world" in data.training_sets and is_large and len(study.seeds) * reads_per_seed > count
 
 
-def store_few_scenes(data: DataConfig, count: int, scratch: Path) -> DataConfig:
-    """Store some scenes of each set for the runs below a scratch folder, and limit the training to these."""
-    few = replace(data, train_pairs=min(count, data.train_pairs or count))
-    scratch.mkdir(exist_ok=True)
-    (scratch / STUDY).touch()  # A run finds its scenes beside this file.
-    folder = folder_of(scenes_of(scratch), data.world)
-    pairs = {pair.id: pair for pair in _list_scenes(few, count)}
-    with ThreadPoolExecutor(usable_cores()) as pool:
-        list(pool.map(partial(store_scene, folder, data.world), pairs.values()))
-    return few
+def with_few_scenes(study: Study, config: RunConfig, count: int, scratch: Path) -> tuple[RunConfig, float]:
+    """Limit a trial to a few scenes if its run renders each only once, or reads it from the study's folder.
+
+    Returns:
+        The configuration, and the seconds for which the run renders before it has the trial's pace.
+    """
+    data = config.data
+    scenes = min(data.world.scenes, data.train_pairs or data.world.scenes)
+    is_stored_set = is_worth_storing(study, data)
+    has_repeats = (config.optim.steps - config.start_step) * config.optim.batch > scenes
+    if "world" not in data.training_sets or not (is_stored_set or has_repeats):
+        return config, 0.0
+    few = changed(config, data={"world": {"scenes": min(count, scenes)}})
+    pairs = list(_list_scenes(few.data, count))
+    if is_stored_set:
+        scratch.mkdir(exist_ok=True)
+        (scratch / STUDY).touch()  # A run finds its scenes beside this file.
+        folder = folder_of(scenes_of(scratch), data.world)
+        for pair in pairs:
+            if not is_stored(folder, pair):
+                store_scene(folder, data.world, pair)
+        return few, 0.0
+    render_files(replace(data.world, size=WARM_UP_SIZE), pairs[0])  # This loads the kernels.
+    began_s = time.monotonic()
+    for pair in pairs:
+        world_dataset.render(data.world, pair)
+    return few, scenes * (time.monotonic() - began_s) / len(pairs)
 
 
 def _list_scenes(data: DataConfig, most: int | None = None) -> Iterator[Pair]:

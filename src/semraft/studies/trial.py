@@ -1,8 +1,8 @@
-"""Measure the costs of a study's variants in processes that share the machine as its runs will.
+"""Time the variants of a study in processes that share the machine as its runs will.
 
     python -m semraft.studies.trial REQUEST
 
-Each process reads a pickled `TrialRequest`, and replaces it with its `Trials`.
+Each process reads a pickled `TrialRequest`, and replaces it with the result of `time_variants`.
 """
 
 import os
@@ -10,9 +10,7 @@ import pickle
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -21,20 +19,15 @@ from semraft.studies.job import LAUNCHED, Job, module_flag
 from semraft.system.engine.imports import fast_imports
 
 if TYPE_CHECKING:
-    from semraft.training.progress.run_costs import RunCosts, ValidationCosts
+    from semraft.training.progress.trial_run import RunCosts, ValidationCosts
 
-VARIANT_BUDGET_S = (6.0, 16.0)
-"""The least and the most time for measuring one variant. Less would time too few steps."""
+STEPS_BUDGET_S = 12.0
+MIN_STEPS_BUDGET_S = 4.0
+"""The time for the steps of all variants of a process, and the least time for those of one variant."""
 
 
-class Trials(NamedTuple):
-    """What one process has measured. Its time may not have sufficed for all of its variants."""
-
-    measuring_s: float
-    costs: dict[str, "RunCosts"]
-    errors: dict[str, str]
-    process_s: float = 0.0
-    """The time of the process before and after measuring, most of which goes into imports."""
+class TrialFailed(ValueError):
+    """Raised if a variant cannot be trained on this machine."""
 
 
 class TrialRequest(NamedTuple):
@@ -45,17 +38,11 @@ class TrialRequest(NamedTuple):
     """Any job of the study, whose plugins and import path the process shares."""
     scratch: Path
     """The folder of the runs, which are named by their position in `configs`."""
-    budget_s: float
     environment: Mapping[str, str]
 
 
-def run_trials(requests: Sequence[TrialRequest]) -> list[Trials]:
-    """Carry out all requests at once, each in a new process."""
-    with ThreadPoolExecutor(len(requests)) as pool:
-        return list(pool.map(_run_process, requests))
-
-
-def _run_process(request: TrialRequest) -> Trials:
+def run_trial(request: TrialRequest) -> tuple[dict[str, "RunCosts"], float]:
+    """Return the costs of each variant, and the time that a run's process needs to start and to end."""
     file = request.scratch / "trial.pickle"
     request.scratch.mkdir(parents=True)
     file.write_bytes(pickle.dumps(request))
@@ -68,48 +55,38 @@ def _run_process(request: TrialRequest) -> Trials:
         capture_output=True,
     )
     if ended.returncode:
-        *_, last_line = ["", *ended.stderr.decode(errors="replace").strip().splitlines()]
-        error = f"its process ended with the exit code {ended.returncode}. {last_line}"
-        return Trials(0.0, {}, dict.fromkeys(request.configs, error))
-    trials = Trials(*pickle.loads(file.read_bytes()))
-    return trials._replace(process_s=time.monotonic() - began_s - trials.measuring_s)
+        lines = ended.stderr.decode(errors="replace").strip().splitlines()
+        raise TrialFailed(lines[-1] if lines else f"a trial ended with the exit code {ended.returncode}")
+    costs, repeated_s = pickle.loads(file.read_bytes())
+    return costs, time.monotonic() - began_s - repeated_s
 
 
-def measure_variants(request: TrialRequest) -> Trials:
-    """Measure the first variant, and the others for as long as the budget lasts."""
-    deadline_s = time.monotonic() + request.budget_s
+def time_variants(request: TrialRequest) -> tuple[dict[str, "RunCosts"], float]:
+    """Return the costs of each variant, and the seconds that were not spent as at the start of every run."""
     with fast_imports():
         from semraft.plugins.registry import use_plugins
-        from semraft.training.progress.run_costs import clock_without_compiling, measure_costs
+        from semraft.training.progress.trial_run import clock_without_compiling, time_run
 
-    with ExitStack() as held:
-        held.enter_context(use_plugins(request.job.plugins))
-        clock = held.enter_context(clock_without_compiling())
-        imported_s = time.monotonic()
-        trials = Trials(0.0, {}, {})
-        validations: dict[tuple[Any, ...], ValidationCosts] = {}
-        least_s, most_s = VARIANT_BUDGET_S
-        needed_s = 0.0
+    costs: dict[str, RunCosts] = {}
+    validations: dict[tuple[Any, ...], ValidationCosts] = {}
+    budget_s = max(STEPS_BUDGET_S / len(request.configs), MIN_STEPS_BUDGET_S)
+    with use_plugins(request.job.plugins), clock_without_compiling() as clock:
+        began_s = time.monotonic()
         for number, (name, config) in enumerate(request.configs.items()):
-            began_s = clock()
-            if number and deadline_s - began_s < needed_s:
-                break
-            budget_s = min(max((deadline_s - began_s) / (len(request.configs) - number), least_s), most_s)
             key = config.model, config.data, config.num_updates, config.validation_updates, config.precision
+            run_began_s = clock()
             try:
-                costs = measure_costs(
+                costs[name] = time_run(
                     config, request.scratch / str(number), budget_s, clock, validations.get(key)
                 )
             except (ValueError, OSError, RuntimeError, MemoryError) as error:
-                trials.errors[name] = str(error).partition("\n")[0]
-                break
-            trials.costs[name] = costs
-            validations[key] = costs.validation
-            needed_s = clock() - began_s
-        return trials._replace(measuring_s=time.monotonic() - imported_s)
+                sys.exit(f"variant {name}: " + str(error).partition("\n")[0])
+            validations[key] = costs[name].validation
+            if number == 0:  # Only the first variant loads the kernels, as every run does.
+                start_s = clock() - run_began_s - costs[name].repeated_s
+        return costs, time.monotonic() - began_s - start_s
 
 
 if __name__ == "__main__":
     path = Path(sys.argv[1])
-    # The class of this module would be unknown to the parent under the name `__main__`.
-    path.write_bytes(pickle.dumps(tuple(measure_variants(pickle.loads(path.read_bytes())))))
+    path.write_bytes(pickle.dumps(time_variants(pickle.loads(path.read_bytes()))))

@@ -1,12 +1,15 @@
 """The training loop, which turns a configuration into a run directory."""
 
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
+import torch
+
 from semraft import runtime
-from semraft.distributed import StopReason, joined_processes
+from semraft.distributed import Processes, StopReason, joined_processes
 from semraft.models.kernel_choice import use_kernels
 from semraft.ops.kernels.backends import cpu_by_default, has_autocast, without_autocast
 from semraft.system.notices import collect_warnings
@@ -46,6 +49,23 @@ def train(request: RunRequest) -> Path:
     def is_late() -> bool:
         return request.clock() >= until_s
 
+    with prepare_process(request) as (device, processes, device_warnings):
+        while True:
+            with open_session(request, device, processes, is_late, device_warnings) as session:
+                if request.validate_only:
+                    session.validate(keep_pairs=True)
+                    return run
+                rehearse(session, request.step)
+                if run_steps(session, request.step):
+                    return run
+            del session  # The next session needs the memory of the graph.
+            request = replace(request, resume=True)
+
+
+@contextmanager
+def prepare_process(request: RunRequest) -> Iterator[tuple[torch.device, Processes, list[str]]]:
+    """Set up this process for a run, and yield its device, the run's processes and the device's warnings."""
+    config = request.config
     with ExitStack() as held:
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
@@ -54,21 +74,12 @@ def train(request: RunRequest) -> Path:
         if has_autocast(device):  # The caller's autocast would reach the losses and the backward pass.
             held.enter_context(without_autocast(device))
         runtime.keep_freed_memory()
-        processes = held.enter_context(joined_processes(device, run))
-        held.enter_context(record_refused_file(run))
-        while True:
-            with open_session(request, device, processes, is_late, device_warnings) as session:
-                if request.validate_only:
-                    session.validate(keep_pairs=True)
-                    return run
-                rehearse(session, request.step)
-                if _run_steps(session, request.step):
-                    return run
-            del session  # The next session needs the memory of the graph.
-            request = replace(request, resume=True)
+        processes = held.enter_context(joined_processes(device, request.run))
+        held.enter_context(record_refused_file(request.run))
+        yield device, processes, device_warnings
 
 
-def _run_steps(session: Session, step: Step) -> bool:
+def run_steps(session: Session, step: Step) -> bool:
     """Train up to a session's last step. Return False if the run was rolled back and must be resumed."""
     state, config = session.state, session.config
     for batch in islice(session.batches(), max(0, session.last_step - state.step)):
