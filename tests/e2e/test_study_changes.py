@@ -279,10 +279,10 @@ def test_a_run_is_not_reused_for_a_term_with_other_code(capsys):
 
 
 def test_a_plugin_that_replaces_a_built_in_term_does_not_inherit_its_runs(capsys):
-    built_in = edit_study("built_in.py", "class-weight:0.2,classes=forklift", "census:1")
+    built_in = edit_study("built_in.py", "class-weight:0.2,classes=forklift", "smoothness:1")
     assert run_study("--only", "weighted", file=built_in) == 0
-    assert run_study("--only", "own", file=write_own_term("own.py", "own", "abs", "census")) == 2
-    assert "census of semraft" in capsys.readouterr().err
+    assert run_study("--only", "own", file=write_own_term("own.py", "own", "abs", "smoothness")) == 2
+    assert "smoothness of semraft" in capsys.readouterr().err
 
 
 def test_a_started_study_records_no_extension_with_a_mistyped_root():

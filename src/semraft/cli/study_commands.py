@@ -70,6 +70,8 @@ class RunOptions:
     """Let every loss term act from the first step, for a short trial. A `share` is measured beforehand."""
     retrain: FlagCreatePairsOff[bool] = False
     """Train the variants again whose code you have edited. Their old runs move to the subfolder `earlier`."""
+    accept_weights: FlagCreatePairsOff[bool] = False
+    """Train although the initial weights contradict the start step or the factor 0.25."""
     overwrite: FlagCreatePairsOff[bool] = False
     """Replace a report that you have changed, or another study, which is moved to .semraft-earlier."""
 
@@ -112,7 +114,9 @@ def _run_definition(definition: Study, folder: Path, options: RunOptions, overri
     only = options.only.split(",") if options.only else ()
     with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
         built_in = [config for known in STUDIES.values() for config in known.variants.values()]
-        study = configure_study(definition, folder, with_options, only, options.study in STUDIES, built_in)
+        study = configure_study(
+            definition, folder, with_options, only, options.study in STUDIES, built_in, options.seeds
+        )
         if options.skip_loss_warmup:
             study = skip_loss_warmup(study, folder)
     if any(word.partition("=")[0] == "--seed" for word in overrides):
@@ -148,6 +152,7 @@ def _describe_execution(study: Study, folder: Path, options: RunOptions, overrid
     except ValueError as error:
         raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     settings = [*overrides, *["--skip-loss-warmup"] * options.skip_loss_warmup]
+    settings += ["--accept-weights"] if options.accept_weights else []
     settings += ["--seeds", *map(str, options.seeds)] if options.seeds else []
     return Execution(
         only=list(study._requested),
@@ -159,6 +164,7 @@ def _describe_execution(study: Study, folder: Path, options: RunOptions, overrid
         details=options.details,
         overwrite=options.overwrite,
         retrain=options.retrain,
+        accept_weights=options.accept_weights,
         command=shell_command("semraft", "study", "run", options.study, "--out", folder, *settings),
     )
 

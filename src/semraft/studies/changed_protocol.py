@@ -38,7 +38,7 @@ def find_changed_settings(study: Study, jobs: Sequence[Job], prefix: str) -> Ite
         if job.variant in study.variants and job.config.exists():
             # Load the stored configuration, so that fields added in later versions get their defaults.
             stored = settings_of(load_config(job.config))
-            requested = settings_of(study.variants[job.variant])
+            requested = settings_of(study.job_config(job.variant, job.seed))
             for field in protocol_changes(stored, requested):
                 if field != "precision" or fixes_precision(job):
                     before, after = (short_setting(each[field]) or "none" for each in (stored, requested))

@@ -96,7 +96,8 @@ def estimate_run(config: RunConfig, job: Job, done_steps: int | None, costs: Run
     """
     first = max(done_steps or 0, config.start_step) if job.steps else 0
     steps = job.steps - first
-    validations = 1 + max(0, (job.steps - 1) // config.validate_every - first // config.validate_every)
+    validated = {*range(0, job.steps, config.validate_every), *(cycle.end for cycle in config.optim.cycles)}
+    validations = 1 + sum(first < step < job.steps for step in validated)
     checkpoints = job.steps // config.checkpoint_every - first // config.checkpoint_every
     kept = 0
     if job.steps and done_steps is None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from semraft.config import DataConfig, RunConfig, load_config
 from semraft.config.per_dataset import parse_roots
 from semraft.data import needs_root
+from semraft.data.checks.zeros import refuse_unknown_zeros
 from semraft.data.incomplete import describe_incomplete
 from semraft.evaluation.availability import unavailable_on
 from semraft.evaluation.validate import Validation
@@ -94,6 +95,7 @@ def check_data(
         for data in {opened[variant] for variant in new if variant in opened}:
             reasons.update(unavailable_on(study.metric, data.validation).values())
             for dataset in (*data.training, *(dataset for dataset, _ in data.validation.values())):
+                refuse_unknown_zeros(dataset)
                 incomplete.update(describe_incomplete(dataset))
     for line in sorted(incomplete):
         warn(line)

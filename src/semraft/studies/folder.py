@@ -100,7 +100,7 @@ def store_study(
     added_steps = stored_extensions(folder) if extensions is None else list(extensions)
     if added_steps:
         content["extensions"] = added_steps
-    if checksums := weights_checksums(study, folder, started):
+    if checksums := weights_checksums(study, folder, _started_jobs(folder)):
         content["weights_sha256"] = checksums
     folder.mkdir(parents=True, exist_ok=True)
     write_text(folder / STUDY, json.dumps(content, indent=2) + "\n")

@@ -160,6 +160,12 @@ def require_hardware(study: Study, ray: str, launcher: Sequence[str]) -> None:
     """Raise a ValueError if the launcher, the cluster or a device that a study names is not available."""
     if not launcher:
         _require_devices(study, ray)
+        needs_gpu = any(config.precision == "float16" for config in study.used_variants.values())
+        if needs_gpu and not (ray or study_gpus(study) or _uses_other_gpu(study)):
+            raise ValueError(
+                f"the study trains in float16, which needs a GPU: use one, or begin the study with "
+                f"{option('precision', 'float32')}"
+            )
     elif shutil.which(launcher[0]) is None:
         raise ValueError(f"{option('launcher')}: cannot start {launcher[0]}: name an executable program")
     if ray:

@@ -1,25 +1,30 @@
-"""The check of a study's networks, before any of them is trained."""
+"""The checks of a study's networks and their weights, before any of them is trained."""
 
-from collections.abc import Collection, Mapping
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from functools import lru_cache, partial
+from pathlib import Path
 
 import torch
 
-from semraft.config import DECODERS, RunConfig
+from semraft.config import DECODERS, RunConfig, changed
 from semraft.metrics import OF_HEADS
 from semraft.models.custom import CustomNetwork
 from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
+from semraft.runs.study_layout import START
+from semraft.studies.job import Job
 from semraft.studies.study import Study
 from semraft.training.checks.decoder_gradient import describe_separate_decoder
 from semraft.training.checks.plugin_checks import require_outputs
+from semraft.training.checks.start_plan import require_fitting_weights
+from semraft.training.faults.altered_training import with_alterations
+from semraft.training.faults.fault_config import UNSCALED_MASK
 from semraft.training.head_training import supervised_heads
+from semraft.training.request import RunRequest
 
 
-def check_networks(
-    study: Study, variants: Collection[str], copies: Mapping[str, str], is_local: bool
-) -> None:
-    """Build the network of each variant with its weights and heads, and try one that is not semraft's.
+def check_networks(study: Study, jobs: Sequence[Job], copies: Mapping[str, str], is_local: bool) -> None:
+    """Build the network of each job with its weights, heads and alterations, and try one of other code.
 
     Args:
         copies: The file to read for each name of weights that has an equal copy.
@@ -27,27 +32,51 @@ def check_networks(
     Raises:
         ValueError: The first fault, with the name of its variant.
     """
-    configs = {name: study.variants[name] for name in variants if name not in study.continuing}
+    built = lru_cache(1)(partial(build_model, seed=0))
     with use_plugins(study.plugins), torch.random.fork_rng(devices=[]):
-        for model_config in dict.fromkeys(config.model for config in configs.values()):
-            names = [name for name, config in configs.items() if config.model == model_config]
-            name = names[0]
+        for name, config in _list_starts(study, jobs, copies):
             try:
-                weights = copies.get(model_config.weights, model_config.weights)
-                model = build_model(replace(model_config, weights=weights), seed=0)
-                for name in names:
-                    if (flow_loss := configs[name].loss.flow) != "auto" and not model_config.has_frozen_flow:
-                        model.use_flow_loss(flow_loss)
-                    # A module may work only on the device of its run.
-                    on_cpu = is_local and (configs[name].device == "cpu" or not torch.cuda.is_available())
-                    if isinstance(model, CustomNetwork) and on_cpu:
-                        _try_module(model, configs[name])
-                    if _asks_about_decoder(study, name) and (
-                        problem := describe_separate_decoder(configs[name], model)
-                    ):
-                        raise ValueError(problem)
+                model = built(config.model)
+                if config.loss.flow != "auto" and not config.model.has_frozen_flow:
+                    model.use_flow_loss(config.loss.flow)
+                if config.altered:
+                    with_alterations(RunRequest(config, Path()))
+                # A module may work only on the device of its run.
+                on_cpu = is_local and (config.device == "cpu" or not torch.cuda.is_available())
+                if isinstance(model, CustomNetwork) and on_cpu:
+                    _try_module(model, config)
+                if _asks_about_decoder(study, name) and (problem := describe_separate_decoder(config, model)):
+                    raise ValueError(problem)
             except (ValueError, OSError) as error:
                 raise ValueError(f"variant {name}: {error}") from error
+
+
+def check_initial_weights(
+    study: Study, jobs: Sequence[Job], begun: Sequence[Job], copies: Mapping[str, str]
+) -> None:
+    """Refuse weights that contradict the start of a job, unless a run has already begun in the same way."""
+
+    def entry_of(config: RunConfig) -> tuple[str, int, bool]:
+        return config.model.weights, config.start_step, UNSCALED_MASK in config.altered
+
+    accepted = {entry_of(config) for _, config in _list_starts(study, begun, copies)}
+    with use_plugins(study.plugins):
+        for name, config in _list_starts(study, jobs, copies):
+            if entry_of(config) not in accepted:
+                try:
+                    require_fitting_weights(config)
+                except ValueError as error:
+                    raise ValueError(f"variant {name}: {error}") from error
+
+
+def _list_starts(study: Study, jobs: Sequence[Job], copies: Mapping[str, str]) -> list[tuple[str, RunConfig]]:
+    """Return each variant once for each of its initial weights, except for those of the study's start."""
+    starts = dict.fromkeys((job.variant, study.weights_of(job.variant, job.seed)) for job in jobs)
+    return [
+        (name, changed(study.variants[name], model={"weights": copies.get(weights, weights)}))
+        for name, weights in starts
+        if weights != START
+    ]
 
 
 def _asks_about_decoder(study: Study, variant: str) -> bool:

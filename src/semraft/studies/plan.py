@@ -117,7 +117,7 @@ def find_initial_jobs(study: Study, jobs: Sequence[Job]) -> list[Job]:
     """
 
     def key(job: Job) -> tuple[Any, ...]:
-        config = study.variants[job.variant]
+        config = study.job_config(job.variant, job.seed)
         data = config.data
         trained = data.validate_on_train and (data.train, data.train_pairs)
         settings = settings_of(config)

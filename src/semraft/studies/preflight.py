@@ -44,7 +44,7 @@ def started_jobs(jobs: Sequence[Job]) -> list[Job]:
 def require_recorded_protocol(study: Study, jobs: Sequence[Job]) -> None:
     """Raise a ValueError if a run has recorded other settings than its variant has."""
     for job in started_jobs(jobs):
-        _same_protocol(job, load_without_pairs(job.run), settings_of(study.variants[job.variant]))
+        _same_protocol(job, load_without_pairs(job.run), settings_of(study.job_config(job.variant, job.seed)))
 
 
 def find_versions(jobs: Sequence[Job]) -> dict[str, str]:

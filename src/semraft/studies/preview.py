@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from semraft.config import changed
 from semraft.runs.directory import has_results
 from semraft.runs.study_layout import START
 from semraft.studies.job import Job, is_done, last_step
@@ -56,7 +57,7 @@ def find_stages(
 
 
 def describe_plan(stages: Sequence[Stage]) -> Iterator[str]:
-    """Yield the number of runs of each kind, and then their names."""
+    """Yield the number of runs of each kind, their names, and how the unfinished ones start."""
     folder = stages[-1].folder.resolve()
 
     def name(job: Job) -> str:
@@ -72,3 +73,20 @@ def describe_plan(stages: Sequence[Stage]) -> Iterator[str]:
     for verb, names in (("train", trained), ("resume", resumed), ("reuse", reused)):
         if names:
             yield f"  {verb}: {', '.join(names)}"
+    by_start: dict[str, list[str]] = {}
+    for stage in stages:
+        for job in stage.pending:
+            by_start.setdefault(_describe_job(stage, job), []).append(name(job))
+    for text, names in by_start.items():
+        yield f"  {', '.join(names) if len(by_start) > 1 else 'each run'}: {text}"
+
+
+def _describe_job(stage: Stage, job: Job) -> str:
+    from semraft.training.checks.start_plan import describe_start  # It imports torch.
+
+    config = stage.study.job_config(job.variant, job.seed)
+    if job.start:
+        file = stage.folder / job.start.relative_to(job.study)
+        config = changed(config, model={"weights": str(file), "arch": stage.study.arch_of(job.variant)})
+    added_steps = job.steps - config.optim.steps
+    return describe_start(config, job.steps) + (f", then {added_steps} more steps" if added_steps > 0 else "")

@@ -10,7 +10,6 @@ from semraft.config.data import MADE
 from semraft.models.correlation import CHEAPER_ON_DEMAND_CELLS
 from semraft.models.encoder import STRIDE
 from semraft.plugins.registry import use_plugins
-from semraft.runs.study_layout import START
 from semraft.studies.study import Study
 from semraft.system.shared_state import recorded_warnings
 from semraft.training.run_data import validation_data
@@ -40,9 +39,9 @@ def estimate_run_bytes(study: Study) -> float:
     return max(
         PROCESS_BYTES
         + (BACKBONE_BYTES if config.model.backbone else 0)
-        + _step_bytes(config, _arch_of(config, study))
+        + _step_bytes(config, study.arch_of(name))
         + _validation_bytes(config, frame_pixels[config.data])
-        for config in configs
+        for name, config in study.used_variants.items()
     )
 
 
@@ -51,12 +50,6 @@ def estimate_loader_bytes(study: Study, cores: int) -> int:
     automatic = runtime.cpu_loader_workers(cores)
     requested = (config.data.workers for config in study.variants.values())
     return runtime.WORKER_BYTES * max(automatic if count == "auto" else count for count in requested)
-
-
-def _arch_of(config: RunConfig, study: Study) -> str:
-    if config.model.arch == "auto" and config.model.weights == START and study.start:
-        return _arch_of(study.start.variants[study.start.base], study.start)
-    return config.model.arch
 
 
 def _step_bytes(config: RunConfig, arch: str) -> float:

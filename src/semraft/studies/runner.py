@@ -57,6 +57,7 @@ class Execution:
     details: bool = False
     overwrite: bool = False
     retrain: bool = False
+    accept_weights: bool = False
     command: str = ""
     """The command that continues the study, without the options that select variants or place the runs."""
 
@@ -175,9 +176,9 @@ def _complete_jobs(request: Request, jobs: Sequence[Job]) -> list[Job]:
     """Add the jobs that score the initial weights, and give each job the file to start from."""
     study = request.study
     jobs = [*prepare_initial(study, jobs), *jobs]
-    names = {job: study.job_config(job.variant, job.seed).model.weights for job in jobs}
     _check_kept_files(jobs)
-    return [replace(job, _weights_file=request.copies.get(names[job], "")) for job in jobs]
+    files = (request.copies.get(study.weights_of(job.variant, job.seed), "") for job in jobs)
+    return [replace(job, _weights_file=file) for job, file in zip(jobs, files, strict=True)]
 
 
 def _train(
@@ -299,7 +300,8 @@ def check_request(request: Request) -> tuple[list[int], StudyInputs]:
         for job in select_jobs(study, jobs_of(study, folder), variants)
         if not is_done(replace(job, steps=job.steps + sum(extensions)))
     ]
-    changes = require_same_weights(study, folder, _begun_jobs(study, folder), unfinished, copies)
+    begun = _begun_jobs(study, folder)
+    changes = require_same_weights(study, folder, begun, unfinished, copies)
     if unfinished:
         require_hardware(study, execution.ray, execution.launcher)
     from semraft.studies import data_checks, network_checks  # They import torch.
@@ -309,8 +311,10 @@ def check_request(request: Request) -> tuple[list[int], StudyInputs]:
     for job in unfinished if request.needs_start else ():
         data_checks.require_roots(job.variant, study.variants[job.variant].data)
     inputs = data_checks.check_data(study, folder, unfinished, execution.is_local, is_start)
-    new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
+    new = [job for job in unfinished if not has_results(job.run)]
     network_checks.check_networks(study, new, copies, execution.is_local)
+    if not execution.accept_weights:
+        network_checks.check_initial_weights(study, new, begun, copies)
     _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
     inputs["plugins"] = _relative_files(study, folder)
@@ -325,7 +329,7 @@ def _begun_jobs(study: Study, folder: Path) -> list[Job]:
 
 def _with_stored_spellings(study: Study, folder: Path) -> Study:
     start = study.start and _with_stored_spellings(study.start, folder / START)
-    return replace(with_stored_spelling(study, _begun_jobs(study, folder)), start=start)
+    return replace(with_stored_spelling(study, folder, _begun_jobs(study, folder)), start=start)
 
 
 def _with_architectures(study: Study) -> Study:
@@ -336,7 +340,11 @@ def _with_architectures(study: Study) -> Study:
         if config.model.arch == "auto" and config.model.weights in used:
             from semraft.models.weights import resolve_arch  # It imports torch.
 
-            variants[name] = replace(config, model=resolve_arch(config.model))
+            model = resolve_arch(study.job_config(name, study.requested_seeds(name)[0]).model)
+            is_per_seed = name in study.seed_weights
+            variants[name] = replace(
+                config, model=replace(model, weights=config.model.weights) if is_per_seed else model
+            )
     return replace(study, variants=variants, start=study.start and _with_architectures(study.start))
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from semraft.config import RunConfig, load_config
+from semraft.config import RunConfig, changed, load_config
 from semraft.config.resumable import machine_fields, settings_of, with_settings
 from semraft.results.analysis.study_file import has_optional_reference, read_study
 from semraft.runs.directory import CONFIG, has_results
@@ -46,6 +46,9 @@ def load_variants(folder: Path) -> dict[str, RunConfig]:
         if name not in configs:
             with suppress(FileNotFoundError, DamagedFile):  # The checks of a run report its files.
                 configs[name] = load_config(file)
+    for name, weights in stored.get("seed_weights", {}).items():
+        if name in configs:
+            configs[name] = changed(configs[name], model={"weights": weights})
     return {name: configs[name] for name in (*stored["variants"], *configs) if name in configs}
 
 

@@ -9,7 +9,8 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from semraft.config import RunConfig, changed
+from semraft.config import RunConfig, changed, with_seed
+from semraft.config.changes import SEED_PLACEHOLDER
 from semraft.config.resumable import NAMES, PLACES, differing_fields, settings_of
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
@@ -161,6 +162,12 @@ class Study:
         return [name for name, config in self.variants.items() if config.model.weights == START]
 
     @property
+    def seed_weights(self) -> dict[str, str]:
+        """The weights of each variant that names another file for each seed."""
+        names = {variant: config.model.weights for variant, config in self.variants.items()}
+        return {variant: name for variant, name in names.items() if SEED_PLACEHOLDER in name}
+
+    @property
     def with_starts(self) -> list[Study]:
         """The study itself, followed by its start and by the start of that."""
         return [self, *(self.start.with_starts if self.start else [])]
@@ -171,12 +178,22 @@ class Study:
 
     def job_config(self, variant: str, seed: int) -> RunConfig:
         """Return the configuration of the run with this variant and seed."""
-        return replace(self.variants[variant], seed=seed, output="")
+        return replace(with_seed(self.variants[variant], seed), output="")
+
+    def weights_of(self, variant: str, seed: int) -> str:
+        """Return the name of the initial weights of the run with this variant and seed."""
+        return self.job_config(variant, seed).model.weights
+
+    def arch_of(self, variant: str) -> str:
+        """Return the architecture of a variant, which it may take from the start."""
+        model = self.variants[variant].model
+        is_inherited = model.arch == "auto" and model.weights == START
+        return self.start.arch_of(self.start.base) if self.start and is_inherited else model.arch
 
     def to_json(self) -> dict[str, Any]:
         """Return the contents of study.json: the shared protocol and the fields in which variants differ."""
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
-        left_out = (*NAMES, *PLACES, *(["model.weights"] if self.start else []))
+        left_out = (*NAMES, *PLACES, *(["model.weights"] if self.start or self.seed_weights else []))
         of_base = {name: value for name, value in tables[self.base].items() if name not in left_out}
         protocol = {
             name: value for name, value in of_base.items() if all(t[name] == value for t in tables.values())
@@ -195,6 +212,7 @@ class Study:
             **({"required_references": list(self._required_references)} if self._required_references else {}),
             **({"sources": {n: s for n, s in self._sources.items() if n in tables}} if self._sources else {}),
             **({"start": self.start.to_json()} if self.start else {}),
+            **({"seed_weights": self.seed_weights} if self.seed_weights else {}),
             "protocol": protocol,
             "variants": list(self.variants),
             "seeds": list(self.seeds),

@@ -4,6 +4,7 @@ import io
 import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, redirect_stderr, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from semraft.config import RunConfig, changed, load_config
@@ -29,6 +30,7 @@ def configure_study(
     only: Sequence[str],
     is_built_in: bool,
     built_in: Sequence[RunConfig] = (),
+    seeds: Sequence[int] = (),
 ) -> Study:
     """Apply the options to each variant, and derive the settings that the user has not written.
 
@@ -36,19 +38,26 @@ def configure_study(
 
     Args:
         built_in: The variants of the built-in studies. They keep their meaning in a file that extends one.
+        seeds: The requested seeds. The first one selects the file that `{seed}` in the weights stands for.
     """
+    outermost = study
     began_at_random = has_begun_at_random(folder)
 
     def configure(study: Study, folder: Path, used: Collection[str]) -> Study:
         variants = dict(study.variants)
+        innermost = study.with_starts[-1]
+        is_shared_start = innermost is not outermost and len(innermost.seeds) == 1
+        seed, *_ = innermost.seeds if is_shared_start else seeds or study.seeds
         for name in sorted(variants, key=lambda name: name not in used):  # Some notices come only once.
             with _reporting(name) if name in used else _ignoring():
                 variants[name], stated = apply_options(study.variants[name])
                 is_shipped = is_built_in or any(study.variants[name] is config for config in built_in)
                 base, config, kept = _split_variant(study, name, variants[name], stated, is_shipped)
-                variants[name] = resolve_config(
-                    base, config, kept, False, began_at_random, _begun_config(folder, name)
+                begun = _begun_config(folder, name)
+                resolved = resolve_config(
+                    base, replace(config, seed=seed), kept, False, began_at_random, begun
                 )
+                variants[name] = replace(resolved, seed=config.seed)
         start = study.start and configure(study.start, folder / START, study.start.variants)
         return with_variants(study, variants, start, ignored=variants.keys() - used)
 

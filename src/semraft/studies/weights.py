@@ -2,10 +2,12 @@
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from typing import TypedDict
 
-from semraft.config import changed, load_config
+from semraft.config import RunConfig, changed, with_seed
+from semraft.config.changes import SEED_PLACEHOLDER
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.find import own_weights_file
@@ -15,6 +17,7 @@ from semraft.storage.paths import is_same_path
 from semraft.storage.records import read_json
 from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
+from semraft.studies.stored_study import load_variants
 from semraft.studies.study import Study
 from semraft.system.notices import option, warn
 
@@ -28,22 +31,30 @@ def _file_of(weights: str) -> Path | None:
 
 
 def _current_checksums(study: Study) -> dict[str, str]:
-    names = sorted({config.model.weights for config in study.variants.values()})
+    names = sorted({study.weights_of(variant, seed) for variant in study.variants for seed in study.seeds})
     return {name: file_sha256(file) for name in names if (file := _file_of(name))}
 
 
-def _fixed_checksums(study: Study, folder: Path, started: Collection[str]) -> dict[str, str]:
+def _group_by_weights(study: Study, jobs: Sequence[Job]) -> dict[str, list[Job]]:
+    groups: dict[str, list[Job]] = {}
+    for job in jobs:
+        if job.variant in study.variants:
+            groups.setdefault(study.weights_of(job.variant, job.seed), []).append(job)
+    return groups
+
+
+def _fixed_checksums(study: Study, folder: Path, begun: Sequence[Job]) -> dict[str, str]:
     """Return the recorded checksums of the files from which a run has started."""
     if not (folder / STUDY).exists():
         return {}
-    used = {config.model.weights for variant, config in study.variants.items() if variant in started}
+    used = _group_by_weights(study, begun)
     recorded = read_json(folder / STUDY, _Record).get("weights_sha256", {})
     return {name: checksum for name, checksum in recorded.items() if name in used}
 
 
-def weights_checksums(study: Study, folder: Path, started: Collection[str]) -> dict[str, str]:
-    """Return the checksums to record in study.json. `started` names the variants that have a run."""
-    return _current_checksums(study) | _fixed_checksums(study, folder, started)
+def weights_checksums(study: Study, folder: Path, begun: Sequence[Job]) -> dict[str, str]:
+    """Return the checksums to record in study.json."""
+    return _current_checksums(study) | _fixed_checksums(study, folder, begun)
 
 
 def require_same_weights(
@@ -56,12 +67,10 @@ def require_same_weights(
     """
     current = _current_checksums(study)
     changes = []
-    for name, checksum in _fixed_checksums(study, folder, {job.variant for job in begun}).items():
+    for name, checksum in _fixed_checksums(study, folder, begun).items():
         if name in copied or current.get(name, checksum) == checksum:
             continue
-        if _is_start_of(
-            name, [job for job in begun if study.variants[job.variant].model.weights == name], study
-        ):
+        if _is_start_of(name, _group_by_weights(study, begun)[name], study):
             continue
         change = f"{name} has changed since the runs of {folder} started from it"
         if not unfinished or not all(has_results(job.run) for job in unfinished):
@@ -73,40 +82,49 @@ def require_same_weights(
 
 def _is_start_of(weights: str, jobs: Sequence[Job], study: Study) -> bool:
     """Return whether a file holds the tensors that the first of these runs has started from."""
-    from semraft.training.records.initial_weights import has_started_from  # It imports torch.
-
     file = _file_of(weights)
     run = next((job.run for job in jobs if (job.run / ENVIRONMENT).exists()), None)
+    if not (file and run):
+        return False
+    from semraft.training.records.initial_weights import has_started_from  # It imports torch.
+
     with use_plugins(study.plugins):
-        return bool(file and run and has_started_from(run, file))
+        return has_started_from(run, file)
 
 
-def with_stored_spelling(study: Study, jobs: Sequence[Job]) -> Study:
+def with_stored_spelling(study: Study, folder: Path, begun: Sequence[Job]) -> Study:
     """Name equal weights as the stored jobs do, because the runs of a study are compared by name."""
-    new_names = {
-        variant: c.model.weights for variant, c in study.variants.items() if _file_of(c.model.weights)
-    }
-    stored_jobs = {job.variant: job for job in jobs if job.variant in new_names and job.config.exists()}
-    stored_names = {variant: load_config(job.config).model.weights for variant, job in stored_jobs.items()}
-    equal_names = {}
-    for variant, name in stored_names.items():
-        runs = [job for job in jobs if job.variant == variant]
-        if _is_same_file(new_names[variant], name) or _is_start_of(new_names[variant], runs, study):
-            equal_names[variant] = name
+    stored = load_variants(folder) if begun and (folder / STUDY).exists() else {}
+    runs = {name: [job for job in begun if job.variant == name] for name in stored.keys() & study.variants}
     variants = dict(study.variants)
-    for variant, weights in new_names.items():
-        for other in [variant] if variant in stored_names else stored_names:
-            if other in equal_names and _is_same_file(weights, new_names[other]):
-                variants[variant] = changed(variants[variant], model={"weights": equal_names[other]})
+    for variant, config in study.variants.items():
+        # A variant without a run follows the others that have the same files.
+        for other in [variant] if runs.get(variant) else filter(runs.get, stored):
+            if _has_same_weights(study, config, stored[other], runs[other]):
+                variants[variant] = changed(config, model={"weights": stored[other].model.weights})
     return replace(study, variants=variants)
+
+
+def _has_same_weights(study: Study, config: RunConfig, stored: RunConfig, runs: Sequence[Job]) -> bool:
+    """Return whether a configuration names the tensors that a stored variant's runs have started from."""
+    if (SEED_PLACEHOLDER in config.model.weights) != (SEED_PLACEHOLDER in stored.model.weights):
+        return False
+    groups: dict[tuple[str, ...], list[Job]] = {}
+    for job in runs:
+        groups.setdefault(tuple(with_seed(it, job.seed).model.weights for it in (config, stored)), []).append(
+            job
+        )
+    return all(
+        _is_same_file(new, old) or _is_start_of(new, jobs, study) for (new, old), jobs in groups.items()
+    )
 
 
 def copied_weights(requested_study: Study, stored_study: Study) -> dict[str, str]:
     """Return the file to read for each name that `with_stored_spelling` has given to a copy."""
     files = {}
-    for variant, config in requested_study.variants.items():
-        name = stored_study.variants[variant].model.weights
-        if (file := _file_of(config.model.weights)) and not _is_same_file(config.model.weights, name):
+    for run in product(requested_study.variants, requested_study.seeds):
+        requested, name = requested_study.weights_of(*run), stored_study.weights_of(*run)
+        if (file := _file_of(requested)) and not _is_same_file(requested, name):
             files[name] = str(file.absolute())
     return files
 

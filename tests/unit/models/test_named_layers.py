@@ -1,5 +1,7 @@
 """A decoder reads a named layer of a plain module, however the module passes its frames to that layer."""
 
+from pathlib import Path
+
 import pytest
 import torch
 from torch import nn
@@ -15,6 +17,7 @@ from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
 from semraft.studies import Study
 from semraft.studies.network_checks import check_networks
+from semraft.studies.plan import jobs_of
 from semraft.training.checks.decoder_gradient import describe_separate_decoder
 from tests.unit.plugins.made import plugin_of
 
@@ -110,7 +113,7 @@ def test_a_decoder_that_cannot_change_the_flow_is_reported(model, remedy):
 def test_a_study_refuses_such_a_decoder_only_if_it_asks_about_it():
     def check(base, variant):
         study = Study(name="mine", about="", variants={"base": base, "new": variant}, base="base", seeds=(0,))
-        check_networks(study, study.variants, {}, is_local=False)
+        check_networks(study, jobs_of(study, Path()), {}, is_local=False)
 
     separate = with_decoder(arch="matcher")
     check(separate, with_terms(separate, "semantic-v1:1"))

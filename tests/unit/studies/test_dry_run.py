@@ -46,7 +46,7 @@ def job_until(step):
     ],
     ids=["new", "fine-tuned", "resumed", "paused", "extended", "entered", "initial weights"],
 )
-def test_a_trial_run_its_remaining_steps_and_validations(config, end, done, steps, validations):
+def test_a_run_costs_its_remaining_steps_and_validations(config, end, done, steps, validations):
     assert estimate_run(config, job_until(end), done, COSTS) == (
         steps + 1000 * validations,
         10 * validations + 1,
@@ -101,7 +101,7 @@ def test_a_dry_run_changes_no_file_and_predicts_the_checkpoints(study, capsys, m
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_a_dry_run_names_the_variant_whose_term_has_no_gradient(study, capsys):
-    term = "semraft.Term(values=lambda inputs: 0 * torch.stack(list(inputs.flows)).flatten(1).mean(1))"
+    term = "semraft.Term(values=lambda inputs: torch.stack(list(inputs.flows)).detach().flatten(1).mean(1))"
     text = STUDY.replace("class-weight:0.2,classes=forklift", "dead:1")
     Path("dead.py").write_text(f"import torch\nimport semraft\nTERMS = dict(dead={term})\n{text}", "utf-8")
     assert run_study("--dry-run", "--jobs", "1", file="dead.py") == 0

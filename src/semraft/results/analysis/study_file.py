@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
-from semraft.runs.study_layout import STUDY
+from semraft.runs.study_layout import START, STUDY
 from semraft.storage.records import Count, DamagedFile, read_json
 from semraft.storage.versions import check_json_format
 
@@ -45,6 +45,8 @@ class StudyFile(TypedDict):
     """The variants that `optional_references` does not apply to."""
     sources: NotRequired[dict[str, str]]
     """The name of the built-in study or of the file that has defined each variant."""
+    seed_weights: NotRequired[dict[str, str]]
+    """The weights of each variant that names them with `{seed}`. The protocol then has no weights."""
     protocol: Settings
     variants: list[str]
     seeds: list[int]
@@ -104,5 +106,7 @@ def references_of(study: Mapping[str, Any]) -> dict[str, str]:
 
 def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:
     """Return the settings that determine the flow of a run's initial weights, from its dotted fields."""
-    weights = Path(config.get("model.weights") or "").parts[-WITHIN_STUDY:]
+    weights = Path(config.get("model.weights") or "").parts
+    if weights[-WITHIN_STUDY:][:1] == (START,):
+        weights = weights[-WITHIN_STUDY:]
     return weights, config.get("model.conditioning"), config.get("validation_updates")

@@ -128,9 +128,24 @@ def _group_runs(runs: Sequence[Run], by_folder: bool) -> list[list[Run]]:
             key["folder"] = _folder_name(run)
         # Each run may start from an earlier run with the same seed.
         if len(starts) > 1 and not _shares_start(run, runs):
-            key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
+            key["model.weights"] = _weights_for_any_seed(run, runs)
         groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
     return list(groups.values())
+
+
+def _weights_for_any_seed(run: Run, runs: Sequence[Run]) -> str:
+    """Return a run's initial weights with a placeholder where another run's have that run's seed."""
+
+    def split(run: Run) -> list[str]:
+        return re.split(r"(\d+)", run.config.get("model.weights") or "")
+
+    own = split(run)
+    for other in runs:
+        if other.seed != run.seed and len(parts := split(other)) == len(own):
+            pairs = list(zip(own, parts, strict=True))
+            if {pair for pair in pairs if pair[0] != pair[1]} == {(str(run.seed), str(other.seed))}:
+                return "".join(part if part == others else "{seed}" for part, others in pairs)
+    return "".join(own)
 
 
 def _shares_start(run: Run, runs: Sequence[Run]) -> bool:
