@@ -45,7 +45,7 @@ def test_weights_in_a_file_give_the_settings_of_the_option(weights, monkeypatch)
     trained = []
     monkeypatch.setattr("semraft.training.loop.train", lambda request: trained.append(request.config))
     semraft.train(written, "run")
-    assert trained == [expected]
+    assert trained == [changed(expected, output="run")]
 
 
 def test_later_weights_replace_a_built_in_architecture():
