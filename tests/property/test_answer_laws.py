@@ -206,7 +206,7 @@ def check_accidents(answer, drawn, summary):
     for (name, seed), accident in drawn.accidents.items():
         if accident == "overfitted" and not drawn.study.variants[name].model.has_frozen_flow:
             assert (name, seed) in worse, f"omitted validation: {name}"
-            assert "got worse from step" in answer
+            assert re.search("got worse(, the first of them)? from step", answer)
 
 
 def check_tables(drawn, summary, short, page):

@@ -158,12 +158,6 @@ def answer_lines(numbers: Summary) -> list[str]:
     return lines or ["No score has been measured yet."]
 
 
-def describe_starts(numbers: Summary) -> list[str]:
-    """Return the tested changes from the initial weights. The others would only repeat the table."""
-    changes = numbers["initial"]["changes"]
-    return [entry["text"] for entry in changes if entry["interval"] and not numbers["verdict"]["checks_fit"]]
-
-
 def describe_progress(outcomes: Sequence[RunOutcome]) -> list[str]:
     """Return the sentence that counts the finished runs of a study, or none if no run is left to train."""
     done = sum(outcome["finished"] for outcome in outcomes)

@@ -12,12 +12,12 @@ from semraft.results.analysis.answer import WITH_CUT_FILES, group_left_out
 from semraft.results.analysis.conclusion import counted, list_words, name_variants
 from semraft.results.analysis.earlier_run import schedule_before
 from semraft.results.analysis.idle_terms import warmups_of
-from semraft.results.analysis.inputs import data_differences, describe_versions
+from semraft.results.analysis.inputs import data_differences
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.run_outcomes import is_broken
 from semraft.results.analysis.runs import Run, broken_losses, describe_dead_terms
-from semraft.results.analysis.variants import covers_same_pixels, quoted, variants
+from semraft.results.analysis.variants import covers_same_pixels, quoted
 from semraft.runs.cut_files import describe_cut_files
 from semraft.runs.data_records import validation_record
 from semraft.runs.directory import CONFIG, ENVIRONMENT
@@ -38,9 +38,16 @@ class Caveat(NamedTuple):
 
 
 def store_caveats(runs: Sequence[Run], numbers: Summary, *further: Caveat) -> None:
-    """Write the caveats into a summary whose other entries are complete."""
-    described = _by_severity([*caveats(runs, numbers), *further])
-    numbers["warnings"] = [{"level": level, "text": text} for level, text in described]
+    """Write the caveats into a summary whose other entries are complete, with the most severe first."""
+    every = [*_replicate_caveats(numbers), *_data_caveats(runs)]
+    every += [Caveat("stop", text) for text in numbers["versions"]]
+    every += [] if numbers["verdict"]["checks_fit"] else _seed_caveats(numbers)
+    every += [*_step_caveats(numbers), *_reference_caveats(numbers), *_metric_caveats(numbers)]
+    every += _outcome_caveats(numbers)
+    every += [Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])]
+    every += [*_run_caveats(runs), *further]
+    every.sort(key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
+    numbers["warnings"] = [{"level": level, "text": text} for level, text in every]
 
 
 def warning_texts(numbers: Summary) -> list[str]:
@@ -48,44 +55,29 @@ def warning_texts(numbers: Summary) -> list[str]:
     return [caveat["text"] for caveat in numbers["warnings"] if caveat["level"] != "note"]
 
 
-def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
-    """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
-    all_caveats = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
-    all_caveats += [Caveat("stop", text) for text in describe_versions(runs).values()]
-    all_caveats += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs, numbers)
-    if numbers:
-        all_caveats += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
-        all_caveats += [*_reference_caveats(numbers), *_outcome_caveats(numbers)]
-        all_caveats += [
-            Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
-        ]
+def _run_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
     semraft_runs = [run for run in runs if not run.is_foreign]
     if len(runs) > max(len(semraft_runs), 1):
         text = "The files of other training code do not show whether the seeds were independent"
-        all_caveats.append(Caveat("warning", f"{text}, or in which settings and data the runs differ."))
+        yield Caveat("warning", f"{text}, or in which settings and data the runs differ.")
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in semraft_runs))
         if len(versions) > 1:
-            all_caveats.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
+            yield Caveat("note", f"The runs differ in {field}: {', '.join(versions)}.")
     updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in semraft_runs))
     if len(updates) > 1:
         text = f"The runs were validated with {' and '.join(updates)} iterations"
-        all_caveats.append(Caveat("warning", f"{text}, which may explain differences."))
+        yield Caveat("warning", f"{text}, which may explain differences.")
     runs_by_text: dict[str, list[str]] = {}
     for run in runs:
         for text in _about_one(run):
             runs_by_text.setdefault(text, []).append(run.name)
     for text, names in runs_by_text.items():
         who = "Every run" if len(names) == len(runs) > 1 else ", ".join(names)
-        all_caveats.append(Caveat("warning", f"{who}: {text}"))
-    return _by_severity(all_caveats)
+        yield Caveat("warning", f"{who}: {text}")
 
 
-def _by_severity(all_caveats: Iterable[Caveat]) -> list[Caveat]:
-    return sorted(all_caveats, key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
-
-
-def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
+def _replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
     """Yield caveats about runs that are not counted, lack fingerprints, or are missing from the study."""
     for run in numbers["duplicate_seeds"]:
         text = f"{quoted(run['variant'])} seed {run['seed']} duplicates seed {run['of']}"
@@ -128,23 +120,21 @@ def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
         yield Caveat("warning", f"{text} is not a fair test. {remedy}.")
 
 
-def _length_caveats(numbers: Summary) -> Iterable[Caveat]:
-    """Name the variants that an answer omits because their references end at another step."""
+def _reference_caveats(numbers: Summary) -> Iterable[Caveat]:
+    """Name the variants that an answer omits because their references are missing or end at another step."""
     answered = {result["variant"] for result in numbers["verdict"]["results"]}
-    if not answered:  # The answer itself then gives the reason.
-        return
     steps = {run["variant"]: run["step"] for run in numbers["runs"]}
     for name, reference in numbers["against"].items():
-        if name not in answered and {name, reference} <= steps.keys() and steps[name] != steps[reference]:
-            text = f"{quoted(name)} gets no verdict, because it ends at step {steps[name]}"
-            yield Caveat("warning", f"{text} and {quoted(reference)} ends at step {steps[reference]}.")
-
-
-def _reference_caveats(numbers: Summary) -> Iterable[Caveat]:
-    for name, reference in numbers["against"].items():
+        text = f"{quoted(name)} gets no verdict against its reference {quoted(reference)}"
         if reference not in numbers["variants"]:
-            text = f"{quoted(name)} gets no verdict against its reference {quoted(reference)}"
             yield Caveat("warning", f"{text}, which has no finished run.")
+        # Without any verdict, the answer itself gives the reason.
+        elif (
+            answered and name in steps.keys() - answered and steps[name] != steps.get(reference, steps[name])
+        ):
+            yield Caveat(
+                "warning", f"{text}, because they end at steps {steps[name]} and {steps[reference]}."
+            )
 
 
 def _outcome_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -239,12 +229,9 @@ def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:
     return list(dict.fromkeys(split_metric_name(metric)[1] for metric in unequal))
 
 
-def _seed_caveats(runs: Sequence[Run], numbers: Summary | None) -> Iterable[Caveat]:
-    by_variant = {name: sorted(run.seed for run in group) for name, group in variants(runs).items()}
-    for name, seeds in by_variant.items():
-        if len(set(seeds)) < len(seeds):
-            yield Caveat("warning", f"{name}: one seed appears more than once among seeds {seeds}.")
-    if numbers and any(run["counted"] and not run["matched"] for run in numbers["runs"]):
+def _seed_caveats(numbers: Summary) -> Iterable[Caveat]:
+    by_variant = {name: sorted(seeds) for name, seeds in numbers["variants"].items()}
+    if any(run["counted"] and not run["matched"] for run in numbers["runs"]):
         listed = "; ".join(f"{name}: {', '.join(map(str, seeds))}" for name, seeds in by_variant.items())
         shared = list(map(str, numbers["seeds_of_means"]))
         text = f"Every mean covers only seed{'s' * (len(shared) > 1)} {list_words(shared)} ({listed})."

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 from semraft.config.run import DECODERS, OCCLUSION_HEADS
 from semraft.config.term import LABEL_TERMS, ONLY_LABEL_TERMS, WITHOUT_CLASSES
+from semraft.results.analysis.conclusion import MAX_LISTED, list_words
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.study_file import read_study
-from semraft.results.analysis.variants import differences
-from semraft.results.analysis.wording import HEAD_SETTINGS, heads_of, terms_of
+from semraft.results.analysis.variants import differences, method_differences, short_setting
 from semraft.runs.study_layout import study_of, variant_of
 
 type Terms = dict[str, dict[str, Any]]
@@ -26,7 +26,8 @@ _MAY_DIFFER = {
     "model.backbone",
     "model.decoder_layer",
     "model.conditioning",
-    *HEAD_SETTINGS,
+    "optim.head_lr",
+    "optim.head_optimizer",
 }
 """The fields in which a control may differ from its variant. The two records below describe them."""
 
@@ -74,6 +75,25 @@ def find_named_control(run: Run, candidates: Mapping[str, Run]) -> str | None:
     return places.get((study, named), None if named in candidates else str(named))
 
 
+def describe_difference(run: Run, reference: Run) -> str:
+    """State the settings that set a run apart, as in "has loss.terms census:0.4 instead of none"."""
+    if run.is_foreign or reference.is_foreign:
+        return "differs in ways that the files do not record"
+    changed = {field: values for field, values in differences([run, reference]).items() if field != "recipe"}
+    clauses = [
+        f"{field} {short_setting(new) or 'none'} instead of {short_setting(old) or 'none'}"
+        for field, (new, old) in (changed or method_differences([run, reference])).items()
+    ]
+    if len(clauses) > MAX_LISTED + 1:
+        clauses[MAX_LISTED:] = [f"{len(clauses) - MAX_LISTED} more differences"]
+    return f"has {list_words(clauses) or 'the same settings'}"
+
+
+def terms_of(run: Run) -> Terms:
+    """Return the settings of a run's loss terms, by name."""
+    return {term["name"]: term for term in run.config.get("loss.terms", ())}
+
+
 def changes_labels(run: Run, reference: Run) -> bool:
     """Return whether a run uses labels, and does so differently from its reference."""
     return _with_labels(run) not in (NO_LABELS, _with_labels(reference))
@@ -91,7 +111,7 @@ def _with_labels(run: Run) -> WithLabels:
             terms[name] = term
         elif options := _label_options(term):
             terms[name] = options
-    decoders = [head for head in heads_of(run) if head in DECODERS]
+    decoders = [head for head in run.config.get("model.heads", ()) if head in DECODERS]
     return WithLabels(terms, decoders, run.config.get("model.conditioning", "none"))
 
 
@@ -111,7 +131,8 @@ def _without_labels(run: Run) -> WithoutLabels:
         for name, term in terms_of(run).items()
         if name not in ONLY_LABEL_TERMS
     }
-    return WithoutLabels(terms, [head for head in heads_of(run) if head in OCCLUSION_HEADS])
+    heads = [head for head in run.config.get("model.heads", ()) if head in OCCLUSION_HEADS]
+    return WithoutLabels(terms, heads)
 
 
 def _term_without_labels(run: Run, term: Mapping[str, Any]) -> dict[str, Any]:

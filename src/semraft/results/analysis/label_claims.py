@@ -8,7 +8,13 @@ import numpy as np
 
 from semraft.results.analysis.comparability import pair_runs
 from semraft.results.analysis.conclusion import METRIC, list_words
-from semraft.results.analysis.controls import changes_labels, find_control, find_named_control
+from semraft.results.analysis.controls import (
+    changes_labels,
+    describe_difference,
+    find_control,
+    find_named_control,
+    terms_of,
+)
 from semraft.results.analysis.idle_terms import list_idle_terms
 from semraft.results.analysis.initial import from_start
 from semraft.results.analysis.joint_tests import compare_jointly, name_place, pair_variants
@@ -16,7 +22,6 @@ from semraft.results.analysis.records import Claim, ControlResult, JointComparis
 from semraft.results.analysis.run_outcomes import find_worsened
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.variants import Counted, definition, quoted
-from semraft.results.analysis.wording import describe_difference, terms_of
 from semraft.runs.course import Curve, stays_high
 
 

@@ -104,8 +104,8 @@ def describe_runs(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> 
         splits = dict.fromkeys(titles.get(split, split) for _, sets in runs for split in sets)
         where = f" on {list_words(list(splits))}" if all(sets for _, sets in runs) else ""
         first_steps = [run["first_step"] or 0 for run, _ in runs]
-        onset = describe_onset(first_steps, [run["healthy_step"] for run, _ in runs])
-        predicate = pattern.format(where=where, steps=format_steps(first_steps), onset=onset)
+        onset = _describe_onset(first_steps, [run["healthy_step"] for run, _ in runs])
+        predicate = pattern.format(where=where, steps=_format_steps(first_steps), onset=onset)
         count = f"{len(runs)} of {total} seeds" if total > 1 else "the only seed"
         alike.setdefault((count, predicate), []).extend(runs)
     sentences = []
@@ -119,14 +119,14 @@ def describe_runs(outcomes: Sequence[RunOutcome], titles: Mapping[str, str]) -> 
     return sentences
 
 
-def describe_onset(first_steps: Sequence[int], healthy_steps: Sequence[int | None]) -> str:
+def _describe_onset(first_steps: Sequence[int], healthy_steps: Sequence[int | None]) -> str:
     """State when some runs got worse, with the range of their steps."""
-    text = f"from {format_steps(first_steps)} on"
+    text = f"from {_format_steps(first_steps)} on"
     healthy = [step for step in healthy_steps if step is not None]
-    return f"{text}, last healthy at {format_steps(healthy)}" if len(healthy) == len(first_steps) else text
+    return f"{text}, last healthy at {_format_steps(healthy)}" if len(healthy) == len(first_steps) else text
 
 
-def format_steps(steps: Sequence[int]) -> str:
+def _format_steps(steps: Sequence[int]) -> str:
     """Format one step, or the range of several."""
     return f"step {steps[0]}" if min(steps) == max(steps) else f"steps {min(steps)} to {max(steps)}"
 
@@ -183,22 +183,18 @@ def describe_worse_scores(outcomes: Sequence[RunOutcome], titles: Mapping[str, s
     names = dict.fromkeys(run["variant"] for run in affected)
     for group in [[name] for name in names] if len(names) <= MAX_LISTED else [list(names)]:
         runs = [run for run in affected if run["variant"] in group]
-        clauses = "; ".join(_list_worse_scores(runs, titles))
-        yield f"In {counted(len(runs), 'run')} of {name_variants(group)}, {clauses}{_explain_healthy(runs)}."
-
-
-def _list_worse_scores(runs: Sequence[RunOutcome], titles: Mapping[str, str]) -> list[str]:
-    """Return a clause for the scores of each onset. Only the scores of a single run get their values."""
-    by_name: dict[str, list[WorseScore]] = {}
-    for score in (score for run in runs for score in run["worse_scores"]):
-        by_name.setdefault(name_curve(score["curve"], score["metric"], titles), []).append(score)
-    by_onset: dict[str, list[str]] = {}
-    for name, scores in by_name.items():
-        detail = f" (in {counted(len(scores), 'run')})" * (len(scores) < len(runs))
-        detail += f" ({_format_levels(scores[0])})" * (len(runs) == 1)
-        onset = describe_onset([s["first_step"] for s in scores], [s["healthy_step"] for s in scores])
-        by_onset.setdefault(onset, []).append(f"the {name}{detail}")
-    return [f"{list_words(names)} got worse {onset}" for onset, names in by_onset.items()]
+        onsets = [min(run["worse_scores"], key=itemgetter("first_step")) for run in runs]
+        onset = _describe_onset([o["first_step"] for o in onsets], [o["healthy_step"] for o in onsets])
+        scores = Counter(
+            f"the {name_curve(score['curve'], score['metric'], titles)}"
+            + f" ({_format_levels(score)})" * (len(runs) == 1)
+            for run in runs
+            for score in run["worse_scores"]
+        )
+        listed = [name + f" (in {counted(n, 'run')})" * (n < len(runs)) for name, n in scores.items()]
+        subject = f"In {counted(len(runs), 'run')} of {name_variants(group)}"
+        when = ", the first of them" * (len(listed) > 1) + f" {onset}"
+        yield f"{subject}, {list_words(listed)} got worse{when}{_explain_healthy(runs)}."
 
 
 def _explain_healthy(runs: Sequence[RunOutcome]) -> str:

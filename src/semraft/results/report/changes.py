@@ -1,11 +1,17 @@
-"""Tabulate each variant's change on all pixels beside its change on people and vehicles."""
+"""Tabulate the changes of each variant, and describe the tests and the controls behind them."""
 
 from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from semraft.results.analysis.answer import group_rows, table_rows
-from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, describe_change
+from semraft.results.analysis.answer import group_rows, shared_reason, table_rows
+from semraft.results.analysis.conclusion import (
+    MAX_LISTED,
+    capitalize,
+    counted,
+    describe_change,
+    explain_undecided,
+)
 from semraft.results.analysis.joint_tests import answer_metrics
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Change, Comparison, JointComparison, Summary
@@ -48,6 +54,23 @@ def describe_evidence(numbers: Summary) -> dict[str, str]:
         text = "; ".join(f"{metric_label(change['metric'])}: {describe_change(change)}" for change in cited)
         evidence[entry["text"]] = f"{capitalize(text)}, over {describe_sample(entry)}."
     return evidence
+
+
+def describe_results(numbers: Summary) -> Iterator[str]:
+    """Yield a paragraph for each variant and validation set, on how it differs and what a verdict lacks."""
+    explained = set()
+    for result in () if numbers["verdict"]["checks_fit"] else numbers["verdict"]["results"]:
+        place = numbers["split_titles"].get(result["split"], result["split"])
+        lack = explain_undecided(result)
+        sentences = [
+            f"{quoted(result['variant'])} is compared with {quoted(result['against'])} on {place}, over "
+            f"{describe_sample(result)}.",
+            result["differs"],
+            "" if lack in explained and shared_reason(numbers) else lack,
+            *(f"The {metric_label(metric)} is not measured." for metric in result["not_measured"]),
+        ]
+        explained.add(lack)
+        yield " ".join(filter(None, sentences))
 
 
 def describe_controls(numbers: Summary) -> list[str]:

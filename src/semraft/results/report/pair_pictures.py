@@ -183,11 +183,10 @@ def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
     ]
 
 
-def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "sharp", "flat"]) -> str:
-    """Encode an RGB image as a data URI: lossy for `photo`, and lossless for `sharp` and `flat` (labels)."""
+def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "flat"]) -> str:
+    """Encode an RGB image as a data URI: lossy for `photo`, and lossless for `flat` (labels)."""
     suffix, options = {
         "photo": (".webp", [cv2.IMWRITE_WEBP_QUALITY, 75]),
-        "sharp": (".png", []),
         # With OpenCV's default PNG compression, label images are almost three times as large.
         "flat": (".png", [cv2.IMWRITE_PNG_COMPRESSION, 9]),
     }[kind]

@@ -13,7 +13,7 @@ import numpy as np
 from semraft.config.figures import FigureOptions
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.ops.color import color_wheel_legend
-from semraft.results.analysis.answer import answer_lines, describe_starts, shared_reason
+from semraft.results.analysis.answer import answer_lines, shared_reason
 from semraft.results.analysis.comparability import FINGERPRINTS
 from semraft.results.analysis.conclusion import OUTCOMES, with_unit
 from semraft.results.analysis.initial import NAME
@@ -31,8 +31,12 @@ from semraft.results.analysis.variants import (
     variants,
 )
 from semraft.results.report import forest
-from semraft.results.report.cards import verdict_cards
-from semraft.results.report.changes import change_tables, describe_controls, describe_evidence
+from semraft.results.report.changes import (
+    change_tables,
+    describe_controls,
+    describe_evidence,
+    describe_results,
+)
 from semraft.results.report.figures import INITIAL_COLOR, OTHERS, Plotted, make_chart, plot_runs, step_curves
 from semraft.results.report.health import health_rows, outcome_marks
 from semraft.results.report.highlight import choose_highlight
@@ -47,7 +51,7 @@ from semraft.results.report.pair_pictures import (
 )
 from semraft.results.report.paper_figure import require_matplotlib, write_figure
 from semraft.results.report.score_grids import curve_grid
-from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
+from semraft.results.report.tables import HEAD_METRICS, Table, tables
 from semraft.results.report.text_forms import describe_runs, format_tables, full_text, short_summary
 from semraft.results.report.text_layout import mark_commands, unbroken
 from semraft.runs.course import PERCENTAGES
@@ -149,8 +153,7 @@ def write_report(
         return full_text(numbers)
     if is_study or suffix in FIGURES:
         return short_summary(numbers)
-    # Other code's curves get no verdict, so their values are the result.
-    return f"{short_summary(numbers)}\n{describe_runs(numbers, with_curves=runs[0].is_foreign)}"
+    return f"{short_summary(numbers)}\n{describe_runs(numbers)}"
 
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
@@ -192,6 +195,7 @@ def write_page(
     first_caveats = [
         caveat for caveat in numbers["warnings"] if caveat["level"] == "stop" or caveat["text"] == cut_notice
     ]
+    pairs = list(pair_pictures(runs, numbers, scored))
     values: dict[str, Any] = {
         "title": runs[0].name if len(health) == 1 else ", ".join(groups),
         "setting": lambda value: hide_places(short_setting(value)),
@@ -201,10 +205,9 @@ def write_page(
         "explain_metrics": explain_metrics,
         "initial": NAME,
         "colors": {NAME: INITIAL_COLOR} | {name: color for color, name in enumerate(plotted)},
-        "cards": list(verdict_cards(numbers)),
+        "results": list(describe_results(numbers)),
         "controls": describe_controls(numbers),
         "name_kind": name_kind,
-        "starts": describe_starts(numbers),
         "with_unit": with_unit,
         "changes": list(change_tables(numbers)),
         "outcomes": OUTCOMES,
@@ -229,7 +232,6 @@ def write_page(
             (table.title, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
         ],
         "main_charts": list(_main_charts(plotted, score_tables, marks, scored))[:MAIN_CHARTS],
-        "head_scores": list(describe_heads(score_tables)),
         "floors": list(loss_floors(plotted, numbers["step"])),
         "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(plotted)),
@@ -239,8 +241,8 @@ def write_page(
         "diagnoses": [row.link((served_from or out.parent).resolve(), bool(served_from)) for row in health],
         "answer": answer_lines(numbers),
         "evidence": describe_evidence(numbers),
-        "highlight": choose_highlight(runs),
-        "pairs": list(pair_pictures(runs, numbers, scored)),
+        "highlight": choose_highlight(pairs),
+        "pairs": pairs,
         "error_scale": data_uri(error_colors(ramp), "flat"),
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),
         "wheel": data_uri(color_wheel_legend(96), "flat"),

@@ -1,6 +1,5 @@
 """Arrange the means, the differences and the curves of a summary as grids of text."""
 
-import math
 import re
 from collections.abc import Iterator, Sequence
 
@@ -15,13 +14,12 @@ from semraft.results.analysis.conclusion import (
 )
 from semraft.results.analysis.curve_answer import format_level
 from semraft.results.analysis.metric_names import main_metric, metric_label, name_curve, usual_epe
-from semraft.results.analysis.records import Change, JointComparison, Reason, RunOutcome, Summary
+from semraft.results.analysis.records import Change, JointComparison, Reason, Summary
 from semraft.results.analysis.statistics import CONFIDENCE
 from semraft.results.analysis.variants import definition, format_value
 from semraft.results.report.changes import tested_changes
 from semraft.results.report.grid import BEST, SIGNIFICANT, Grid
 from semraft.results.report.tables import HEAD_METRICS, Row, Table
-from semraft.runs.outcome import name_kind
 from semraft.runs.scores import EPE, IMAGE_MEAN, PHOTOMETRIC
 
 UNITS = {"px": " (px)", "per cent": " (%)"}
@@ -32,7 +30,6 @@ COSTS = {"parameters": ("parameters (M)", 1e6), "time_ms": ("time (ms)", 1)}
 """The heading and the divisor of each of a row's `costs`."""
 CURVE_COLUMNS = (
     "run",
-    "outcome",
     "curve",
     "first",
     "best",
@@ -42,7 +39,6 @@ CURVE_COLUMNS = (
     "worse from",
     "peak",
     "peak at",
-    "last / zero flow",
 )
 
 
@@ -167,32 +163,9 @@ def _mean(row: Row, metric: str) -> str:
 
 
 def curve_grid(numbers: Summary) -> Grid:
-    """Return the levels of each curve, without the columns that no run has."""
-    rows = [row for outcome in numbers["run_outcomes"] for row in _list_curves(outcome)]
-    heading = [title for title in CURVE_COLUMNS if any(title in row for row in rows)]
-    cells = [[row.get(title, "-") for title in heading] for row in rows]
-    keys = 2 + ("outcome" in heading)
-    return Grid("The error on each curve", heading, cells, key_columns=keys, name_columns=keys)
-
-
-def _list_curves(outcome: RunOutcome) -> Iterator[dict[str, str]]:
-    # The noise of a healthy run often has an onset, which the answer does not state either.
-    risen = {score["curve"] for score in outcome["worse_scores"]}
-    for name, curve in outcome["curves"].items():
-        yield {
-            "run": outcome["run"],
-            "outcome": name_kind(outcome["kind"]),
-            "curve": name,
-            "first": _format_error(curve["start"]),
-            "best": _format_error(curve["best"]),
-            "last": _format_error(curve["last"]),
-            "best at": str(curve["best_step"]),
-            "last at": str(curve["last_step"]),
-            "worse from": str(curve["onset"] or "-") if outcome["first_step"] or name in risen else "-",
-            "last / zero flow": _format_error(curve["zero_flow_ratio"]),
-        }
-    for facts in outcome.get("facts", ()):
-        yield {
+    """Return the levels of each curve of other code, without the columns that no run has."""
+    rows = [
+        {
             "run": outcome["run"],
             "curve": name_curve(facts["curve"], facts["metric"], {}),
             **{level: format_level(facts, level) for level in facts.get("levels", ())},
@@ -200,10 +173,12 @@ def _list_curves(outcome: RunOutcome) -> Iterator[dict[str, str]]:
             "worse from": str(facts.get("worse_step", facts.get("not_finite_step", "-"))),
             **({"last": "not finite"} if "not_finite_step" in facts else {}),
         }
-
-
-def _format_error(error: float | None) -> str:
-    return format_value(EPE, math.nan if error is None else error)
+        for outcome in numbers["run_outcomes"]
+        for facts in outcome.get("facts", ())
+    ]
+    heading = [title for title in CURVE_COLUMNS if any(title in row for row in rows)]
+    cells = [[row.get(title, "-") for title in heading] for row in rows]
+    return Grid("The error on each curve", heading, cells, key_columns=2, name_columns=2)
 
 
 def change_grid(

@@ -1,16 +1,16 @@
 """Build the result tables of the HTML page and the terminal from a summary."""
 
 import math
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
 from semraft.results.analysis.means import has_seeds_of_means
 from semraft.results.analysis.records import Comparison, Summary
 from semraft.results.analysis.study_file import DEFAULT_METRIC
-from semraft.results.analysis.variants import format_value, is_compared, quoted
+from semraft.results.analysis.variants import format_value, is_compared
 from semraft.results.report.figures import INITIAL_COLOR
-from semraft.runs.scores import PHOTOMETRIC, head_texts
+from semraft.runs.scores import PHOTOMETRIC
 
 HEAD_METRICS = (*OF_HEADS, BY_LABELS)
 WITH_LEAVING_PIXELS = ("occlusion_f1_pct", BY_LABELS)
@@ -129,14 +129,6 @@ class Table(NamedTuple):
 def tables(numbers: Summary) -> list[Table]:
     """Return one result table for each validation set of a summary."""
     return [_table(numbers, split) for split in numbers["splits"]]
-
-
-def describe_heads(score_tables: Sequence[Table]) -> Iterator[str]:
-    """Yield a sentence with the main scores of each variant that has heads."""
-    for table in score_tables:
-        for row in table.mean_rows:
-            if not row.is_initial and (texts := head_texts(row.metrics)):
-                yield f"On {table.title}, {quoted(row.variant)} has {'; '.join(texts)}."
 
 
 def _table(numbers: Summary, split: str) -> Table:

@@ -5,19 +5,11 @@ from itertools import chain
 from pathlib import Path
 
 from semraft.metrics import split_metric_name
-from semraft.results.analysis.answer import (
-    answer_lines,
-    describe_starts,
-    group_rows,
-    select_rows,
-    shared_reason,
-)
+from semraft.results.analysis.answer import answer_lines, group_rows, select_rows, shared_reason
 from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
 from semraft.results.analysis.records import JointComparison, Summary
-from semraft.results.analysis.variants import quoted
-from semraft.results.report.cards import verdict_cards
-from semraft.results.report.changes import describe_controls
+from semraft.results.report.changes import describe_controls, describe_results
 from semraft.results.report.csv_table import format_csv_table
 from semraft.results.report.grid import Grid, escape_markdown, format_grids
 from semraft.results.report.latex import format_latex
@@ -28,7 +20,7 @@ from semraft.results.report.score_grids import (
     score_grids,
     variant_grid,
 )
-from semraft.results.report.tables import Table, describe_heads, tables
+from semraft.results.report.tables import Table, tables
 from semraft.results.report.text_layout import WIDTH, wrap, wrap_each
 from semraft.storage.pages.places import hide_places
 
@@ -45,18 +37,17 @@ def short_summary(numbers: Summary) -> str:
     return "\n".join(filter(None, lines))
 
 
-def describe_runs(numbers: Summary, with_curves: bool) -> str:
-    """Return what the short summary needs for runs outside a study: their setup, and their curves' values."""
+def describe_runs(numbers: Summary) -> str:
+    """Return what the short summary needs for runs outside a study: the setup, and other code's curves."""
     curves = curve_grid(numbers)
     setup = wrap(numbers["setup"], "Setup:    ")
-    return f"{setup}\n\n{format_grids([curves])}" if with_curves and curves.rows else setup
+    return f"{setup}\n\n{format_grids([curves])}" if curves.rows else setup
 
 
 def _open_with_answer(numbers: Summary) -> list[str]:
     return [
         wrap(numbers["question"], "Question: "),
         wrap_each(answer_lines(numbers), "Answer:   "),
-        wrap_each(list(describe_heads(tables(numbers))), "Heads:    "),
         wrap(numbers.get("note", ""), "Note:     "),
     ]
 
@@ -86,17 +77,13 @@ def _explain_metrics(metrics: Sequence[str]) -> list[str]:
 def full_text(numbers: Summary) -> str:
     """Return the answer and the warnings, followed by the setup, the tables and each comparison's details."""
     opening = [*_open_with_answer(numbers), *(f"! {text}" for text in warning_texts(numbers))]
-    setup = [wrap(numbers["setup"], "Setup:    "), wrap_each(describe_starts(numbers), "Start:    ")]
-    blocks = ["\n".join(filter(None, lines)) for lines in (opening, setup)]
+    blocks = ["\n".join(filter(None, opening)), wrap(numbers["setup"], "Setup:    ")]
     score_tables = tables(numbers)
     for grids in (list(_grids(numbers, score_tables)), [curve_grid(numbers)]):
         blocks.append(format_grids([grid for grid in grids if grid.rows]))
     legend = " ".join(_explain_metrics([metric for table in score_tables for metric in table.key_metrics]))
     blocks.append(wrap(legend, "Columns:  ") if score_tables else "No validation yet.")
-    for result, _, remarks in verdict_cards(numbers):
-        title = f"{quoted(result['variant'])} against {quoted(result['against'])} on {result['split']}"
-        outcome = "no verdict" if shared_reason(numbers) else result["outcome"]
-        blocks.append(wrap(f"{title}: {outcome}. {result['differs']} {remarks}"))
+    blocks += map(wrap, describe_results(numbers))
     return "\n\n".join(filter(None, blocks))
 
 
@@ -122,9 +109,8 @@ def format_tables(
     if out.suffix.lower() == ".csv":
         return format_csv_table(numbers, score_tables, notes)
     first, *rest = answer_lines(numbers)
-    starts = describe_starts(numbers)
     warnings = [f"Warning: {text}" for text in warning_texts(numbers)]
-    paragraphs = [f"Answer: {first}", *rest, *starts, *filter(None, [numbers.get("note")]), *notes, *warnings]
+    paragraphs = [f"Answer: {first}", *rest, *filter(None, [numbers.get("note")]), *notes, *warnings]
     return format_document([*_grids(numbers, score_tables), *more], paragraphs, out, width_in)
 
 

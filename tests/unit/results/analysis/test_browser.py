@@ -212,12 +212,12 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
         else:
             decimals = len(plain.partition(".")[2])
             assert float(plain) == pytest.approx(value, abs=0.5000001 * 10**-decimals)
-    (card,) = page.locator(".verdict").all_inner_texts()
+    (table,) = page.locator(".changes").all_inner_texts()
     (row,) = entries_of(numbers, "v1", SPLIT)
     assert row["changes"]
     for change in row["changes"]:
-        assert format_change(change, change["difference"]) in card
-        assert format_interval(change) in card
+        assert format_change(change, change["difference"]) in " ".join(table.split())
+        assert format_interval(change) in " ".join(table.split())
     assert page.evaluate("JSON.parse(document.getElementById('summary').textContent)") == numbers
 
 

@@ -5,15 +5,22 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.results.analysis.caveats import caveats, replicate_caveats, warning_texts
+from semraft.results.analysis.caveats import store_caveats, warning_texts
 from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.summary import compare
+from semraft.results.analysis.variants import variants
 from tests.unit.results.analysis.fake_runs import make_config, make_environment, make_run, make_study
 from tests.unit.results.summaries import finished_runs
 
 
-def texts(runs: list[Run], level: str) -> str:
-    return "\n".join(caveat.text for caveat in caveats(runs) if caveat.level == level)
+def caveats(runs: list[Run], **fields) -> list[dict[str, str]]:
+    numbers = compare(runs, {}, next(iter(variants(runs)))) | fields
+    store_caveats(runs, numbers)
+    return numbers["warnings"]
+
+
+def texts(runs: list[Run], level: str, **fields) -> str:
+    return "\n".join(caveat["text"] for caveat in caveats(runs, **fields) if caveat["level"] == level)
 
 
 def test_healthy_runs_report_only_skipped_validation_sets(tmp_path: Path) -> None:
@@ -22,9 +29,8 @@ def test_healthy_runs_report_only_skipped_validation_sets(tmp_path: Path) -> Non
         for recipe in ("world-base", "world-semantic-v1")
         for seed in (0, 42)
     ]
-    (caveat,) = caveats(runs)
-    assert caveat.level == "warning"
-    assert re.match("Every run: .*kitti: no root", caveat.text)
+    assert not texts(runs, "stop")
+    assert re.fullmatch("Every run: .*kitti: no root.*", texts(runs, "warning"))
 
 
 def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
@@ -75,7 +81,7 @@ def test_different_validation_pairs_and_data_stop_the_comparison(tmp_path: Path)
     data = load_run(make_run(tmp_path / "b", seed=2, environment=make_environment(fingerprint="f1")))
     assert re.search("world-val: other pairs", texts([base, draw], "stop"))
     assert re.search("world-val: other files", texts([base, data], "stop"))
-    assert caveats([base, draw])[0].level == "stop"
+    assert caveats([base, draw])[0]["level"] == "stop"
 
 
 def test_different_validation_iterations_are_reported(tmp_path: Path) -> None:
@@ -116,9 +122,8 @@ def test_uneven_and_repeated_seeds(tmp_path: Path) -> None:
     runs = [
         load_run(make_run(tmp_path / str(index), recipe, seed)) for index, (recipe, seed) in enumerate(seeds)
     ]
-    said = texts(runs, "warning")
-    assert re.search(r"world-base: .*more than once.*\[0, 0\]", said)
     said = " ".join(warning_texts(compare(runs, {}, "world-base")))
+    assert "seed 0 duplicates seed 0" in said
     assert "only seed 0 (world-base: 0, 0; world-semantic-v1: 1)" in said
 
 
@@ -144,18 +149,15 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
         other = "sample_order 0" if field == "sample_order" else "another"
         path.write_text(path.read_text("utf-8").replace(f"{field} {seed}", other))
     runs = finished_runs(study)
-    numbers = compare(runs, {}, "base") | {"missing": ["v1-seed9"]}
-    said = [caveat.text for caveat in replicate_caveats(numbers)]
-    assert re.search('"v1" seed 2 duplicates seed 0.*sample order', said[0])
-    assert re.search('"v1" seed 1 .*first batches.*base', "\n".join(said))
-    assert ": v1-seed9." in said[-1]
-    many = [f"v1-seed{seed}" for seed in range(100)]
-    assert " v1-seed9 and 90 more." in [*replicate_caveats(numbers | {"missing": many})][-1].text
+    said = texts(runs, "warning", missing=["v1-seed9"])
+    assert re.match('"v1" seed 2 duplicates seed 0.*sample order', said)
+    assert re.search('"v1" seed 1 .*first batches.*base', said)
+    assert ": v1-seed9." in said
+    assert " v1-seed9 and 90 more." in texts(runs, "warning", missing=[f"v1-seed{n}" for n in range(100)])
 
 
 def test_seeds_without_fingerprints_have_a_caveat(tmp_path: Path) -> None:
     paths = [make_run(tmp_path / f"base-seed{seed}", seed=seed) for seed in (0, 1)]
     with (paths[0] / "metrics.jsonl").open("a") as file:
         file.write('{"step": 400, "split": "kitti", "epe": 1.0}\n')
-    (caveat,) = replicate_caveats(compare([load_run(path) for path in paths], {}, "base"))
-    assert caveat.text.startswith("No run has fingerprints")
+    assert texts([load_run(path) for path in paths], "note").startswith("No run has fingerprints")

@@ -11,8 +11,7 @@ from semraft.config.recipes import WORLD
 from semraft.results.analysis.introduction import default_question
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare
-from semraft.results.report.cards import verdict_cards
-from semraft.results.report.changes import change_tables
+from semraft.results.report.changes import change_tables, describe_results
 from semraft.studies import Study
 from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_run, make_study, scale
 from tests.unit.results.summaries import finished_runs, summarize_study
@@ -42,7 +41,7 @@ def test_a_row_has_the_change_and_its_interval(tmp_path):
     assert '"good" is better than "base" by 15.0 %' in good["text"]
     ends = [100 * epe["crossed"][end] / 2.02 for end in ("low", "high")]
     assert list(map(float, printed_intervals(numbers)[0][0])) == pytest.approx(ends, abs=0.051)
-    assert "80 % power" in list(verdict_cards(numbers))[1].remarks
+    assert "80 % power" in list(describe_results(numbers))[1]
     assert "no significant" in null["text"]
     assert numbers["verdict"]["headline"] == f"No run got worse up to step 400. {good['text']} {null['text']}"
 
@@ -86,7 +85,7 @@ def test_too_little_data_gets_no_interval_but_the_amount_needed(tmp_path, seeds,
     (result,) = numbers["verdict"]["results"]
     assert result["reason"] == reason
     assert printed_intervals(numbers) == [[]]
-    assert f"at least {needed}" in next(verdict_cards(numbers)).remarks
+    assert f"at least {needed}" in next(describe_results(numbers))
 
 
 @pytest.mark.extended

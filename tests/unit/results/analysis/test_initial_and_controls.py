@@ -10,9 +10,8 @@ import pytest
 from semraft.config import changed, with_terms
 from semraft.config.term import LABEL_TERMS
 from semraft.losses.terms import TERMS
-from semraft.results.analysis.controls import find_control
+from semraft.results.analysis.controls import describe_difference, find_control
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.wording import TERM_WORDS, describe_difference
 from semraft.results.report.report import write_report
 from semraft.runs.find import find_runs
 from semraft.studies.built_in.catalog import STUDIES
@@ -35,7 +34,7 @@ def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
     text, header, page, summary = report(plant(tmp_path, 1.5, base=0.0, census=-0.3))
     for shown in (text, header):
         assert '"census" is better than "base"' in shown
-        assert '"census" is worse than the initial weights' in shown
+        assert '"census" got worse than the initial weights' in shown
     assert [entry["state"] for entry in summary["initial"]["changes"]] == ["worse", "worse"]
     assert "initial weights - 0 *1.500" in text
     for section in ("results", "differences", "pairs", "map", "curves"):
@@ -58,7 +57,7 @@ def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     assert (test["variant"], test["against"], test["claim"]) == ("both", "census", claim)
     for shown in (text, header):
         assert ("so the labels help" in shown) == (claim == "better")
-        assert re.search(r"adds a photometric loss .* and a loss that aligns the class", shown)
+        assert re.search(r"has loss.terms census:\S+ signed-distance:1 instead of none", shown)
 
 
 @pytest.mark.extended
@@ -100,7 +99,7 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
     }
     assert find_control(both, base, others) is None
     assert find_control(both, base, others | {"census": run("census", "census:1")}) == "census"
-    assert "optim.steps from 400 to 800" in describe_difference(others["longer"], base)
+    assert "optim.steps 800 instead of 400" in describe_difference(others["longer"], base)
 
 
 @pytest.mark.extended
@@ -172,16 +171,12 @@ def test_pixels_without_ground_truth_are_a_control_only_if_they_are_all_pixels(t
 
 
 @pytest.mark.parametrize("study", ["viper-demo", "viper-next"])
-def test_each_card_has_its_own_words(tmp_path, study):
+def test_each_variant_has_its_own_words(tmp_path, study):
     base, *others = (
         load_run(make_run(tmp_path / name, config=config)) for name, config in STUDIES[study].variants.items()
     )
-    cards = {describe_difference(run, base) for run in others}
-    assert len(cards) == len(others)
-
-
-def test_every_term_has_words():
-    assert TERM_WORDS.keys() == TERMS.keys()
+    texts = {describe_difference(run, base) for run in others}
+    assert len(texts) == len(others)
 
 
 def test_the_list_of_label_terms_matches_the_terms():

@@ -8,11 +8,10 @@ import numpy as np
 import pytest
 
 from semraft.config import changed
-from semraft.results.analysis.caveats import caveats
+from semraft.results.analysis.caveats import warning_texts
 from semraft.results.analysis.initial import scored_starts
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.summary import compare
-from semraft.results.report.highlight import choose_highlight
 from semraft.results.report.pair_pictures import pair_pictures
 from semraft.results.report.report import write_page
 from semraft.results.report.tables import tables
@@ -46,7 +45,7 @@ def test_a_region_with_other_pixels_is_not_compared(two_runs):
     best = {metric for row in tables(numbers)[0].rows for metric in row.best}
     assert "epe_moving" in compared & best
     assert "epe_boundary" not in compared | best
-    assert any("boundary" in caveat.text for caveat in caveats(runs, numbers))
+    assert any("boundary" in text for text in warning_texts(numbers))
 
 
 def test_nothing_is_compared_on_other_ground_truth(two_runs):
@@ -107,7 +106,7 @@ def test_the_first_screen_of_the_demo_does_not_call_its_frames_vipers(tmp_path, 
     text = re.sub(r"<[^>]+>", " ", header)
     assert "viper-val" not in text
     assert "Endpoint error on generated frames" in text
-    assert "of generated frames, seed" in text
+    assert "of generated frames" in text
 
 
 @pytest.mark.parametrize("size", [(37, 53), (40, 60)])
@@ -116,4 +115,3 @@ def test_other_frames_with_the_same_ids_are_not_drawn_together(size, two_runs):
         np.savez(file, **make_pair(pair_id, size=size) | {"image1": np.zeros((*size, 3), np.uint8)})
     numbers = compare(two_runs, {}, "base")
     assert [len(pair.runs) for pair in pair_pictures(two_runs, numbers)] == [1, 1]
-    assert not any("other" in shown.caption for shown in choose_highlight(two_runs).pictures)

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from semraft.results.analysis.controls import describe_difference
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.variants import variants
-from semraft.results.analysis.wording import describe_difference
 from tests.unit.results.analysis.fake_runs import make_study
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from semraft.config import changed, to_json
-from semraft.results.analysis.caveats import caveats
+from semraft.results.analysis.caveats import warning_texts
 from tests.unit.results.analysis.fake_runs import make_config
 from tests.unit.results.analysis.fake_studies import write_study
 from tests.unit.results.summaries import summarize_study
@@ -31,7 +31,7 @@ def test_a_study_with_a_start_may_move_between_its_runs(start, tmp_path):
     write_study(tmp_path, configs, start={})
     _, summary = summarize_study(tmp_path)
     assert summary["variants"] == {"base": [0, 1], "semantic": [0, 1]}
-    assert "starts from" not in summary["verdict"]["results"][0]["differs"]
+    assert "model.weights" not in summary["verdict"]["results"][0]["differs"]
 
 
 def test_a_variant_is_compared_only_with_a_reference_of_its_length(tmp_path):
@@ -46,6 +46,5 @@ def test_a_warning_names_the_variant_whose_length_prevents_its_verdict(tmp_path)
     lengths = {"base": 400, "semantic": 400, "long": 600}
     configs = {(name, 0): changed(make_config(name), optim={"steps": lengths[name]}) for name in lengths}
     write_study(tmp_path, configs)
-    [warning] = [caveat for caveat in caveats(*summarize_study(tmp_path)) if "no verdict" in caveat.text]
-    assert warning.level == "warning"
-    assert all(word in warning.text for word in ('"long"', "600", '"base"', "400"))
+    [warning] = [text for text in warning_texts(summarize_study(tmp_path)[1]) if "no verdict" in text]
+    assert all(word in warning for word in ('"long"', "600", '"base"', "400"))

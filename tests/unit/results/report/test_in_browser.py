@@ -249,14 +249,6 @@ def test_the_report_and_its_diagnosis_name_the_same_heavy_term(browser, tmp_path
             expect(page.locator("body")).not_to_contain_text(re.compile("has no effect|does not come from"))
 
 
-def test_the_card_of_a_variant_without_a_gain_claims_none(browser, tmp_path):
-    study = make_study(tmp_path, {"base": (0.0,) * 3, "semantic": (0.05, -0.05, 0.02)})
-    write_report([study], study / "report.html")
-    for page in opened(browser, study / "report.html"):
-        expect(page.locator(".verdict")).to_contain_text("significant")
-        expect(page.locator(".verdict")).not_to_contain_text(re.compile(r"\bgain"))
-
-
 def test_a_stored_report_links_only_to_diagnoses_that_exist(browser, tmp_path):
     study = make_noisy_study(tmp_path)
     assert main.run(["diagnose", str(study / "runs" / "v1-seed1")]) == 0
