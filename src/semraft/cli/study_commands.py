@@ -20,8 +20,6 @@ from semraft.storage.output_folder import EARLIER, name_unused_subfolder
 from semraft.storage.output_tree import OutputExists, replace_if_asked
 from semraft.storage.protected import STUDY_ENTRIES
 from semraft.studies.begun_variants import with_begun_variants
-from semraft.studies.join import find_folders_with_base, join_folder
-from semraft.studies.outdated import require_distinct_parts
 from semraft.studies.stored_study import started_variants
 from semraft.studies.study import Study, load_study
 from semraft.studies.variant_settings import configure_study, skip_loss_warmup
@@ -105,6 +103,8 @@ def run(arguments: Sequence[str]) -> int:
 
 def _run_definition(definition: Study, folder: Path, options: RunOptions, overrides: list[str]) -> int:
     from semraft.studies.built_in.catalog import STUDIES
+    from semraft.studies.join import find_folders_with_base, join_folder
+    from semraft.studies.outdated import require_distinct_parts
     from semraft.studies.plan import resolve_plugins
     from semraft.studies.runner import run_study
 
