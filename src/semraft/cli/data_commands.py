@@ -152,6 +152,7 @@ def describe(
     instance_channels: tuple[Literal["red", "green", "blue", "alpha"], ...] = (),
     encoding: FlowEncoding | None = None,
     flow_scale: Annotated[tuple[float, float], tyro.conf.arg(metavar="U V")] = (1.0, 1.0),
+    zeros: Literal["valid", "unknown"] | None = None,
     bits: int | None = None,
     stills: FlagCreatePairsOff[bool] = False,
     consecutive: FlagCreatePairsOff[bool] = False,
@@ -180,6 +181,7 @@ def describe(
         instance_channels: The color channels that hold the instance ids, the most significant first.
         encoding: The encoding of the flow files. Default: the encoding that explains the frames best.
         flow_scale: Factors that convert the stored u and v to pixels, with u to the right and v down.
+        zeros: Whether a flow of exactly 0 is true, or stands for unknown flow. Flow with many zeros needs it.
         bits: The number of bits that 16-bit frames use. Default: inferred from their largest value.
         stills: List each labeled image as a still image, which trains only the segmentation decoder.
         consecutive: Pair labeled frames by their numbers, even if they look too different for flow.
@@ -210,6 +212,7 @@ def describe(
         instance_channels=tuple(dict.fromkeys(instance_channels)),
         units=FlowUnits(encoding, flow_scale) if encoding or flow_scale != (1, 1) else None,
         bits=bits,
+        zeros=zeros,
         stills=stills if stills or consecutive else None,
     )
     where = out or folder

@@ -199,11 +199,6 @@ def enlarged(flow: np.ndarray) -> np.ndarray:
     return cv2.resize(small, (WIDTH, HEIGHT), interpolation=cv2.INTER_LINEAR)
 
 
-def zero_on_the_left(flow: np.ndarray) -> np.ndarray:
-    """Write zeros for half of the frame, as if its flow were unknown."""
-    return np.where(np.arange(flow.shape[1])[:, None] < flow.shape[1] // 2, np.float32(0), flow)
-
-
 def with_ids(folder: str, ids: np.ndarray) -> Plant:
     """Add a KITTI folder in which every pair has the same ids."""
 
@@ -347,7 +342,6 @@ PLANTED = {
     ),
     "flow of other scenes": Planted("flying-chairs", drives_exchanged, "flow not aligned"),
     "flow of one pair alone": Planted("flying-chairs", one_flow_negated, "misfit .*signs flipped"),
-    "unknown flow called valid": Planted("sintel", each_flow(zero_on_the_left), "column zeros"),
     "backward flow for forward": Planted(
         "virtual-kitti", copied("backwardFlow/*/*.png", "forwardFlow/*/*.png"), "frames swapped"
     ),

@@ -59,8 +59,6 @@ MIN_OCCLUDED_FRAC = 0.005
 """Minimum fraction of occluded pixels inside the frame for the occlusion mask to be checked."""
 MIN_OCCLUDED_RATIO = 0.5
 """The occlusion mask is wrong if occluded pixels have less than this fraction of the error elsewhere."""
-MIN_ZEROS_FRAC = 0.05
-"""Pixels whose flow is exactly 0 are checked only if they exceed this fraction of the valid pixels."""
 PAIR_BETTER_RATIO = 0.6
 """A single pair is reported if estimated motion has less than this fraction of its color error."""
 CRITERION = (
@@ -151,18 +149,6 @@ def misfit(sums: Sums) -> str:
     return alignment.reason if estimated < PAIR_BETTER_RATIO * alignment.photometric_flow else ""
 
 
-def describe_unknown_zeros(sums: Sums) -> str:
-    """Return a message if many zeros stand for unknown flow, given the sums of `zeros.measure_zeros`."""
-    zeros_frac = sums.get("unknown_zeros", 0) / max(sums.get("tested", 0), 1)
-    if zeros_frac <= MIN_ZEROS_FRAC:
-        return ""
-    return (
-        f"{zeros_frac:.0%} of the valid pixels have a flow of exactly 0, which seems to stand for unknown "
-        "flow: run `semraft data describe` on the folder, or enter `unknown` or `valid` in the column zeros "
-        "of pairs.csv"
-    )
-
-
 def _reading_is_better(alternative: Errors, as_read: Errors) -> bool:
     """Return whether another interpretation of the flow explains the frames clearly better."""
     if alternative[TEXTURE] < TEXTURE_DECIDES_RATIO * as_read[TEXTURE]:
@@ -218,8 +204,6 @@ def _verdict(
         return "not aligned", f"better: {' or '.join(names)} {_compare(best, as_read)}"
     if in_frame_frac < MIN_IN_FRAME_FRAC:
         return "not aligned", f"{1 - in_frame_frac:.0%} of the flow leaves the frame"
-    if zeros := describe_unknown_zeros(sums):
-        return "not aligned", zeros
     # Zero flow by itself would be too easy to beat, because interpolation smooths noise along any flow.
     # Flipped flow is smoothed just as much.
     baseline = np.minimum(readings[ZERO_FLOW], readings[FLIPPED])

@@ -106,15 +106,6 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
     return sums | readings | _label_differences(sample, seen, adjacent)
 
 
-def measure_motion(sample: FlowSample, mask: Mask) -> tuple[Errors, Errors]:
-    """Sum the errors of some pixels along motion that is estimated from the frames, and with zero flow."""
-    frame1, frame2 = _features(sample.image1), _features(sample.image2)
-    warped, inside = _warp(frame2, _estimate_motion(sample.image1, sample.image2), cv2.INTER_LINEAR)
-    zero_error = cv2.absdiff(frame1, frame2)
-    estimated = _sum(cv2.absdiff(frame1, warped), mask & inside) + _sum(zero_error, mask & ~inside)
-    return estimated, _sum(zero_error, mask)
-
-
 def _gray_without_rain(image: Image) -> UInt8[np.ndarray, "H W"]:
     """Convert to grayscale and remove thin bright structures, such as rain and snow, by an opening."""
     gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)

@@ -17,7 +17,7 @@ from semraft.data.checks import alignment, alignment_errors
 from semraft.data.checks.alignment import Alignment
 from semraft.data.checks.alignment_errors import Sums
 from semraft.data.checks.ignored_pixels import count_labeled, ignored_warning
-from semraft.data.checks.zeros import measure_zeros
+from semraft.data.checks.zeros import ask_for_zeros, measure_zeros
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.identity import Identities
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
@@ -94,6 +94,8 @@ class Report:
     """A message if some images are in two splits, and empty otherwise."""
     label_warnings: tuple[str, ...] = ()
     """Warnings about labels that may lie on another grid."""
+    unstated_zeros: str = ""
+    """A message if a pair has many zeros whose meaning its table does not state, and empty otherwise."""
 
     @property
     def sound(self) -> bool:
@@ -103,7 +105,7 @@ class Report:
     @property
     def contradictions(self) -> tuple[str, ...]:
         """One message for each reason why the check failed. Only the first unusable file is named."""
-        messages = list(filter(None, (self.doubtful_table, self.leaks)))
+        messages = list(filter(None, (self.doubtful_table, self.leaks, self.unstated_zeros)))
         if self.problems:
             first = self.problems[0]
             messages.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
@@ -140,6 +142,7 @@ class _Measured(NamedTuple):
     sums: Sums
     """The sums of the alignment test, and pixel counts by common class and source id."""
     scene_change: bool
+    zeros_frac: float
 
 
 def check_dataset(
@@ -161,6 +164,7 @@ def check_dataset(
     problems, misfits, scene_changes = list(dataset.problems), list[Problem](), list[str]()
     sums, sizes, longest_px, moving = Sums(), Counter[str](), 0.0, dict[bytes, Pair]()
     identities = Identities()
+    unstated_zeros = ""
     pool = ThreadPoolExecutor(min(8, usable_cores()))  # Decoding releases the GIL.
     try:
         results = pool.map(lambda number: _measure(dataset, number, number in tested), numbers)
@@ -171,6 +175,8 @@ def check_dataset(
                 continue
             sums = alignment_errors.added(sums, result.sums)
             sizes[result.size] += 1
+            if result.zeros_frac and not unstated_zeros:
+                unstated_zeros = ask_for_zeros(pair.id, result.zeros_frac)
             scene_changes += [pair.id] if result.scene_change else []
             longest_px = max(longest_px, result.magnitude_max_px)
             if result.frames:
@@ -208,6 +214,7 @@ def check_dataset(
         flow=_flow_statistics(sums, longest_px),
         alignment=alignment.judge(sums),
         scene_changes=tuple(scene_changes),
+        unstated_zeros=unstated_zeros,
         stills=sum(pair.is_still for pair in dataset.pairs),
         all_labels_ignored=sums.get("usable_labels") == 0,
         mostly_ignored=ignored_warning([(sums.get("usable_labels", 0), sums.get("label_pixels", 0))]),
@@ -254,7 +261,6 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
                     beside[place] = _with_own_labels(dataset[other], dataset)
         png_flow = "flow" in pair.files and ".png" in pair.files["flow"].suffixes
         sums |= alignment_errors.measure(_with_own_labels(sample, dataset), png_flow, beside)
-        sums |= measure_zeros(sample)
     magnitude_max_px, frames = float(magnitude.max(initial=0)), b""
     if magnitude_max_px >= 1 and "image1" in pair.files:
         frames = b"".join(
@@ -262,7 +268,8 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
         )
     # With ground truth, the alignment test finds unrelated frames.
     scene_change = not len(flow) and not pair.is_still and is_scene_change(sample.image1, sample.image2)
-    return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change)
+    zeros_frac = measure_zeros(sample.flow, sample.valid) if pair.id in dataset._unstated_zeros else 0
+    return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change, zeros_frac)
 
 
 def _with_own_labels(sample: FlowSample, dataset: FlowDataset) -> FlowSample:

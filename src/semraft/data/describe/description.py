@@ -62,6 +62,7 @@ class Description:
     """Whether the folder has labels, but only in a form that cannot be read."""
     has_unread_flow: bool = False
     """Whether the folder has flow, but only in a format that must be converted."""
+    has_unstated_zeros: bool = False
 
 
 def writing_tables(folder: Path, out: Path, overwrite: bool) -> AbstractContextManager[None]:
@@ -141,6 +142,9 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         return
     if description.has_unread_flow:
         yield "convert the flow as stated above, and describe the folder again"
+        return
+    if description.has_unstated_zeros:
+        yield "describe the folder again with --zeros valid if these pixels rest, or with --zeros unknown"
         return
     if description.has_unusable_labels:
         yield "to use the labels, export them as stated above, and describe the folder again;"

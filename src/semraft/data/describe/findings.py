@@ -1,7 +1,7 @@
 """The wording of what was found in a folder, and of the files that are not used."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from semraft.data.describe.description import Guess
@@ -40,7 +40,7 @@ def guesses_of_stills(count: int, why: str, stated: Stated) -> Iterator[Guess]:
 
 
 def guesses_of_pairs(
-    pairs: Pairs, fit: Fit | None, scene_of: dict[str, str], validities: Iterable[Validity], stated: Stated
+    pairs: Pairs, fit: Fit | None, scene_of: dict[str, str], validity: Validity | None, stated: Stated
 ) -> Iterator[Guess]:
     """Describe the pairs, their flow and their scenes."""
     if not pairs:
@@ -56,7 +56,9 @@ def guesses_of_pairs(
         fits = fit.error <= MAX_ERROR_RATIO * fit.zero_error
         why = f"the photometric error is {fit.error:.1f} with the flow and {fit.zero_error:.1f} without it"
         yield Guess("pairs", f"{summary}{fit.how}{camera}", "sure" if fits else "guess", why)
-        yield _guess_of_flow(fit, fits, validities, stated)
+        yield _guess_of_flow(fit, fits, validity, stated)
+        if validity and any(validity.zeros_fracs):
+            yield _guess_of_zeros(validity.zeros_fracs, stated)
     if scenes < len(scene_of):
         summary = f"{len(scene_of)} sequences form {scenes} scene{'s' if scenes > 1 else ''}"
         yield Guess(
@@ -64,14 +66,24 @@ def guesses_of_pairs(
         )
 
 
-def _guess_of_flow(fit: Fit, fits: bool, validities: Iterable[Validity], stated: Stated) -> Guess:
+def _guess_of_zeros(fractions: Sequence[float], stated: Stated) -> Guess:
+    meaning = {"unknown": "stands for unknown flow", "valid": "is true", None: "occurs"}[stated.zeros]
+    summary = (
+        f"a flow of exactly 0 {meaning} in {sum(map(bool, fractions))} of {len(fractions)} sampled pairs"
+    )
+    summary += f", on up to {max(fractions):.0%} of the pixels with a value"
+    why = "stated with --zeros" if stated.zeros else "the files do not say whether it is true or unknown"
+    return Guess("zeros", summary, "sure", why)
+
+
+def _guess_of_flow(fit: Fit, fits: bool, validity: Validity | None, stated: Stated) -> Guess:
     kind = fit.family.kind
     units = fit.units
     summary = f"{len(fit.family.files)} in {fit.family.name}"
     summary += f" in the encoding {units.encoding}" if units.encoding else ""
     summary += f", scaled by {units.scale}" if units.scale != (1, 1) else ""
-    kinds = (f"{'sparse' if is_sparse else 'dense'}, {frac:.0%} valid" for frac, is_sparse in validities)
-    summary += f", {' or '.join(dict.fromkeys(kinds))}"
+    if validity:
+        summary += f", {'sparse' if validity.is_sparse else 'dense'}, {validity.valid_frac:.0%} valid"
     why = kind.why + ("; their array `mask` marks occluded pixels" if kind.holds_occlusion else "")
     sure: Sure = "sure"
     if not fits:

@@ -25,7 +25,7 @@ from semraft.data.describe.probes import (
     choose_crop,
     describe_size_mismatch,
     find_low_contrast,
-    measure_validities,
+    measure_validity,
     sample_frames,
 )
 from semraft.data.describe.roles import Roles, assign_roles
@@ -35,7 +35,6 @@ from semraft.data.describe.series import Series, classify
 from semraft.data.describe.splits import is_split_list, stated_splits
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.describe.stills import is_video, separate_stills
-from semraft.data.describe.zeros import guesses_of_zeros, judge_zeros
 from semraft.data.file_names import files_in, group_name
 from semraft.data.files.pictures import used_bits
 
@@ -114,8 +113,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     _require_stated_roles(stated, roles, fit, labels)
     scene_of = group_scenes(folder, pairs, fit)
     split_of = assign_splits(folder, [pair for pair, _ in pairs], scene_of, splits)
-    zeros = judge_zeros(folder, pairs, fit, roles, bits or 16) if fit else {}
-    validities = measure_validities(folder, pairs, fit, zeros) if fit else {}
+    validity = fit and measure_validity(folder, pairs, split_of, fit, roles, stated.zeros)
     unused = describe_unusable(series) + describe_left_out(pairs, split_of)
     unused += [
         f"{family.name}: {sizes.get(family) or reason}"
@@ -131,20 +129,20 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     return Description(
         folder=folder,
         files=len(paths),
-        rows=list(table_rows(pairs, fit, roles, labels, scene_of, split_of, validities, zeros, bits)),
+        rows=list(table_rows(pairs, fit, roles, labels, scene_of, split_of, validity, stated.zeros, bits)),
         classes=labels.classes if labels else None,
         labels=labels,
         guesses=[
             guess_of_frames(series, bits, stated),
             *find_low_contrast(folder, deep_frames),
             *guesses_of_stills(len(pairs) - len(moving), why_stills, stated),
-            *guesses_of_pairs(moving, fit, scene_of, validities.values(), stated),
-            *guesses_of_zeros(moving, zeros),
+            *guesses_of_pairs(moving, fit, scene_of, validity, stated),
             *guesses_of_labels(labels, paired),
             *guesses_of_roles(roles),
             *guesses_of_matches(pairs, labels, roles, excluded),
         ],
         unused=unused,
+        has_unstated_zeros=bool(validity and any(validity.zeros_fracs) and not stated.zeros),
         has_unfit_flow=bool(sizes) and fit is None,
         has_unusable_labels=labels is None and any(kind.name == "unusable" for kind, _ in series),
         has_unread_flow=fit is None and any(kind.is_unread_flow for kind, _ in series),
@@ -177,5 +175,7 @@ def _require_stated_roles(stated: Stated, roles: Roles, fit: Fit | None, labels:
                 f"--{role} {' '.join(stated.patterns[role])}: these files match no pair of frames, by the "
                 f"numbers in their names{' and their size' if role == 'flow' else ''}"
             )
+    if stated.zeros and not fit:
+        raise ValueError("--zeros needs flow of the frames' size, but none was found: pass --flow")
     if (stated.label_table or stated.label_channel) and not labels:
         raise ValueError("--label-table and --label-channel need labels, but none were found: pass --labels")

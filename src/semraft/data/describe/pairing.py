@@ -19,12 +19,11 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.data.checks.zeros import find_many_zeros
 from semraft.data.describe.excluded_scenes import ExcludedScenes
 from semraft.data.describe.kinds import Kind
 from semraft.data.describe.other_scenes import role_words, within_scenes
 from semraft.data.file_names import FrameNames, numbers, series_name, words
-from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
+from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits, find_zeros
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
@@ -266,8 +265,8 @@ def _errors(
 ) -> tuple[float, float]:
     """Return the photometric error with the flow and with zero flow. Flow out of the image counts as zero."""
     # Zeros may stand for unknown flow, and many of them would make all interpretations look alike.
-    if (zeros := find_many_zeros(flow, valid)) is not None and (valid & ~zeros).any():
-        valid = valid & ~zeros
+    if (moving := valid & ~find_zeros(flow, valid.shape)).any():
+        valid = moving
     x, y = match_positions(flow)
     fetched = np.where(in_frame(x, y)[..., None], cv2.remap(image2, x, y, cv2.INTER_LINEAR), image2)
     error, zero_error = (float(cv2.absdiff(image1, other)[valid].mean()) for other in (fetched, image2))

@@ -1,21 +1,23 @@
 """Properties of frames and flow that are measured on a small sample of the files."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 
-from semraft.data.checks.zeros import dense_fraction
+from semraft.data.checks.zeros import SEARCHED_PAIRS, measure_zeros
 from semraft.data.datasets.pair_table import Zeros
 from semraft.data.describe.description import Guess
 from semraft.data.describe.pairing import Family, Fit, Pairs
-from semraft.data.describe.series import LOOKED_AT
+from semraft.data.describe.roles import Roles
+from semraft.data.files.arrays import read_mask_file
+from semraft.data.files.flow_units import find_zeros
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import narrow_range, read_full_depth
-from semraft.sample import DamagedFile, spread
+from semraft.sample import DamagedFile, Mask, spread
 
 FRAMES_LOOKED_AT = 8
 """Number of frames, spread evenly, that are opened for their size and bit depth."""
@@ -30,6 +32,8 @@ class Validity(NamedTuple):
     valid_frac: float
     is_sparse: bool
     """Whether they are scattered, like a lidar's points."""
+    zeros_fracs: list[float]
+    """The result of `measure_zeros` for each file."""
 
 
 def choose_crop(folder: Path, frames: Sequence[Path], has_stills: bool, upright: bool) -> tuple[int, int]:
@@ -65,24 +69,33 @@ def find_low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
             yield Guess("contrast", f"{frames[0]} holds values from {narrow[0]} to {narrow[1]}", "sure", why)
 
 
-def measure_validities(
-    folder: Path, pairs: Pairs, fit: Fit, zeros: Mapping[str, Zeros]
-) -> dict[Zeros | None, Validity]:
-    """Measure the valid pixels of a sample of the flow files, separately for each meaning of their zeros."""
-    flows: dict[Zeros | None, list[Path]] = defaultdict(list)
-    for pair, path in pairs:
+def measure_validity(
+    folder: Path, pairs: Pairs, splits: Sequence[str], fit: Fit, roles: Roles, zeros: Zeros | None
+) -> Validity | None:
+    """Measure the valid pixels and the zeros in a sample of the flow files of each split."""
+    masks = {
+        role: roles.chosen[role].family.of_frame() for role in roles.chosen.keys() & {"valid", "invalid"}
+    }
+    flows: dict[str, list[tuple[Path, Path]]] = defaultdict(list)
+    for (pair, path), split in zip(pairs, splits, strict=True):
         if path:
-            flows[zeros.get(pair.scene)].append(folder / path)
-    validities = {}
-    for meaning, paths in flows.items():
-        fractions = []
-        for path in spread(sorted(paths), LOOKED_AT):
-            with suppress(DamagedFile, OSError):
-                _, valid = fit.units.read(
-                    path, None, not fit.family.kind.holds_occlusion, meaning == "unknown"
-                )
-                fractions.append((valid.mean(), dense_fraction(valid)))
-        if fractions:
-            valid_frac, dense_frac = np.mean(fractions, axis=0).tolist()
-            validities[meaning] = Validity(valid_frac, is_sparse=dense_frac < MIN_DENSE_FRAC)
-    return validities
+            flows[split].append((pair.image1, folder / path))
+    fractions = []
+    for frame, path in (each for of_split in flows.values() for each in spread(of_split, SEARCHED_PAIRS)):
+        with suppress(DamagedFile, OSError):
+            flow, valid = fit.units.read(path, use_mask=not fit.family.kind.holds_occlusion)
+            known = valid & ~find_zeros(flow, valid.shape) if zeros == "unknown" else valid.copy()
+            for role in (role for role in masks if frame in masks[role]):
+                mask = read_mask_file(folder / masks[role][frame], role=role)
+                valid &= mask.shape == valid.shape and mask == (role == "valid")
+            fractions.append((known.mean(), _dense_fraction(known), measure_zeros(flow, valid)))
+    if not fractions:
+        return None
+    valid_frac, dense_frac, _ = np.mean(fractions, axis=0).tolist()
+    return Validity(valid_frac, dense_frac < MIN_DENSE_FRAC, [zeros_frac for *_, zeros_frac in fractions])
+
+
+def _dense_fraction(mask: Mask) -> float:
+    """Return the fraction of a mask's pixels whose right and lower neighbors are in the mask too."""
+    inner = mask[:-1, :-1]
+    return float((inner & mask[1:, :-1] & mask[:-1, 1:]).sum() / max(1, inner.sum()))

@@ -1,7 +1,7 @@
 """The rows of the table of pairs for a described folder."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from semraft.data.datasets.pair_table import OF_PAIRS, Zeros
@@ -22,8 +22,8 @@ def table_rows(
     labels: LabelSet | None,
     scene_of: dict[str, str],
     splits: Sequence[str],
-    validities: Mapping[Zeros | None, Validity],
-    zeros: Mapping[str, Zeros],
+    validity: Validity | None,
+    zeros: Zeros | None,
     bits: int | None,
 ) -> Iterator[dict[str, str]]:
     """Yield the filled cells of each pair that has a split."""
@@ -36,8 +36,6 @@ def table_rows(
     for (pair, flow), split in zip(pairs, splits, strict=True):
         if split == LEFT_OUT:
             continue
-        meaning = zeros.get(pair.scene)
-        is_sparse = meaning in validities and validities[meaning].is_sparse
         cells = {
             "image1": pair.image1,
             "image2": pair.image2,
@@ -52,8 +50,8 @@ def table_rows(
             "encoding": fit and fit.units.encoding,
             "scale_u": scale_u,
             "scale_v": scale_v,
-            "sparse": "yes" if is_sparse else meaning == "unknown" and "no",
-            "zeros": meaning,
+            "sparse": "yes" if validity and validity.is_sparse else zeros == "unknown" and "no",
+            "zeros": zeros,
             "instance_channels": " ".join(roles.instance_channels),
             "bits": bits,
             "scene": scene_of[pair.scene],

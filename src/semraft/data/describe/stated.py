@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from semraft.config.data import IdTable
+from semraft.data.datasets.pair_table import Zeros
 from semraft.data.file_names import series_name
 from semraft.data.files.channels import Channels
 from semraft.data.files.flow_units import FlowUnits
@@ -28,6 +29,7 @@ class Stated:
     instance_channels: Channels = ()
     units: FlowUnits | None = None
     bits: int | None = None
+    zeros: Zeros | None = None
     stills: bool | None = None
     """Whether the labeled images are still images or consecutive frames. By default their content decides."""
 

@@ -54,10 +54,6 @@ class FlowUnits(NamedTuple):
         """
         flow, valid = read_flow(path, PNG_ENCODINGS.get(self.encoding), part, use_mask=use_mask)
         height, width = part.frame if part else valid.shape
-        if drop_zeros:
-            is_inexact = self.encoding == "virtual-kitti"
-            valid &= ~find_zeros(flow, (height, width) if is_inexact else (1, 1))
-            flow[~valid] = 0
         pixels_per_unit: dict[FlowEncoding | None, tuple[float, float]] = {
             "dsec": (0.5, 0.5),  # DSEC has 128 steps per pixel, and KITTI has 64.
             "carla": (width / 2, -height / 2),
@@ -68,4 +64,8 @@ class FlowUnits(NamedTuple):
         if self.encoding == "shift":
             flow = flow[..., ::-1]
         factors = np.multiply(pixels_per_unit.get(self.encoding, (1, 1)), self.scale).astype(np.float32)
-        return (flow if (factors == 1).all() else flow * factors), valid
+        flow = flow if (factors == 1).all() else flow * factors
+        if drop_zeros:
+            valid &= ~find_zeros(flow, (height, width))
+            flow[~valid] = 0
+        return flow, valid

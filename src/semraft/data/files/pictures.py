@@ -58,14 +58,14 @@ def read_image(
     Args:
         path: The image file.
         part: The window to read, and the size that the image must have. Default: the whole image.
-        bits: The number of bits that a 16-bit file uses. Default: as few as hold its values, as in a command.
-            State it if several frames need the same scale.
+        bits: The number of bits that a 16-bit file uses. It is required unless its values need all 16.
         upright: Whether to apply the EXIF orientation of a photograph. By default the stored pixels are
             returned, which are the grid of a ground-truth flow.
 
     Raises:
         WrongSize: If the image does not have the size that `part` requires.
         DamagedFile: If the file is corrupt, has an unsupported format, or has more than `MAX_PIXELS` pixels.
+        ValueError: If `bits` is required and missing.
 
     Examples:
         >>> import cv2
@@ -77,7 +77,12 @@ def read_image(
     if bits is not None:
         return read_dataset_image(path, part, bits, upright)
     image, _ = _decode_and_turn(path, read_bytes(path), chosen(path, part), upright)
-    return FrameDepth().to_8_bits([image])[0]
+    if image.dtype == np.uint16 and used_bits(largest := int(image.max())) < 16:
+        raise ValueError(
+            f"{path} has 16-bit values up to {largest}, which do not show the camera's depth: read each "
+            "frame with semraft.read_image(path, bits=N)"
+        )
+    return image if image.dtype == np.uint8 else to_8_bits(image)
 
 
 def read_dataset_image(
@@ -216,7 +221,10 @@ class FrameDepth:
     def read_files(self, *images: object) -> list[object]:
         """Replace the paths among some images with their upright pixels."""
         paths = {at: user_path(path) for at, path in enumerate(images) if isinstance(path, str | os.PathLike)}
-        pixels = self.to_8_bits([read_full_depth(path, upright=True) for path in paths.values()])
+        if len(paths) == 1:
+            pixels = [read_image(*paths.values(), upright=True)]
+        else:
+            pixels = self.to_8_bits([read_full_depth(path, upright=True) for path in paths.values()])
         return list((dict(enumerate(images)) | dict(zip(paths, pixels, strict=True))).values())
 
 

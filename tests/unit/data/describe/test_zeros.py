@@ -1,4 +1,4 @@
-"""Zeros that stand for unknown flow are neither trained on nor scored, and true zeros stay valid."""
+"""The user states whether a flow of exactly zero is true or unknown, and it is never guessed."""
 
 import json
 
@@ -8,7 +8,7 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.config import DataConfig
+from semraft.config import DataConfig, WorldConfig
 from semraft.training.run_data import training_data
 from tests.unit.data.describe.tables import describe, write
 
@@ -17,7 +17,7 @@ MOTION = np.array([3, 0], np.float32)
 
 
 def write_scene(folder, kind, suffix=".flo", encoding=None, seed=0):
-    """Write three frames with their flow, and return the pixels that must be valid."""
+    """Write three frames with their flow, and return the pixels whose flow is not zero."""
     rng = np.random.default_rng(seed)
     texture = cv2.resize(
         rng.integers(0, 256, (24, 40, 3), np.uint8), (120, 72), interpolation=cv2.INTER_CUBIC
@@ -35,7 +35,7 @@ def write_scene(folder, kind, suffix=".flo", encoding=None, seed=0):
             semraft.write_flow(
                 folder / f"flow/{number}{suffix}", MOTION * moving[..., None], encoding=encoding
             )
-    return moving | (kind == "fixed")
+    return moving
 
 
 def write_table(root, *zeros):
@@ -53,25 +53,47 @@ def pack(root, out):
     ("suffix", "encoding"),
     [(".flo", None), (".npy", None), (".pfm", None), (".png", "kitti"), (".png", "virtual-kitti")],
 )
-def test_each_scene_gets_the_meaning_of_its_zeros(suffix, encoding, tmp_path, capsys):
-    kinds = ("lidar", "holes", "fixed")
-    known = {
+def test_the_stated_meaning_holds_for_all_rows(suffix, encoding, tmp_path, capsys):
+    moving = {
         kind: write_scene(tmp_path / "train" / kind, kind, suffix, encoding, seed)
-        for seed, kind in enumerate(kinds)
+        for seed, kind in enumerate(("lidar", "holes", "fixed"))
     }
-    rows = describe(tmp_path)
-    assert {(row["image1"].split("/")[1], row["zeros"]) for row in rows} == {
-        ("lidar", "unknown"),
-        ("holes", "unknown"),
-        ("fixed", "valid"),
-    }
-    assert "guess" not in capsys.readouterr().out
-    for sample in semraft.open_dataset("files", tmp_path):
-        assert np.array_equal(sample.valid, known[sample.id.split("/")[1]])
-        assert not sample.flow[~sample.valid].any()
+    assert "zeros" not in describe(tmp_path)[0]
+    printed = capsys.readouterr().out
+    assert f"up to {1 - moving['lidar'].mean():.0%}" in printed
+    assert "--zeros" in printed.partition("next:")[2]
+    for zeros in ("unknown", "valid"):
+        assert {row["zeros"] for row in describe(tmp_path, "--zeros", zeros)} == {zeros}
+        for sample in semraft.open_dataset("files", tmp_path):
+            assert np.array_equal(sample.valid, moving[sample.id.split("/")[1]] | (zeros == "valid"))
+            assert not sample.flow[~sample.valid].any()
 
 
-@pytest.mark.parametrize("kind", ["lidar", "holes"])
+@pytest.mark.parametrize(("encoding", "unit_px"), [("", 1), ("relative", SIZE[::-1])])
+def test_the_zeros_that_are_refused_are_those_that_are_dropped(encoding, unit_px, tmp_path):
+    moving = write_scene(tmp_path, "holes")
+    almost_zero = (np.array(SIZE[::-1]) - 1) / 65535
+    flow = np.where(moving[..., None], MOTION / 30, almost_zero) / unit_px
+    semraft.write_flow(tmp_path / "flow/0.flo", flow.astype(np.float32))
+    row = f"frames/0.png,frames/1.png,flow/0.flo,{encoding},"
+    write(tmp_path / "pairs.csv", "image1,image2,flow,encoding,zeros", row)
+    with pytest.raises(ValueError, match="67% .* --zeros"):
+        semraft.open_dataset("files", tmp_path)
+    write(tmp_path / "pairs.csv", "image1,image2,flow,encoding,zeros", row + "unknown")
+    assert np.array_equal(semraft.open_dataset("files", tmp_path)[0].valid, moving)
+
+
+def test_zeros_that_a_mask_excludes_need_no_statement(tmp_path, capsys):
+    moving = write_scene(tmp_path, "holes")
+    (tmp_path / "valid").mkdir()
+    for number in range(2):
+        cv2.imwrite(str(tmp_path / f"valid/{number}.png"), 255 * moving.astype(np.uint8))
+    describe(tmp_path, "--valid", "valid")
+    assert "--zeros" not in capsys.readouterr().out
+    assert np.array_equal(semraft.open_dataset("files", tmp_path)[0].valid, moving)
+
+
+@pytest.mark.parametrize("kind", ["lidar", "fixed"])
 def test_a_table_without_the_record_is_refused_until_it_has_one(kind, tmp_path, capsys):
     known = write_scene(tmp_path, kind)
     write_table(tmp_path)
@@ -92,11 +114,10 @@ def test_a_table_without_the_record_is_refused_until_it_has_one(kind, tmp_path, 
         assert np.array_equal(sample.valid, known)
 
 
-def test_true_zeros_need_no_record_and_a_record_keeps_their_fingerprint(tmp_path):
+def test_valid_zeros_keep_the_fingerprint(tmp_path):
     write_scene(tmp_path, "fixed")
     write_table(tmp_path)
-    without = semraft.open_dataset("files", tmp_path)
-    assert without[0].valid.all()
+    without = semraft.data.open_dataset("files", tmp_path, "train", WorldConfig())
     write_table(tmp_path, "valid")
     assert semraft.open_dataset("files", tmp_path).reading == without.reading
 

@@ -69,9 +69,14 @@ def test_grey_is_repeated_and_alpha_dropped(tmp_path: Path, image: np.ndarray) -
     np.testing.assert_array_equal(read_image(tmp_path / "alpha.png"), image)
 
 
-def test_a_16_bit_picture_is_refused_only_in_a_dataset(tmp_path: Path) -> None:
+def test_one_16_bit_file_needs_its_bits_unless_it_uses_all(tmp_path: Path) -> None:
     path = png16(tmp_path / "a.png", 1000, 2000, 3000)
-    assert np.array_equal(read_image(path), read_image(path, bits=12))
+    for read in (read_image, lambda path: to_image_pairs(path, np.zeros((4, 4, 3), np.uint8))):
+        with pytest.raises(ValueError, match=r"a\.png.*bits="):
+            read(path)
+    assert read_image(path, bits=12)[0, 0].tolist() == [62, 125, 187]
+    path = png16(tmp_path / "b.png", 257, 2570, 25700)
+    assert read_image(path)[0, 0].tolist() == [1, 10, 100]
     with pytest.raises(DamagedFile, match="has uint16 values"):
         read_dataset_image(path)
 
