@@ -14,6 +14,7 @@ from semraft import distributed, runtime
 from semraft.config import OptimConfig, RunConfig, load_config, to_json
 from semraft.config.loss_warmup import describe_idle_terms
 from semraft.config.run_span import require_start_step
+from semraft.data.checks.zeros import refuse_unknown_zeros
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.export.private_names import portable_history
@@ -166,6 +167,9 @@ def _prepare(
     scenes = find_scenes(run)
     training, weights = run_data.checked_training_data(config, required, scenes)
     validation, left_out = run_data.checked_validation_data(config, required, scenes)
+    if not resume:  # A run keeps the meaning that its zeros had when it began.
+        for dataset in (*training, *(dataset for dataset, _ in validation.values())):
+            refuse_unknown_zeros(dataset)
     recorded: RunData = read_environment(run).get("data", {}) if resume else {}
     validation = separate_validation(run, config.data, training, validation, recorded)
     if recorded and config.data.root != load_config(run / directory.CONFIG).data.root:

@@ -18,7 +18,6 @@ from semraft.data.checks.requirements import (
     refuse_problems,
     require_labels,
 )
-from semraft.data.checks.zeros import refuse_unknown_zeros
 from semraft.data.compression import check_compression
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
@@ -138,7 +137,6 @@ def _opened(
     refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
-    refuse_unknown_zeros(dataset)
     if not rule:
         return dataset
     return part_of_split(dataset, rule, config.draw_seed, part)

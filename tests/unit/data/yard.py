@@ -24,7 +24,7 @@ def ids_at(time):
 def open_yard(root, classes=OWN, split="train", **options):
     """Write the dataset with a class table, and open it."""
     root.mkdir(exist_ok=True)
-    rows = ["image1,image2,flow,labels1,labels2,scene,split"]
+    rows = ["image1,image2,flow,labels1,labels2,zeros,scene,split"]
     for scene, its_split in enumerate(("train", "train", "val")):
         texture = cv2.resize(np.random.default_rng(scene).integers(0, 255, (16, 24, 3), np.uint8), SIZE[::-1])
         for time in (0, 1):
@@ -36,7 +36,9 @@ def open_yard(root, classes=OWN, split="train", **options):
             cv2.imwrite(str(root / f"labels{time}.png"), ids)
         u = np.where(ids_at(0) > 1, ids_at(0), 0)
         np.save(root / f"{scene}.npy", np.dstack([u, 0 * u]).astype(np.float32))
-        rows.append(f"{scene}_0.png,{scene}_1.png,{scene}.npy,labels0.png,labels1.png,s{scene},{its_split}")
+        rows.append(
+            f"{scene}_0.png,{scene}_1.png,{scene}.npy,labels0.png,labels1.png,valid,s{scene},{its_split}"
+        )
     (root / "pairs.csv").write_text("\n".join(rows), encoding="utf-8")
     table = ["id,name,common", *(f"{number},{row}" for number, row in enumerate(classes))]
     (root / "classes.csv").write_text("\n".join(table), encoding="utf-8")

@@ -165,12 +165,12 @@ def test_a_frame_without_a_file_never_gets_that_of_another_scene(frame, file, sc
 
     monkeypatch.chdir(tmp_path)
     write_flow(Path("truth.flo"), np.zeros((8, 8, 2), np.float32))
-    rows = ["image1,image2,flow,scene,split"]
+    rows = ["image1,image2,flow,zeros,scene,split"]
     for scene, split in zip(scenes, ("train", "train", "val"), strict=True):
         frames = [frame.format(scene, number) for number in ("0002", "0003")]
         for name in frames:
             cv2.imwrite(place(name), np.zeros((8, 8, 3), np.uint8))
-        rows.append(",".join([*frames, "truth.flo", scene, split]))
+        rows.append(",".join([*frames, "truth.flo", "valid", scene, split]))
     Path("pairs.csv").write_text("\n".join(rows), "utf-8")
     Path("held.txt").write_text(scenes[0], "utf-8")
     own, *others = (place("found/" + file.format(scene, "0002")) for scene in scenes)

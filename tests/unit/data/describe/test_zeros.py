@@ -8,8 +8,7 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.config import DataConfig, WorldConfig
-from semraft.training.run_data import training_data
+from semraft.config import WorldConfig
 from tests.unit.data.describe.tables import describe, write
 
 SIZE = 72, 96
@@ -45,6 +44,13 @@ def write_table(root, *zeros):
     )
 
 
+def train(root, *options):
+    small = "--model.arch tiny --data.crop 64 64 --optim.batch 1 --optim.steps 2 --num-updates 1"
+    plain = "--data.workers 0 --kernels plain --data.validation"
+    places = ["--data.root", str(root), "--out", str(root / "run")]
+    return run(["train", "files-base", *small.split(), *plain.split(), *places, *options])
+
+
 def pack(root, out):
     return run(["data", "pack", str(root), "--dataset", "files", "--split", "train", "--out", str(out)])
 
@@ -77,7 +83,7 @@ def test_the_zeros_that_are_refused_are_those_that_are_dropped(encoding, unit_px
     semraft.write_flow(tmp_path / "flow/0.flo", flow.astype(np.float32))
     row = f"frames/0.png,frames/1.png,flow/0.flo,{encoding},"
     write(tmp_path / "pairs.csv", "image1,image2,flow,encoding,zeros", row)
-    with pytest.raises(ValueError, match="67% .* --zeros"):
+    with pytest.raises(ValueError, match=r"67% .* --zeros"):
         semraft.open_dataset("files", tmp_path)
     write(tmp_path / "pairs.csv", "image1,image2,flow,encoding,zeros", row + "unknown")
     assert np.array_equal(semraft.open_dataset("files", tmp_path)[0].valid, moving)
@@ -97,8 +103,8 @@ def test_zeros_that_a_mask_excludes_need_no_statement(tmp_path, capsys):
 def test_a_table_without_the_record_is_refused_until_it_has_one(kind, tmp_path, capsys):
     known = write_scene(tmp_path, kind)
     write_table(tmp_path)
-    with pytest.raises(ValueError, match="column zeros"):
-        training_data(DataConfig(train="files", root=str(tmp_path)))
+    assert train(tmp_path) == 2
+    assert "--zeros" in capsys.readouterr().err
     with pytest.raises(ValueError, match="column zeros"):
         semraft.evaluate(semraft.raft_tiny(), "files", root=tmp_path, split="train")
     with pytest.raises(ValueError, match="column zeros"):
@@ -120,6 +126,15 @@ def test_valid_zeros_keep_the_fingerprint(tmp_path):
     without = semraft.data.open_dataset("files", tmp_path, "train", WorldConfig())
     write_table(tmp_path, "valid")
     assert semraft.open_dataset("files", tmp_path).reading == without.reading
+
+
+@pytest.mark.extended
+def test_a_run_that_began_without_the_record_resumes(tmp_path):
+    write_scene(tmp_path, "fixed")
+    write_table(tmp_path, "valid")
+    assert train(tmp_path, "--stop-after", "1", "--validate-every", "1") == 0
+    write_table(tmp_path)
+    assert run(["train", "--resume", str(tmp_path / "run")]) == 0
 
 
 def test_a_pack_keeps_the_record_and_one_of_an_earlier_release_is_tested(tmp_path):
