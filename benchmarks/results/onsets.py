@@ -1,4 +1,4 @@
-"""Measure how well `semraft report` dates a divergence, and how often it lists a healthy curve as worse.
+"""Measure how well `semraft diagnose` dates a divergence, and how often it lists a healthy curve as worse.
 
     python -m benchmarks.results.onsets [--studies 100] [--seed 0] [--noise normal] [--rise linear]
 
@@ -6,9 +6,8 @@ Each simulated run is an event file with the tags of RAFT's training script. Eve
 noise, also the share within 1 px. benchmarks/results/outcomes.md has the results.
 """
 
-import csv
 import io
-import re
+import json
 from contextlib import redirect_stdout
 from itertools import product
 from pathlib import Path
@@ -20,6 +19,7 @@ import tyro
 from scipy.signal import lfilter
 
 from semraft.cli.main import run
+from semraft.results.analysis.records import WorseScore
 from semraft.runs.event_file import EventFile
 
 type Noise = Literal["normal", "heavy-tailed", "correlated"]
@@ -62,36 +62,35 @@ class Simulation(NamedTuple):
             curves[tag] = dict(zip(steps.tolist(), values.tolist(), strict=True))
         return curves
 
-    def answer(self, variants: dict[str, Rise | None], rng: np.random.Generator) -> str:
-        """Write the event files of a study, and return the answer of its report."""
+    def find_worse(self, variants: dict[str, Rise | None], rng: np.random.Generator) -> list[WorseScore]:
+        """Write the event files of a study, and return the curves that its diagnosis lists as worse."""
         with TemporaryDirectory() as scratch:
             for (variant, rise), seed in product(variants.items(), range(SEEDS)):
-                _write_events(Path(scratch, "old", f"{variant}-seed{seed}"), self.draw_curves(rise, rng))
-            table = Path(scratch, "scores.csv")
-            with redirect_stdout(io.StringIO()):
-                if run(["report", str(Path(scratch, "old")), "--out", str(table)]):
-                    raise RuntimeError("the report has failed")
-            return next(csv.DictReader(table.read_text("utf-8").splitlines()))["answer"]
+                _write_events(Path(scratch, f"{variant}-seed{seed}"), self.draw_curves(rise, rng))
+            with redirect_stdout(io.StringIO()) as printed:
+                if run(["diagnose", scratch, "--json"]):
+                    raise RuntimeError("the diagnosis has failed")
+        return [score for entry in json.loads(printed.getvalue())["runs"] for score in entry["worse_scores"]]
 
     def count_misdated(self, rise: Rise, studies: int, rng: np.random.Generator) -> tuple[int, int]:
         """Count the studies that are dated over one validation too early, and those that are dated late.
 
-        The earliest step that the answer gives for any curve of any seed counts.
+        The earliest step that the diagnosis gives for any curve of any seed counts.
         """
         validations = np.arange(0, STEPS + 1, VALIDATE_EVERY)
         visible = validations[_rise_at(validations, rise) >= VISIBLE_NOISES * self.spread][0]
         early = late = 0
         for _ in range(studies):
-            answer = self.answer({"v1": rise}, rng)
-            first = min(map(int, re.findall(r"worse from steps? (\d+)", answer)), default=np.inf)
-            healthy = min(map(int, re.findall(r"last healthy at steps? (\d+)", answer)), default=np.inf)
+            scores = self.find_worse({"v1": rise}, rng)
+            first = min((score["first_step"] for score in scores), default=np.inf)
+            healthy = min((score["healthy_step"] or 0 for score in scores), default=np.inf)
             early += first <= ONSET - VALIDATE_EVERY or healthy < ONSET - VALIDATE_EVERY
             late += first > visible + 2 * VALIDATE_EVERY
         return early, late
 
     def count_alarms(self, studies: int, rng: np.random.Generator) -> int:
-        """Count the studies of two healthy variants whose answer lists a curve as worse."""
-        return sum("got worse" in self.answer({"base": None, "v1": None}, rng) for _ in range(studies))
+        """Count the studies of two healthy variants in which a curve is listed as worse."""
+        return sum(bool(self.find_worse({"base": None, "v1": None}, rng)) for _ in range(studies))
 
     def _draw_noise(self, steps: np.ndarray, rng: np.random.Generator) -> np.ndarray:
         if self.noise == "heavy-tailed":

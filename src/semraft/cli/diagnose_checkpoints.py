@@ -5,7 +5,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from semraft.data.files.pictures import FrameDepth, read_full_depth
+from semraft.data.files.pictures import read_full_depth, scale_together
 from semraft.evaluation.checkpoint_diagnosis import CheckpointDiagnosis, judge_checkpoints, measure_checkpoint
 from semraft.evaluation.mask_factor import select_unscaled
 from semraft.evaluation.upsampling import MAX_SIZE, synthetic_pairs
@@ -51,7 +51,7 @@ def diagnose_checkpoints(
 
 
 def _read_pair(first: Path, second: Path) -> tuple[Image, Image]:
-    image1, image2 = FrameDepth().to_8_bits([read_full_depth(first), read_full_depth(second)])
+    image1, image2 = scale_together([read_full_depth(first), read_full_depth(second)])
     if image1.shape != image2.shape:
         raise ValueError(f"--images: {first} and {second} differ in size: pass two frames of one video")
     return image1, image2

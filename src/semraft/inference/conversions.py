@@ -8,7 +8,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from semraft.data.files.pictures import FrameDepth, encode
+from semraft.data.files.pictures import encode, read_files
 from semraft.ops.color import flow_to_color
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Flow, Image
@@ -67,7 +67,7 @@ def to_image_pairs(
         ValueError: An image has a wrong type or shape, or the batches differ in length.
         DamagedFile: An image file cannot be decoded.
     """
-    image1, image2 = FrameDepth().read_files(image1, image2)
+    image1, image2 = read_files(image1, image2)
     first, second = to_images("image1", image1, max_side), to_images("image2", image2, max_side)
     if len(first) != len(second):
         raise ValueError(f"image1 and image2 differ in batch size: {len(first)} and {len(second)}")
@@ -76,7 +76,7 @@ def to_image_pairs(
 
 def to_images(name: str, image: object, max_side: int | None = None) -> list[Image]:
     """Convert an image or a batch to contiguous uint8 arrays (H, W, 3). An error starts with `name`."""
-    image = _to_rgb(*FrameDepth().read_files(image))
+    image = _to_rgb(*read_files(image))
     if isinstance(image, Tensor):
         has_levels = image.dtype == torch.uint8 or image.is_floating_point()
         if not has_levels or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):

@@ -70,7 +70,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         if family.kind.name == "flow" and (family.kind.stated or not stated.has("flow"))
     ]
     pairs: Pairs
-    pairs, fit = pair_up(folder, frames, [] if stated.stills else flows, stated.units, bits or 16)
+    pairs, fit = pair_up(folder, frames, [] if stated.stills else flows, stated.units)
     wanted = frames_of(pair for pair, _ in pairs) if flows and not stated.stills else set(frames)
     splits = stated_splits(folder, sorted(wanted), files)
     masks = choose_masks(folder, families, splits, bool(flows), stated)
@@ -80,10 +80,8 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     if labels:
         splits |= labels.splits
         if may_be_stills:
-            pairs, why_stills = separate_stills(
-                folder, pairs, labels, splits, bits or 16, bool(stated.stills)
-            )
-    elif stated.stills or stated.has("labels") or (may_be_stills and not is_video(folder, pairs, bits or 16)):
+            pairs, why_stills = separate_stills(folder, pairs, labels, splits, bool(stated.stills))
+    elif stated.stills or stated.has("labels") or (may_be_stills and not is_video(folder, pairs)):
         _refuse_unusable_labels(folder, series)
         if stated.stills:
             raise ValueError(f"--stills needs labels, but none were found in {folder}: pass --labels")

@@ -25,7 +25,7 @@ from semraft.data.describe.other_scenes import role_words, within_scenes
 from semraft.data.file_names import FrameNames, numbers, series_name, words
 from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits, find_zeros
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_full_depth, to_8_bits
+from semraft.data.files.pictures import read_full_depth, scale_together
 from semraft.data.frames import consecutive
 from semraft.data.frames.sequences import in_order
 from semraft.ops.bounds import in_frame
@@ -130,17 +130,12 @@ def families_of(
 
 
 def pair_up(
-    folder: Path,
-    frames: Sequence[Path],
-    flows: Sequence[Family],
-    units: FlowUnits | None = None,
-    bits: int = 16,
+    folder: Path, frames: Sequence[Path], flows: Sequence[Family], units: FlowUnits | None = None
 ) -> tuple[list[tuple[Candidate, Path | None]], Fit | None]:
     """Find the frame pairs that the flow explains best, and return them with their flow files and the fit.
 
     If no flow has the size of the frames, the pairs are frames with names such as source and target, or else
-    consecutive frames, of the left camera if there are two. `units` is the stated encoding of the flow, and
-    `bits` is the number of bits that 16-bit frames use.
+    consecutive frames, of the left camera if there are two. `units` is the stated encoding of the flow.
 
     Raises:
         ValueError: If `units` fits none of the flow files.
@@ -156,7 +151,7 @@ def pair_up(
     if units and not any(_units_to_try(folder, family, units) for family in flows):
         reason = units.mismatch(str(next(iter(flows[0].files)))) if flows else "no flow was found"
         raise ValueError(f"--encoding and --flow-scale do not apply: {reason}")
-    fits = [fit for family in flows for fit in _fits(folder, family, by_first, units, bits)]
+    fits = [fit for family in flows for fit in _fits(folder, family, by_first, units)]
     if not fits:
         if named := [candidate for candidate in _across(frames) if _IN_ORDER.search(candidate.how)]:
             return [(pair, None) for pair in sorted(named, key=lambda pair: in_order(pair.image1))], None
@@ -203,10 +198,9 @@ def _camera(frame: Path, frames: Sequence[Path]) -> tuple[str, ...]:
     return tuple(sorted((words(frame) - shared).elements()))
 
 
-def read_frame(path: Path, bits: int, upright: bool = False) -> Image:
-    """Read a frame with 8 bits per channel. `bits` is the number of bits that a 16-bit file uses."""
-    image = read_full_depth(path, upright)
-    return image if image.dtype == np.uint8 else to_8_bits(image, bits)
+def read_pair(folder: Path, pair: Candidate, upright: bool = False) -> list[Image]:
+    """Read the frames of a pair with 8 bits per channel."""
+    return scale_together([read_full_depth(folder / name, upright) for name in (pair.image1, pair.image2)])
 
 
 def _best(fits: Sequence[Fit]) -> Fit:
@@ -233,7 +227,7 @@ def _units_to_try(folder: Path, family: Family, stated: FlowUnits | None) -> lis
 
 
 def _fits(
-    folder: Path, family: Family, by_first: dict[Path, list[Candidate]], stated: FlowUnits | None, bits: int
+    folder: Path, family: Family, by_first: dict[Path, list[Candidate]], stated: FlowUnits | None
 ) -> Iterator[Fit]:
     usable = [(path, owners) for path, owners in family.files.items() if any(by_first[p] for p in owners)]
     tried_units = _units_to_try(folder, family, stated)
@@ -245,9 +239,7 @@ def _fits(
                 for units in tried_units
             }
             for candidate in (candidate for owner in owners for candidate in by_first[owner]):
-                image1, image2 = (
-                    read_frame(folder / name, bits) for name in (candidate.image1, candidate.image2)
-                )
+                image1, image2 = read_pair(folder, candidate)
                 for units, (flow, valid) in flows.items():
                     if image1.shape[:2] == image2.shape[:2] == valid.shape and valid.any():
                         key = candidate.how, _camera(candidate.image1, owners), units

@@ -10,7 +10,7 @@ import numpy as np
 
 from semraft.data.describe.held_out import joins_splits
 from semraft.data.describe.label_set import LabelSet
-from semraft.data.describe.pairing import Candidate, Pairs, frames_of, read_frame
+from semraft.data.describe.pairing import Candidate, Pairs, frames_of, read_pair
 from semraft.data.file_names import numbers, series_name
 from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, MIN_MATCHED_FRAC, shared_fraction
 from semraft.data.frames.sequences import in_order
@@ -27,7 +27,7 @@ _ROBOFLOW_COPY = re.compile(r"\.rf\.[0-9a-zA-Z]{20,}$")
 
 
 def separate_stills(
-    folder: Path, pairs: Pairs, labels: LabelSet, splits: Mapping[Path, str], bits: int, is_stated: bool
+    folder: Path, pairs: Pairs, labels: LabelSet, splits: Mapping[Path, str], is_stated: bool
 ) -> tuple[Pairs, str]:
     """Replace the pairs that are not consecutive frames with the labeled images among them, and say why.
 
@@ -38,7 +38,6 @@ def separate_stills(
     Args:
         pairs: The pairs that the file names suggest.
         splits: The stated split of each frame.
-        bits: The number of bits that 16-bit frames use.
         is_stated: Whether the user has stated that all images are still images.
     """
     labeled = labels.files.keys()
@@ -51,7 +50,7 @@ def separate_stills(
     videos: dict[Path, str] = {}
     reasons = []
     for name, members in series.items():
-        shared = _shared_fractions(folder, members, bits) or [0.0 if labels.is_export else 1.0]
+        shared = _shared_fractions(folder, members) or [0.0 if labels.is_export else 1.0]
         if np.median(shared) >= MIN_MATCHED_FRAC:  # Related frames must stay in one split.
             videos |= {image: pair.scene for pair in members for image in (pair.image1, pair.image2)}
         within = [pair for pair in members if not joins_splits(pair, splits)]
@@ -81,9 +80,9 @@ def separate_stills(
     return [(pair, None) for pair in kept], why
 
 
-def is_video(folder: Path, pairs: Pairs, bits: int) -> bool:
+def is_video(folder: Path, pairs: Pairs) -> bool:
     """Return whether a sample of the pairs shows consecutive frames."""
-    shared = _shared_fractions(folder, [pair for pair, _ in pairs], bits)
+    shared = _shared_fractions(folder, [pair for pair, _ in pairs])
     return (
         bool(shared)
         and not _ROBOFLOW_COPY.search(pairs[0][0].image1.stem)
@@ -99,12 +98,11 @@ def _are_consecutive(example: Candidate, shared: Sequence[float]) -> bool:
     return bool(np.median(shared) >= MIN_CONSECUTIVE_FRAC)
 
 
-def _shared_fractions(folder: Path, pairs: Sequence[Candidate], bits: int) -> list[float]:
+def _shared_fractions(folder: Path, pairs: Sequence[Candidate]) -> list[float]:
     """Measure how much texture the frames of some pairs share. Pairs without texture are left out."""
     shared = []
     for pair in spread(pairs, LOOKED_AT):
         with suppress(DamagedFile, OSError):
-            images = [read_frame(folder / path, bits, upright=True) for path in (pair.image1, pair.image2)]
-            if (fraction := shared_fraction(*images)) is not None:
+            if (fraction := shared_fraction(*read_pair(folder, pair, upright=True))) is not None:
                 shared.append(fraction)
     return shared

@@ -11,7 +11,6 @@ import os
 import re
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -82,7 +81,7 @@ def read_image(
             f"{path} has 16-bit values up to {largest}, which do not show the camera's depth: read each "
             "frame with semraft.read_image(path, bits=N)"
         )
-    return image if image.dtype == np.uint8 else to_8_bits(image)
+    return to_8_bits(image)
 
 
 def read_dataset_image(
@@ -114,7 +113,7 @@ def decode_image(
         raise DamagedFile(path, f"has {image.dtype} values (16 bits per channel): {remedy}")
     if (largest := int(image.max())) >> bits:
         raise DamagedFile(path, f"holds values up to {largest}, which need more than the stated {bits} bits")
-    return to_8_bits(image.astype(np.uint16, copy=False), bits)
+    return to_8_bits(image, bits)
 
 
 def read_full_depth(
@@ -178,9 +177,9 @@ def _is_truncated_jpeg(path: Path, data: bytes) -> bool:
     return data.rfind(_JPEG_END, file.tell()) < 0
 
 
-def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
-    """Scale the values of an image from 0..2**bits - 1 to 0..255, with rounding."""
-    return cv2.convertScaleAbs(image, alpha=255 / (2**bits - 1))
+def to_8_bits(image: np.ndarray, bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
+    """Scale the values of a 16-bit image from 0..2**bits - 1 to 0..255, with rounding."""
+    return image if image.dtype == np.uint8 else cv2.convertScaleAbs(image, alpha=255 / (2**bits - 1))
 
 
 def narrow_range(images: Sequence[np.ndarray]) -> tuple[int, int] | None:
@@ -201,31 +200,25 @@ def used_bits(largest: int) -> int:
     return next(bits for bits in (8, 10, 12, 14, 16) if largest < 2**bits)
 
 
-@dataclass
-class FrameDepth:
-    """The number of bits that the 16-bit frames of one input have used so far.
+def scale_together(images: Sequence[np.ndarray], min_bits: int = 0) -> list[UInt8[np.ndarray, "H W 3"]]:
+    """Give the 16-bit images of a pair one scale, and stretch a narrow range such as a thermal one.
 
     Cameras store 10, 12 or 14 bits in 16-bit files without scaling them.
     """
+    if images and (narrow := narrow_range(images)):
+        return [stretch_range(image, *narrow) for image in images]
+    bits = max([min_bits, *(used_bits(int(image.max())) for image in images if image.dtype == np.uint16)])
+    return [to_8_bits(image, bits) for image in images]
 
-    bits: int = 0
 
-    def to_8_bits(self, images: Sequence[np.ndarray]) -> list[UInt8[np.ndarray, "H W 3"]]:
-        """Give the 16-bit images of a pair one scale, and stretch a narrow range such as a thermal one."""
-        deep = [image for image in images if image.dtype == np.uint16]
-        self.bits = max([self.bits, *(used_bits(int(image.max())) for image in deep)])
-        if deep and (narrow := narrow_range(images)):
-            return [stretch_range(image, *narrow) for image in images]
-        return [image if image.dtype == np.uint8 else to_8_bits(image, self.bits) for image in images]
-
-    def read_files(self, *images: object) -> list[object]:
-        """Replace the paths among some images with their upright pixels."""
-        paths = {at: user_path(path) for at, path in enumerate(images) if isinstance(path, str | os.PathLike)}
-        if len(paths) == 1:
-            pixels = [read_image(*paths.values(), upright=True)]
-        else:
-            pixels = self.to_8_bits([read_full_depth(path, upright=True) for path in paths.values()])
-        return list((dict(enumerate(images)) | dict(zip(paths, pixels, strict=True))).values())
+def read_files(*images: object) -> list[object]:
+    """Replace the paths among some images with their upright pixels."""
+    paths = {at: user_path(path) for at, path in enumerate(images) if isinstance(path, str | os.PathLike)}
+    if len(paths) == 1:
+        pixels = [read_image(next(iter(paths.values())), upright=True)]
+    else:
+        pixels = scale_together([read_full_depth(path, upright=True) for path in paths.values()])
+    return list((dict(enumerate(images)) | dict(zip(paths, pixels, strict=True))).values())
 
 
 def stretch_range(image: UInt16[np.ndarray, "H W 3"], low: int, high: int) -> UInt8[np.ndarray, "H W 3"]:

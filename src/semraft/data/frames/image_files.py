@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.data.files.orientation import UPRIGHT
-from semraft.data.files.pictures import narrow_range, read_upright, stretch_range, to_8_bits, used_bits
+from semraft.data.files.pictures import narrow_range, read_upright, scale_together, used_bits
 from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import (
     MIN_TIME_STAMP,
@@ -241,9 +241,7 @@ def _describe_uneven_numbers(sequences: Iterable[NumberedPairs], folder: Path) -
 class ImageReader:
     """Reads the images of one input as 8-bit RGB, and records corrupt or missing ones in `frame_source`.
 
-    Cameras store 10, 12 or 14 bits in 16-bit files without scaling them. Such images are scaled by the
-    smallest depth that holds all values read so far, and the frames of a pair always get the same scale.
-    Values that use only a narrow part of that range, as from a thermal camera, are stretched for each pair.
+    The 16-bit frames of a pair get one scale, for a depth that holds all values read so far.
     A photograph is turned upright by its EXIF orientation.
     """
 
@@ -252,22 +250,18 @@ class ImageReader:
         self._has_turned = False
         # The second frame of a pair is the first frame of the next pair, and is read only once.
         self._stored = lru_cache(maxsize=2)(self._read_stored)
-        self._scaled = lru_cache(maxsize=2)(self._scale)
 
     def read(self, *paths: Path) -> list[Image] | None:
         """Return the images, or None if one of them can't be read."""
         images = [image for path in paths if (image := self._stored(path)) is not None]
         if len(images) < len(paths):
             return None
-        if narrow := narrow_range(images):
-            low, high = narrow
-            if not self.has_stretched:
-                self.frame_source.notices.append(
-                    f"the narrow range of 16-bit images is stretched: {low} to {high} in {paths[0]}"
-                )
+        if not self.has_stretched and (narrow := narrow_range(images)):
             self.has_stretched = True
-            return [stretch_range(image, low, high) for image in images]
-        return [self._scaled(path, self.bits) for path in paths]
+            self.frame_source.notices.append(
+                f"the narrow range of 16-bit images is stretched: {narrow[0]} to {narrow[1]} in {paths[0]}"
+            )
+        return scale_together(images, self.bits)
 
     def _read_stored(self, path: Path) -> np.ndarray | None:
         try:
@@ -290,11 +284,6 @@ class ImageReader:
                 )
             self.bits = max(self.bits, bits)
         return image
-
-    def _scale(self, path: Path, bits: int) -> Image:
-        image = self._stored(path)
-        assert image is not None
-        return image if image.dtype == np.uint8 else to_8_bits(image, bits)
 
 
 def read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], pair_source: FramePairs) -> Iterator[FramePair]:

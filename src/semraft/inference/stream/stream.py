@@ -11,7 +11,6 @@ from torch import nn
 
 from semraft.config.data import IdTable
 from semraft.config.label_models import ObjectOptions, warn_of_unused
-from semraft.data.files.pictures import FrameDepth
 from semraft.data.frames import FramePair
 from semraft.data.objects.conversion import AnyObjects, to_instances
 from semraft.data.objects.masks.public_labels import KnownTable
@@ -113,7 +112,6 @@ class Stream:
         self._state = State()
         self._class_names = network.class_names
         self._frames = 0
-        self._depth = FrameDepth()
         self._clock = Clock(options.frames_per_s)
         self._latest: _Frame | None = None
         self._results = ResultBuilder()
@@ -155,8 +153,7 @@ class Stream:
             ValueError: An argument has a wrong type or size. The frame is then ignored.
         """
         time_s = to_stamp(time_s)
-        (pixels,) = self._depth.read_files(frame)
-        image, *extra_images = map(np.array, to_images("frame", pixels, self._feed.settings.max_side))
+        image, *extra_images = map(np.array, to_images("frame", frame, self._feed.settings.max_side))
         if extra_images:
             raise ValueError(f"frame: expected one image, got a batch of {len(extra_images) + 1}")
         if objects is None and self._detect is not None:

@@ -121,7 +121,7 @@ def write_figure(
     step = numbers["step"] if steps and min(steps) <= (numbers["step"] or -1) < max(steps) else None
     onsets = [plotted.outcome["first_step"] or math.inf for plotted in every if plotted.flaw]
     onset = min(onsets) if onsets and not options.steps else math.inf
-    keys = _make_keys(groups, panels, step)
+    keys = _make_keys(groups, panels, step, options.steps[1] if options.steps else math.inf)
     letters = count_letters(width_in, em_in)
     labels = [as_text(textwrap.fill(key, letters)) for key in keys]
     columns = max(1, min(len(labels), letters // (max(map(len, labels)) + 3)))
@@ -157,8 +157,8 @@ def _arrange(panels: Sequence[Panel], max_columns: int) -> list[Sequence[Panel]]
     return [panels[start:end] for start, end in pairwise([0, *ends])]
 
 
-def _make_keys(groups: Plotted, panels: Sequence[Panel], step: int | None) -> dict[str, Line2D]:
-    """Return the legend's entries by their labels."""
+def _make_keys(groups: Plotted, panels: Sequence[Panel], step: int | None, end: float) -> dict[str, Line2D]:
+    """Return the legend's entries by their labels. `end` is the last step that the figure may show."""
     from matplotlib.lines import Line2D
 
     curves = [curve for panel in panels if not panel.is_by_iteration for curve in panel.curves]
@@ -166,7 +166,7 @@ def _make_keys(groups: Plotted, panels: Sequence[Panel], step: int | None) -> di
     for color, (name, group) in enumerate(groups.items()):
         is_dotted = any(plotted.flaw and plotted.outcome["matched"] for plotted in group)
         if any(curve.color == color for curve in curves):
-            keys[f"{name} ({_describe_seeds(group)})"] = Line2D([], [], **_style_of(color, is_dotted))
+            keys[f"{name} ({_describe_seeds(group, end)})"] = Line2D([], [], **_style_of(color, is_dotted))
     if any(curve.is_dotted and curve.kind != "variant" for curve in curves):
         is_judged = any(plotted.outcome["kind"] for group in groups.values() for plotted in group)
         label = "failed or unfinished seed" if is_judged else "seed with a curve that got worse"
@@ -186,11 +186,11 @@ def _color_iterations(count: int) -> np.ndarray:
     return colormaps["viridis"](np.linspace(0.9, 0, count))
 
 
-def _describe_seeds(group: Sequence[PlottedRun]) -> str:
+def _describe_seeds(group: Sequence[PlottedRun], end: float) -> str:
     """Count the seeds of a variant's mean, or all seeds if it has none, and those that are not healthy."""
     matched = sum(plotted.outcome["matched"] for plotted in group)
     seeds = f"{matched} of " * (0 < matched < len(group)) + counted(len(group), "seed")
-    flaws = Counter(plotted.flaw for plotted in group if plotted.flaw)
+    flaws = Counter(it.flaw + " later" * ((it.outcome["first_step"] or 0) > end) for it in group if it.flaw)
     return ", ".join(
         [
             seeds,

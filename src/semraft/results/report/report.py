@@ -224,6 +224,7 @@ def write_page(
         "plotted": plotted,
         "numbers": numbers,
         "tables": score_tables,
+        "has_regions": any(table.by_stratum() for table in score_tables),
         "split_titles": split_titles,
         "first_caveats": first_caveats,
         "caveats": [caveat for caveat in numbers["warnings"] if caveat not in first_caveats],

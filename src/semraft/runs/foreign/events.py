@@ -12,7 +12,7 @@ RECORD_OVERHEAD = 16
 
 
 def read_events(files: Sequence[Path]) -> Iterator[Logged]:
-    """Yield the curves of the event files of one folder, with a warning if a file is cut off or corrupt."""
+    """Yield the curves of the event files of one folder, with a warning if a file is truncated or corrupt."""
     from tensorboard.backend.event_processing.event_file_loader import LegacyEventFileLoader
     from tensorboard.util.tensor_util import make_ndarray
 
@@ -29,7 +29,7 @@ def read_events(files: Sequence[Path]) -> Iterator[Logged]:
                     point = Point(event.wall_time, event.step, entry.simple_value, number)
                     curves.setdefault(entry.tag, []).append(point)
         if size > 0:
-            warn(f"{file} is cut off or corrupt: its last {size} bytes are not read")
+            warn(f"{file} is truncated or corrupt: its last {size} bytes are not read")
     folder = files[0].parent
     host = re.sub(r".*tfevents\.\d+\.|\.\d+\.\d+(?![.\d]).*", "", files[0].name)
     yield from (Logged(folder, folder, tag, points, host) for tag, points in curves.items())

@@ -81,9 +81,11 @@ def test_three_seeds_show_their_divergence_but_get_no_verdict(capsys):
     assert "kitti-f1" in page
     assert capsys.readouterr().out.rpartition("Question")[2].count("no scores per scene") == 1
     assert not re.search(r"\b(sound|diverged|broke)\b", re.sub(r"(?s)<(script|style)>.*?</\1>", "", page))
-    assert not any(claim in page for claim in ("same settings", "from scratch", "kitti-epe-pooled"))
-    assert run(["report", "old", "--out", "curves.svg"]) == 0
-    assert "pooled" not in Path("curves.svg").read_text("utf-8")
+    assert not any(claim in page for claim in ("same settings", "from scratch", "kitti-epe-pooled", "#map"))
+    assert run(["report", "old", "--out", "curves.svg", "--steps", "0", "50000"]) == 0
+    figure = Path("curves.svg").read_text("utf-8")
+    assert "pooled" not in figure
+    assert "3 got worse later" in figure
 
 
 @pytest.mark.parametrize(("broken", "expected"), [([50000], None), (STEPS[9:], 50000)])
@@ -289,9 +291,9 @@ def test_a_file_that_is_cut_off_keeps_its_whole_records():
     write_events("old")
     (file,) = Path("old").iterdir()
     file.write_bytes(file.read_bytes()[:-5])
-    with pytest.warns(SemraftWarning, match="cut off"):
+    with pytest.warns(SemraftWarning, match="truncated"):
         assert load()[0].final("kitti") == (100000, {"epe_image_mean": 2.25})
-    with pytest.warns(SemraftWarning, match="cut off"):
+    with pytest.warns(SemraftWarning, match="truncated"):
         page = Pages(Path("old").resolve()).current()
     assert f"old/{file.name} is truncated" in page.partition("</header>")[0]
     assert "diagnosis.html" not in page

@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
-from semraft.data.files.pictures import FrameDepth, read_full_depth
+from semraft.data.files.pictures import read_full_depth, scale_together
 from semraft.storage.paths import user_path
 from semraft.system.notices import option
 
@@ -76,7 +76,7 @@ def texture_bank(seed: tuple[int, ...], folder: str = "") -> TextureBank:
 def _periodic_picture(path: Path) -> UInt8[np.ndarray, "512 512 3"]:
     """Crop an image to a central 512x512 texture, and cross-fade its borders so that it tiles."""
     fade = 64
-    (image,) = FrameDepth().to_8_bits([read_full_depth(path)])
+    (image,) = scale_together([read_full_depth(path)])
     side = min(image.shape[:2])
     top, left = ((length - side) // 2 for length in image.shape[:2])
     square = image[top : top + side, left : left + side]
