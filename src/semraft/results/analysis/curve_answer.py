@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal
 
-from semraft.results.analysis.conclusion import MAX_LISTED, counted, list_words, name_variants
+from semraft.results.analysis.conclusion import MAX_LISTED, list_words
 from semraft.results.analysis.metric_names import name_curve
 from semraft.results.analysis.records import CurveFacts, RunOutcome
+from semraft.results.analysis.variants import quoted
 from semraft.runs.course import format_score, to_error
 
 type Finding = Literal["not_finite_step", "worse_step", "passed_step"]
@@ -79,14 +80,15 @@ def _format_sizes(curve: Sequence[CurveFacts], level: str) -> str:
 
 
 def _name_runs(members: Sequence[RunOutcome], runs: Sequence[RunOutcome]) -> str:
-    """Name a few runs, or count many. Runs that are all of their variants are called by these."""
-    variants = dict.fromkeys(run["variant"] for run in members)
-    total = sum(run["variant"] in variants for run in runs)
-    if len(members) == total > len(variants):
-        return f"all {total} runs of {name_variants(variants)}"
-    if len(members) <= MAX_LISTED:
-        return list_words([run["run"] for run in members])
-    return f"{len(members)} of the {total} runs of {name_variants(variants)}"
+    """Name the runs of a few variants, or count those of many."""
+    if len(variants := dict.fromkeys(run["variant"] for run in members)) > MAX_LISTED:
+        return f"{len(members)} of the {len(runs)} runs"
+    names = []
+    for variant in variants:
+        named = [run["run"] for run in members if run["variant"] == variant]
+        is_whole = 1 < len(named) == sum(run["variant"] == variant for run in runs)
+        names += [f"all {len(named)} runs of {quoted(variant)}"] if is_whole else named
+    return list_words(names)
 
 
 def _is_healthy(every: Sequence[CurveFacts]) -> bool:
@@ -101,10 +103,9 @@ def describe_attempts(run: RunOutcome, titles: Mapping[str, str]) -> Iterator[st
     """State that a run has earlier attempts, and the worst finding of each."""
     if not (attempts := run["earlier_attempts"]):
         return
-    earlier = counted(len(attempts), "earlier one")
-    yield f"The report shows the last attempt of {run['run']}, without its {earlier}."
+    yield f"{run['run']} was restarted, and its curves are those of its last attempt."
     for number, every in enumerate(attempts, 1):
-        place = f"In its abandoned attempt {number}"
+        place = f"In the abandoned attempt {number} of {run['run']}"
         found = ((facts, it) for it in FINDINGS for facts in sorted(every, key=_rank) if it in facts)
         if worst := next(found, None):
             yield f"{place}, {_describe_finding([[worst[0]]], worst[1], titles)}"

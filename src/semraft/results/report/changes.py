@@ -89,9 +89,7 @@ def describe_controls(numbers: Summary) -> list[str]:
 def change_tables(numbers: Summary) -> Iterator[ChangeTable]:
     """Yield a table for each validation set with verdicts."""
     for title, entries in group_rows(numbers).items():
-        measured = [change["metric"] for entry in entries for change in entry["changes"]]
-        missing = [metric for entry in entries for metric in entry["not_measured"]]
-        metrics = list(dict.fromkeys(measured + missing))
+        metrics = list(dict.fromkeys(change["metric"] for entry in entries for change in entry["changes"]))
         rows = [(entry, [_describe(entry, metric) for metric in metrics]) for entry in entries]
         yield ChangeTable(title, metrics, rows)
 

@@ -169,7 +169,12 @@ def curve_grid(numbers: Summary) -> Grid:
             "run": outcome["run"],
             "curve": name_curve(facts["curve"], facts["metric"], {}),
             **{level: format_level(facts, level) for level in facts.get("levels", ())},
-            **{f"{level} at": str(step) for level, (step, _) in facts.get("levels", {}).items()},
+            # The last level of a noisy curve is a median, whose step would look like the end of the run.
+            **{
+                f"{name} at": str(step)
+                for name, (step, _) in facts.get("levels", {}).items()
+                if name != "last"
+            },
             "worse from": str(facts.get("worse_step", facts.get("not_finite_step", "-"))),
             **({"last": "not finite"} if "not_finite_step" in facts else {}),
         }

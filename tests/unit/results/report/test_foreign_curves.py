@@ -218,8 +218,8 @@ def test_the_answer_and_the_diagnosis_name_an_abandoned_attempt(capsys):
     write_events("old/v1-seed0", steps=STEPS[:8], time_s=2e9, seed=5)
     assert diagnose(capsys) == [None, None]
     assert run(["diagnose", "old"]) == 0
-    assert "abandoned attempt 1, the EPE on kitti got worse" in capsys.readouterr().out
-    last, earlier = report("old")["v1"]["answer"].split("abandoned attempt 1")
+    assert "abandoned attempt 1 of v1-seed0, the EPE on kitti got worse" in capsys.readouterr().out
+    last, earlier = report("old")["v1"]["answer"].split("abandoned attempt 1 of v1-seed0")
     assert "In base-seed0 and v1-seed0, no curve got worse" in last
     assert re.match(r", the EPE on kitti .*step 60000.* 6\.75 px", earlier)
 
@@ -249,7 +249,7 @@ def test_each_number_of_the_answer_belongs_to_the_runs_that_it_names(capsys):
     for seed, (_, delay) in rises.items():
         (row,) = re.findall(rf"v1-seed{seed} +EPE on kitti(.*)", printed)
         errors = [f"{error_at(step, seed):.2f}" for step in (5000, 55000 + delay, 100000)]
-        assert re.findall(r"[\d.]+", row) == [*errors, str(55000 + delay), "100000", str(60000 + delay)]
+        assert re.findall(r"[\d.]+", row) == [*errors, str(55000 + delay), str(60000 + delay)]
 
 
 @pytest.mark.parametrize(("interval", "noise"), [(5000, 0.04), (100, 0.2)])
