@@ -45,7 +45,6 @@ from semraft.data.files.pictures import read_image
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.road import road_homography
 from semraft.inference.estimator.camera.state import Step
-from semraft.inference.estimator.camera.stationary import Landmarks
 from semraft.inference.estimator.hints import RoadMotion
 from semraft.inference.stream.options import StreamOptions
 from semraft.sample import Image
@@ -91,7 +90,6 @@ STEPS = {
     "heading from lane lines": {
         "semraft.inference.estimator.camera.heading.find_lane_direction": lambda *_: None
     },
-    "landmarks": {"semraft.inference.estimator.camera.measurements.count_landmarks": lambda *_: Landmarks()},
     "fixed parts": {
         "semraft.inference.estimator.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before
     },

@@ -8,10 +8,11 @@ import numpy as np
 from semraft.inference.writers.tables import PairFacts
 
 GUESSES = {
+    "unknown": "neither a speed nor a stop has shown yet, so the path has not begun",
     "bridged": "the distance is not known, so the path continues at the last known speed",
     "broken": "the motion across a cut or a gap is not known, so the path continues from the same pose",
 }
-"""The poses that are not measured. Each follows a comment in the file, and the job counts them."""
+"""The poses that are not measured. Each has a comment in the file, and the job counts them."""
 
 
 @dataclass(frozen=True)
@@ -30,7 +31,7 @@ class Waypoint:
 
 
 def extend_path(end: Waypoint, facts: PairFacts, every: int) -> tuple[Waypoint, str, list[str]]:
-    """Add a pair to the path, unless its scale is unknown.
+    """Add a pair to the path, unless its scale is unknown. The path begins with the first known distance.
 
     Args:
         end: The result for the preceding pair.
@@ -41,8 +42,10 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int) -> tuple[Waypoint, 
         without times also gets "untimed".
     """
     pair = facts.pair
-    if not facts.has_scale:
+    if not facts.has_scale or (end.name is None and facts.step.is_repeated):
         return end, "", []
+    if end.name is None and facts.travel.distance_m is None:
+        return end, f"{_format_guess('unknown')}\n", ["unknown"]
     stamps = _stamps(facts, every)
     lines: list[str] = []
     guesses: list[str] = []

@@ -13,7 +13,6 @@ import semraft
 from semraft.data.frames import Cut
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.heading import find_lane_direction
-from semraft.inference.estimator.camera.stationary import MIN_LANDMARKS
 from semraft.inference.estimator.confidence import lower_confidence
 from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
@@ -43,20 +42,6 @@ def test_a_dark_bridge_keeps_its_flow():
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=rate, field_of_view=80)
     for result in list(map(stream.push, frames))[1:]:
         assert np.median(np.linalg.norm(np.asarray(result.flow)[130:201, 6:76], axis=2)) > 0.5
-
-
-@needs_real_data
-def test_one_pair_with_barely_enough_landmarks_stops_no_car_in_the_rain(monkeypatch):
-    frames, rate = read_video(REAL_DATA / "dashcams/rain.mp4", 55, 60)
-    counts = iter([3, MIN_LANDMARKS, 3, 3])
-    monkeypatch.setattr(
-        "semraft.inference.estimator.camera.measurements.count_landmarks",
-        lambda *_: (next(counts), 0, True),
-    )
-    monkeypatch.setattr("semraft.inference.estimator.camera.state.find_likely_road", lambda *_: None)
-    follower = CameraFollower()
-    for images in pairwise(frames):
-        assert not follower.observe(*images, True, 1 / rate).hints.is_stationary
 
 
 @needs_real_data

@@ -248,7 +248,7 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
         inverse_depth=skewed,
         moving=0 * truth.moving > 0,
     )
-    travel = Travel(camera=truth.camera, distance_m=distance_m)
+    travel = Travel(camera=truth.camera, distance_m=distance_m, state="driving")
     adopted, road = adopt_travel(scene, travel), pair.sample.labels1 == 0
     assert adopted.camera is truth.camera
     assert (
@@ -257,18 +257,12 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
     np.testing.assert_array_equal(adopted.confidence, scene.confidence)
 
 
-@pytest.mark.parametrize(
-    ("status", "travel", "adopted"),
-    [
-        ("standing", Travel(distance_m=0.0), "standing"),
-        ("standing", Travel(), "unknown"),
-        ("driving", Travel(), "driving"),
-        ("driving", Travel(may_stand=True), "unknown"),
-    ],
-)
-def test_the_drive_decides_the_status_and_leaves_the_confidence(status, travel, adopted):
-    scene = replace(true_scene(film("turning")[0][2]), status=status, inverse_depth=None)
-    assert adopt_travel(scene, travel).status == adopted
+@pytest.mark.parametrize("status", ["driving", "standing"])
+@pytest.mark.parametrize("state", ["driving", "standing", "unknown"])
+def test_the_drive_decides_the_status_and_leaves_the_confidence(status, state):
+    scene, travel = replace(true_scene(film("turning")[0][2]), status=status), Travel(state=state)
+    assert adopt_travel(scene, travel).status == state
+    assert (adopt_travel(scene, travel).inverse_depth is None) == (state != status)
     np.testing.assert_array_equal(adopt_travel(scene, travel).confidence, scene.confidence)
 
 

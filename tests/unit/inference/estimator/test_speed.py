@@ -1,7 +1,6 @@
 """Tests of the camera's speed and path, on synthetic drives with exact ground truth and on real clips."""
 
 import io
-from dataclasses import replace
 from itertools import islice, pairwise
 from types import SimpleNamespace
 
@@ -12,7 +11,7 @@ import pytest
 from benchmarks.tools.footage import Footage, Motion, drive
 
 from semraft.inference.estimator.camera import speed
-from semraft.inference.estimator.camera.credibility import MIN_SUPPORT, Credibility
+from semraft.inference.estimator.camera.credibility import Credibility
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.repeats import Repeats
 from semraft.inference.estimator.camera.road import LEVELS
@@ -41,7 +40,7 @@ def test_a_car_that_brakes_comes_to_stand():
 @pytest.mark.extended
 def test_a_camera_that_measures_no_road_notices_a_start(monkeypatch):
     follower = CameraFollower()
-    for images in pairwise(film("stop")[1]):  # This street has too few landmarks to prove a stop by itself.
+    for images in pairwise(film("stop")[1]):
         follower.observe(*images, True, 0.1)
     monkeypatch.setattr("semraft.inference.estimator.camera.measurements.MIN_FORWARD_COSINE", 2)
     steps = [follower.observe(*images, True, 0.1) for images in pairwise(film("stop")[1][::-1])]
@@ -107,15 +106,15 @@ def test_a_few_misread_pairs_do_not_move_the_speed_but_lasting_evidence_does():
     [(6, 0.1, False), (6, 3, True), (12, 0, True), (24, 0, True), (50, 0, True)],
 )
 def test_the_slower_side_of_an_impossible_jump_has_no_speed(speed_m_s, unknown_s, is_credible):
-    before = Credibility(MIN_SUPPORT, speed_m_s=25).without_speed(unknown_s)
-    after = before.with_speed(SimpleNamespace(evidence=np.zeros(len(LEVELS))), speed_m_s, 0.5, 1 / 30)
+    before = Credibility(speed_m_s=25).without_speed(unknown_s)
+    after = before.with_speed(SimpleNamespace(evidence=np.zeros(len(LEVELS))), speed_m_s, 0.5, 1 / 30, True)
     assert after.allows_speed == is_credible
 
 
-def test_a_speed_without_support_contradicts_no_later_one():
+def test_a_speed_before_a_drive_has_shown_contradicts_no_later_one():
     measured = SimpleNamespace(evidence=np.zeros(len(LEVELS)))
-    before = replace(Credibility().with_speed(measured, 30, 1.5, 0.1), support=MIN_SUPPORT)
-    assert before.with_speed(measured, 16, 0.8, 0.1).allows_speed
+    before = Credibility().with_speed(measured, 30, 1.5, 0.1, has_driven=False)
+    assert before.with_speed(measured, 16, 0.8, 0.1, has_driven=True).allows_speed
 
 
 @pytest.mark.extended

@@ -6,7 +6,6 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.inference.estimator.camera.agreement import adopt_travel
 from semraft.inference.estimator.confidence import MIN_CONFIDENCE, lower_confidence
 from semraft.inference.estimator.tracking.motions import confirm_motions
 from semraft.inference.writers.tables import TABLES, MeanSpeed
@@ -50,12 +49,6 @@ def test_the_table_has_the_confident_fraction():
 def test_the_mean_speed_counts_the_time_of_the_repeats_before_a_pair():
     facts = facts_of(duration_s=0.3)
     assert MeanSpeed().plus(facts._replace(pair=replace(facts.pair, duration_s=0.1))).duration_s == 0.3
-
-
-def test_a_stop_that_the_matches_refute_has_no_status_and_no_speed():
-    facts = facts_of(distance_m=0.0)
-    scene = adopt_travel(facts.scene, facts.step.travel)
-    assert (scene.status, facts._replace(scene=scene).travel.speed_m_s) == ("unknown", None)
 
 
 @pytest.mark.parametrize(

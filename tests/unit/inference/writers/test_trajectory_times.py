@@ -4,7 +4,9 @@ import pytest
 
 import semraft
 from semraft.data.files.pictures import write_image
+from semraft.inference.writers.trajectory import Waypoint, extend_path
 from tests.unit.inference.jobs.drives import drive_frames
+from tests.unit.inference.jobs.pair_facts import facts_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
@@ -22,3 +24,11 @@ def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_
     lines = (out / "rgb_trajectory.txt").read_text("utf-8").splitlines()
     assert [line.split()[0] for line in lines if not line.startswith("#")] == [file[:-4] for file in files]
     assert sorted(mask.stem for mask in out.glob("*.png")) == files
+
+
+def test_a_path_begins_with_the_first_known_distance():
+    end, lines, guesses = extend_path(Waypoint(), facts_of(0, distance_m=None), 1)
+    assert (lines.split(":")[0], guesses) == ("# unknown", ["unknown"])
+    lines = extend_path(end, facts_of(1), 1)[1].splitlines()
+    poses = [line.split() for line in lines if not line.startswith("#")]
+    assert [(float(pose[0]), float(pose[3])) for pose in poses] == [(0.5, 0), (1, 2)]

@@ -10,21 +10,25 @@ from semraft.inference.estimator.scene.ego_motion.camera import to_parallax_mode
 from semraft.sample.geometry.types import CameraMotion, Scene
 
 SAMPLES_PER_SIDE = 40
+REASONS = {
+    "driving": "the scenery spreads from one point",
+    "standing": "the scenery has rested for half a second",
+    "unknown": "the last half second shows neither a drive nor a stop",
+}
 
 
 def adopt_travel(scene: Scene, travel: Travel) -> Scene:
-    """Replace a scene's camera motion with the drive's. If they disagree on a stop, the status is unknown."""
+    """Give a scene the drive's state and camera motion. Only a camera that drives has a depth."""
     if scene.camera is None:
         return scene
-    if travel.may_stand or (scene.status == "standing") != (travel.distance_m == 0):
-        reason = "the evidence does not decide whether the camera is stationary"
-        scene = replace(scene, status="unknown", reason=reason, inverse_depth=None)
-    elif scene.status == "standing" and travel.camera is not None:
-        scene = replace(scene, camera=travel.camera)
-    elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():
-        inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
-        scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
-    return scene
+    if travel.state != scene.status:
+        scene = replace(scene, status=travel.state, reason=REASONS[travel.state], inverse_depth=None)
+    if travel.camera is None:
+        return scene
+    inverse_depth = scene.inverse_depth
+    if inverse_depth is not None:
+        inverse_depth = _convert_depth(scene, inverse_depth, travel.camera)
+    return replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
 
 
 def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Map:

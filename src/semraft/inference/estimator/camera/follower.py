@@ -14,7 +14,7 @@ from semraft.inference.estimator.camera.cadence import Cadence
 from semraft.inference.estimator.camera.credibility import Credibility
 from semraft.inference.estimator.camera.fixed_parts import FixedParts
 from semraft.inference.estimator.camera.repeats import ASSUMED_STEP_S, SAME_LEVELS, Repeats, measure_change
-from semraft.inference.estimator.camera.rest import Rest
+from semraft.inference.estimator.camera.scenery import WINDOW_S, Scenery
 from semraft.inference.estimator.camera.state import (
     DriveState,
     Step,
@@ -41,6 +41,9 @@ from semraft.sample.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.sample.geometry.matrix import Matrix
 from semraft.sample.geometry.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.sample.geometry.types import Region
+
+type SeenPair = tuple[GrayPair, float, Scenery]
+"""A pair of the look ahead, with the time of the repeats before it and the scenery after it."""
 
 ENOUGH_PAIRS = 30
 """The number of pairs that `warm_up` reads if they determine the speed."""
@@ -144,8 +147,9 @@ class CameraFollower:
             and (len(tracked_pairs) < ENOUGH_PAIRS or is_disputed)
             and (state := self._observe_earlier_pairs(first_pairs[0], earlier)) is not None
         ):
-            for pair, _ in tracked_pairs:
+            for at, (pair, frozen_s, _) in enumerate(tracked_pairs):
                 state, _ = update_state(state, pair)
+                tracked_pairs[at] = pair, frozen_s, state.scenery
             self.state = state
             belief = state.belief
         if self.state is None:
@@ -154,20 +158,20 @@ class CameraFollower:
         if self.state.cadence.is_resampled:  # A new filter would miss the first uneven steps again.
             belief = self.state.belief
             cadence = self.state.cadence.rewind(len(tracked_pairs))
-        rest = Rest(self.state.rest.passes)
-        backward_state = replace(self.state, belief=belief, odometry=None, cadence=cadence, rest=rest)
-        for pair, frozen_s in reversed(tracked_pairs):
-            backward_state = replace(backward_state, repeats=Repeats(frozen_s=frozen_s))
+        backward_state = replace(self.state, belief=belief, odometry=None, cadence=cadence)
+        sceneries = _share_first_state(tracked_pairs)
+        for (pair, frozen_s, _), scenery in zip(tracked_pairs[::-1], sceneries[::-1], strict=True):
+            backward_state = replace(backward_state, repeats=Repeats(frozen_s=frozen_s), scenery=scenery)
             backward_state, _ = find_road(*update_speed(backward_state, pair, is_backward=True))
         # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
         change = measure_change(*tracked_pairs[0][0].grays) if tracked_pairs else 0.0
         repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
         cadence = backward_state.cadence.rewind(len(tracked_pairs))
-        start_state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence)
-        self.state = replace(start_state, rest=Rest(backward_state.rest.passes), starting_s=0.0)
+        scenery = replace(backward_state.scenery, age_s=0.0, frames=())
+        self.state = replace(backward_state, odometry=None, repeats=repeats, cadence=cadence, scenery=scenery)
 
-    def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:
-        """Learn from pairs until the speed is known. Return each with the time of the repeats before it."""
+    def _look_ahead(self, pairs: Iterable[FramePair]) -> list[SeenPair]:
+        """Learn from pairs until the speed is known."""
         self.state = None
         tracked_pairs = []
         for frame_pair in islice(pairs, WARM_UP_PAIRS):
@@ -185,7 +189,7 @@ class CameraFollower:
                 break
             self.state, step = update_state(previous_state, pair)
             if not step.is_repeated:
-                tracked_pairs.append((pair, previous_state.repeats.frozen_s))
+                tracked_pairs.append((pair, previous_state.repeats.frozen_s, self.state.scenery))
             is_known = step.travel.distance_m == 0 or (
                 step.travel.distance_m and not self.state.heading.is_disputed
             )
@@ -234,6 +238,16 @@ class CameraFollower:
         )
 
 
+def _share_first_state(pairs: list[SeenPair]) -> list[Scenery]:
+    """Return the scenery of each pair. The first state that shows holds for the half second before it."""
+    sceneries = [scenery for *_, scenery in pairs]
+    times_s = np.cumsum([pair.step_s + frozen_s for pair, frozen_s, _ in pairs])
+    for at, scenery in enumerate(sceneries[: np.searchsorted(times_s, 1.5 * WINDOW_S)]):
+        if scenery.state != "unknown":
+            return at * [scenery] + sceneries[at:]
+    return sceneries
+
+
 def _has_one_blank_frame(pair: GrayPair) -> bool:
     """Return whether the picture vanishes or returns. Such a pair shows nothing of the drive."""
     lower, higher = sorted(np.ptp(gray[len(gray) // 4 : -len(gray) // 4]) for gray in pair.grays)
@@ -261,7 +275,7 @@ def _reset_after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
             cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.parts.fixed] for image in (state.exposure.gray, gray)
         )
         is_same_camera = old_dy @ new_dy / (np.linalg.norm(old_dy) * np.linalg.norm(new_dy) + 1) > 0.5
-    credibility = Credibility(0 if is_cut else state.credibility.support)
-    reset_state = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None, rest=Rest())
-    reset_state = replace(reset_state, credibility=credibility, starting_s=0.0)
+    scenery = Scenery(direction=None if is_cut else state.scenery.direction)
+    reset_state = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None, scenery=scenery)
+    reset_state = replace(reset_state, credibility=Credibility())
     return reset_state if is_same_camera else _initial_state(gray.shape)

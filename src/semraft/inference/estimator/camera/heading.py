@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.inference.estimator.camera.odometry import Odometry, mounted_heading, search_odometry
+from semraft.inference.estimator.camera.odometry import mounted_heading, search_odometry
 from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values
 from semraft.inference.estimator.scene.correspondence.matching import Gray
 from semraft.sample.geometry.matrix import Matrix
@@ -73,13 +73,13 @@ class Heading:
         """Return whether this heading shows that an earlier one was wrong."""
         return len(earlier.bearings) > 0 and abs(self.direction @ earlier.direction) < np.cos(JUMP_RAD)
 
-    def facing(self, odometry: Odometry | None) -> Heading:
-        """Return the heading with the sign of a pair's motion, which changes when the vehicle backs up."""
-        is_reversed = odometry is not None and odometry.heading @ self.direction < 0
+    def facing(self, direction: Values | None) -> Heading:
+        """Return the heading with the sign of a direction of travel, which changes if a vehicle backs up."""
+        is_reversed = direction is not None and direction @ self.direction < -0.5
         return replace(self, direction=-self.direction) if is_reversed else self
 
 
-def observe_heading(before: Heading, pair: GrayPair, distance_m: float, is_stationary: bool) -> Heading:
+def observe_heading(before: Heading, pair: GrayPair, distance_m: float, is_creeping: bool) -> Heading:
     """Periodically measure the heading from the tracks, or from the lane if the tracks disagree.
 
     The lane shows in the mean difference of the frames, in which dashes join and reflections vanish.
@@ -99,7 +99,7 @@ def observe_heading(before: Heading, pair: GrayPair, distance_m: float, is_stati
         length_px = np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))
         weight = agreeing**2 * min(length_px / LONG_PX, 1) ** 0.5
         heading = add_bearing(heading, weight * mounted_heading(odometry, distance_m))
-    if agreeing < MIN_AGREEING_FRAC and not is_stationary:
+    if agreeing < MIN_AGREEING_FRAC and not is_creeping:
         image_weight = 0.5 if agreeing == 0 else 0.0
         lines = cv2.addWeighted(streaks, 1, pair.grays[0], image_weight, 0)
         if (lane := find_lane_direction(lines, pair.intrinsics)) is not None:

@@ -40,7 +40,7 @@ def convert_state(state: DriveState, old: Pinhole, new: Pinhole, size: tuple[int
         exposure=state.exposure and warp_exposure(state.exposure, sources),
         heading=replace(state.heading, streaks=None if streaks is None else sample(streaks, sources)),
         odometry=None,
-        rest=replace(state.rest, frames=()),
+        scenery=replace(state.scenery, frames=()),
     )
 
 

@@ -12,6 +12,7 @@ from semraft.inference.estimator.camera.exposure import Exposure
 from semraft.inference.estimator.camera.measurements import Measurements, measure_pair
 from semraft.inference.estimator.camera.odometry import Prior
 from semraft.inference.estimator.camera.road import LEVELS, Tilt, ground_axes
+from semraft.inference.estimator.camera.scenery import Scenery
 from semraft.inference.estimator.hints import RoadMotion
 from semraft.inference.estimator.scene.correspondence.corners import GrayPair
 
@@ -27,7 +28,7 @@ def find_likely_road(
     The corners of one pair confuse a turn with a heading, so a camera that looks ahead is tried too.
     """
     prior = Prior(np.array([0, 0, 1.0]), AHEAD_STD, distance_m, may_reverse=True)
-    ahead = measure_pair(pair, prior, tilt, exposure, speed.Belief())
+    ahead = measure_pair(pair, prior, tilt, exposure, speed.Belief(), Scenery())
     rated = [rating for rival in (measured, ahead) for rating in _rate_best_road(rival, tilt, pair.step_s)]
     return max(rated, key=lambda rating: rating[0])[1] if rated else None
 

@@ -8,17 +8,10 @@ import numpy as np
 from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.exposure import Exposure
 from semraft.inference.estimator.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry
+from semraft.inference.estimator.camera.rest import fit_rotation, has_motionless_scenery
 from semraft.inference.estimator.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
-from semraft.inference.estimator.camera.stationary import (
-    KEPT_LANDMARKS,
-    MIN_LANDMARKS,
-    Landmarks,
-    count_landmarks,
-    fit_rotation,
-    has_driven,
-    has_motionless_scenery,
-)
-from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.estimator.camera.scenery import Scenery
+from semraft.inference.estimator.scene.correspondence.corners import STILL_PX, GrayPair, Values
 from semraft.inference.estimator.scene.correspondence.matching import Map
 from semraft.sample.geometry.types import CameraMotion
 
@@ -42,69 +35,45 @@ class Measurements(NamedTuple):
     """The log-likelihood of each of `LEVELS`, whose three terms the module `speed` describes."""
     may_be_traffic: bool
     """Whether nothing but the road could show a drive. Traffic imitates that, so the road is not matched."""
-    landmarks: Landmarks
 
 
 def measure_pair(
-    pair: GrayPair, prior: Prior, tilt: Tilt, exposure: Exposure | None, before: speed.Belief
+    pair: GrayPair, prior: Prior, tilt: Tilt, exposure: Exposure | None, before: speed.Belief, seen: Scenery
 ) -> Measurements:
-    """Fit a drive and a stop to a pair, and weigh all distances. `before` is the preceding pair's speed."""
-    was_slow = before.below(speed.SLOW_M_S) > speed.CERTAIN
-    odometry = fit_odometry(pair, prior)
+    """Fit a drive and a stop to a pair, and weigh all distances. The last two are of the preceding pair."""
+    # The scenery shows a start before one pair does, so whatever moves until then is traffic.
+    odometry = None if seen.has_stopped else fit_odometry(pair, prior)
     chance_tracks = MAX_NOISE_TRACKS * pair.levels.noisiness
     if odometry is not None and (not odometry.is_driving or len(odometry.starts) <= chance_tracks):
         odometry = None
 
+    is_creeping = seen.state == "driving" and before.below(speed.SLOW_M_S) > speed.CERTAIN
     rotation = np.eye(3)
-    still = moving = 0
-    if odometry is None or prior.may_reverse:
-        rotation, residuals_px = fit_rotation(pair)
-        still, moving, prove_stop = count_landmarks(pair, rotation, residuals_px, prior.heading)
-        if pair.is_blocked:  # The hidden landmarks are stationary too.
-            still, moving = max(still, MIN_LANDMARKS), 0
-        elif not (prove_stop or was_slow):  # Such landmarks can confirm a stop, but prove none.
-            still = min(still, MIN_LANDMARKS - 1)
-        if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
-            odometry = None
-
-    distances_m = pair.height_m * LEVELS
     evidence = np.zeros(len(LEVELS))
     lowest = 0.0
     if odometry is not None:  # The parallax of the corners needs a certain distance.
         lowest = min(odometry.lowest_level(), LEVELS[-1])
         evidence -= speed.MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / lowest, 0, 1)
     else:
-        evidence -= np.minimum((distances_m / speed.CREEP_M) ** 2, _weigh_landmarks(still, moving, was_slow))
+        rotation, residuals_px = fit_rotation(pair)
+        # The tracks of half a second still show a drive that has just ended.
+        if is_creeping and 2 * np.sum(residuals_px < STILL_PX) > pair.tracks.tried:
+            evidence -= np.minimum((pair.height_m * LEVELS / speed.CREEP_M) ** 2, speed.MAX_EVIDENCE)
 
     camera = CameraMotion(pair.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
     road = None
     faces_road = abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD
-    was_driving = has_driven(exposure) and before.below(speed.STATIONARY_M_S) < 1 - speed.CERTAIN
-    may_be_traffic = odometry is None and not was_driving and has_motionless_scenery(pair)
+    was_driving = seen.direction is not None and before.below(speed.STATIONARY_M_S) < 1 - speed.CERTAIN
+    shows_nothing = odometry is None and not was_driving
+    may_be_traffic = seen.has_stopped or (shows_nothing and has_motionless_scenery(pair))
     if faces_road and not may_be_traffic:
         # An encoder keeps noise as grain. The little that a filter leaves matters only if no drive is seen.
         graininess = max(pair.levels.copied_texture, pair.levels.noisiness if odometry is None else 0.0)
         road = match_road(_subtract_mean(pair, exposure), pair, camera, odometry, tilt, graininess)
-        has_landmarks = before.below(speed.DRAG_M_S) > speed.CERTAIN and still + moving >= KEPT_LANDMARKS
-        may_be_drag = odometry is None and not has_landmarks
+        may_be_drag = odometry is None and not is_creeping
         evidence += _weigh_road(road, pair, lowest, may_be_drag)
     stationary = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
-    return Measurements(
-        camera, stationary, odometry, road, evidence, may_be_traffic, Landmarks(still, moving)
-    )
-
-
-def _weigh_landmarks(still: int, moving: int, was_slow: bool) -> float:
-    """Return the evidence for a stop in nats, from the numbers of regions with each kind of landmarks.
-
-    Raindrops and reflections imitate a few landmarks. Unless the camera was slow, only the others count, so
-    that one pair with barely enough landmarks decides nothing.
-    """
-    if not was_slow:
-        nats = still - (MIN_LANDMARKS - 1)
-    else:
-        nats = still - 1 if still >= min(MIN_LANDMARKS, max(KEPT_LANDMARKS, 2 * moving)) else 0
-    return float(np.clip(nats, 0, 2 * speed.MAX_EVIDENCE))
+    return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic)
 
 
 def _subtract_mean(pair: GrayPair, exposure: Exposure | None) -> list[Map]:

@@ -45,6 +45,7 @@ class Odometry:
     Attributes:
         is_driving: Whether such tracks lie all over the image, so that they cannot be traffic.
         inverse_depth: The distance driven, divided by each track's depth in image 1.
+        explained: The number of tracks that fit the motion, including the distant ones without parallax.
     """
 
     camera: CameraMotion
@@ -52,6 +53,7 @@ class Odometry:
     starts: Points
     ends: Points
     inverse_depth: Values
+    explained: int
 
     @property
     def heading(self) -> Values:
@@ -95,7 +97,7 @@ def search_odometry(pair: GrayPair, distance_m: float) -> Odometry | None:
 def _rate_fit(fit: Odometry) -> float:
     """Count the tracks that a motion explains, in favor of a camera that looks along the road."""
     bonus = 1.5 if abs(fit.heading[2]) > 0.95 else 1.0
-    return bonus * len(fit.starts)
+    return bonus * fit.explained
 
 
 def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
@@ -128,7 +130,9 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     starts, ends, _ = moving.select(shows)
     camera = CameraMotion(pair.intrinsics, rotation, sign * translation)
     is_driving = _is_ego_motion(pair, starts, first[shows], camera.translation)
-    return Odometry(camera, is_driving, starts, ends, sign * inverse_depth[shows])
+    is_distant = np.hypot(residuals_px, parallax_px) < CLEAR_PX
+    explained = int(np.sum(shows | is_distant))
+    return Odometry(camera, is_driving, starts, ends, sign * inverse_depth[shows], explained)
 
 
 def mounted_heading(odometry: Odometry, distance_m: float) -> Values:

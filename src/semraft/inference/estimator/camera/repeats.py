@@ -21,6 +21,10 @@ REPEAT_FRAC = 0.25
 """A lossy copy has at most this fraction of that change."""
 NOISE_PX = 0.3
 """Three quarters of the tracks of a lossy copy are shorter than this."""
+SHIFT_PX = 0.06
+"""The median of their flow is shorter than this."""
+PEAK_RATIO = 3.0
+"""No window of a lossy copy differs by this multiple of the copy's change."""
 FADE_S = 0.3
 MEMORY_S = 4.0
 """The time over which the fraction of the padding frames is averaged."""
@@ -59,10 +63,14 @@ class Repeats:
 
 def measure_change(gray1: Gray, gray2: Gray) -> float:
     """Return the mean difference of gray levels in the small windows in which two images differ most."""
-    small1, small2 = (cv2.pyrDown(gray).astype(np.float32) for gray in (gray1, gray2))
-    differences = cv2.blur(cv2.absdiff(small1, small2), (5, 5))[::2, ::2].ravel()
+    differences = _compare_windows(gray1, gray2)
     rank = len(differences) - 1 - len(differences) // 200
     return float(np.partition(differences, rank)[rank])
+
+
+def _compare_windows(gray1: Gray, gray2: Gray) -> np.ndarray:
+    small1, small2 = (cv2.pyrDown(gray).astype(np.float32) for gray in (gray1, gray2))
+    return cv2.blur(cv2.absdiff(small1, small2), (5, 5))[::2, ::2].ravel()
 
 
 def is_repeat(
@@ -77,8 +85,12 @@ def is_repeat(
     strictness = 4 if is_stationary else 1  # Traffic that leaves the image also ends the change.
     was_changing = usual_change > strictness * MIN_CHANGE
     is_frozen = strictness * change < REPEAT_FRAC * usual_change
-    moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
-    return bool(was_changing and is_frozen and 4 * moves.sum() <= len(moves))
+    flow = tracks.ends - tracks.starts
+    if not (was_changing and is_frozen) or 4 * np.sum(np.linalg.norm(flow, axis=1) > NOISE_PX) > len(flow):
+        return False
+    # An encoder's noise neither shifts the image nor changes one place far more than the others.
+    has_shifted = len(flow) > 0 and np.linalg.norm(np.median(flow, axis=0)) > SHIFT_PX
+    return not has_shifted and bool(_compare_windows(*grays).max() < max(MIN_CHANGE, PEAK_RATIO * change))
 
 
 def find_repeats(pairs: list[tuple[Image, Image]]) -> np.ndarray:

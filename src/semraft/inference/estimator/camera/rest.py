@@ -1,68 +1,92 @@
-"""The test of a stop over half a second.
+"""The measurements of a scenery that rests.
 
-Within one pair, a slow drive, a narrow view, raindrops and repeated frames all look like a stop. Over half a
-second, their motion adds up. The test only decides what is reported, so a crowd that fails it keeps its flow.
+Motionless corners are not sufficient evidence, because many things stay fixed while driving too.
 """
-
-from dataclasses import dataclass, replace
 
 import cv2
 import numpy as np
 
-from semraft.inference.estimator.camera.stationary import KEPT_LANDMARKS, count_landmarks, fit_rotation
-from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values, track_corners
-from semraft.inference.estimator.scene.correspondence.matching import Gray
+from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Points, Values
+from semraft.inference.estimator.scene.ego_motion.robust import RobustLoss, fit_robustly
+from semraft.inference.estimator.scene.ego_motion.stationary import CLEAR_CORNER, count_stationary_regions
+from semraft.sample.geometry.matrix import Matrix
 
-REST_S = 0.5
-TEST_EVERY_S = 0.16
-LEVEL_BANDS = 16
-REST_PX = 1.0
-MIN_RESTING_FRAC = 0.4
-"""This fraction of the corners must stay within `REST_PX`. Traffic moves up to half of them at a stop."""
-
-
-@dataclass(frozen=True, slots=True)
-class Rest:
-    """The results of the latest tests, and the frames for the next ones."""
-
-    passes: int = 0
-    """The number of tests that the camera has passed in a row."""
-    frames: tuple[tuple[float, Gray], ...] = ()
-    """Some frames of the last half second from the oldest on, each after its age in seconds."""
-
-    @property
-    def is_resting(self) -> bool:
-        """Whether two tests agree. Raindrops before a truck that keeps pace pass one by chance."""
-        return self.passes >= 2
+CELL_COLUMNS, CELL_ROWS = 15, 8
+"""A group of tracks is measured by the cells of this grid that it occupies, and not by its density."""
+MIN_FIRM_CELLS = 8
+MIN_FIRM_FRAC = 0.6
+FIRM_CHANGE = 0.04, 0.055
+"""The largest change around a firm corner relative to the contrast, and the same if a stop is expected."""
+PATCH_PX = 21
+MIN_UPRIGHT_FRAC = 0.15
+MIN_UPRIGHT_GRADIENT = 1.0
+"""This fraction of the cells has firm corners on large upright outlines, unlike the horizon and drops."""
+AHEAD_FRAC = 0.15
+"""Within this fraction of the width around the middle, such an outline may be a truck that keeps pace."""
+MAX_CREEPING_FRAC = 0.5
+"""The highest `StationaryRegions.lowest_frac` of a vehicle that creeps."""
+MAX_DISTANT_REGIONS = 11
+"""The distant lights of a drive are motionless in at most this many of the middle third's 20 regions."""
+MIN_CLEAR_FRAC = 0.25
+"""The fraction of the corners that must be clear in a motionless scenery."""
 
 
-def observe_rest(
-    before: Rest, pair: GrayPair, elapsed_s: float, heading: Values, is_stationary: bool, has_driven: bool
-) -> Rest:
-    """Add a pair. `is_stationary` is the opinion of the speed's filter, without which no test is needed."""
-    frames = tuple((age_s + elapsed_s, gray) for age_s, gray in before.frames or [(0.0, pair.grays[0])])
-    if frames[-1][0] < TEST_EVERY_S:
-        return replace(before, frames=frames)
-    old = [gray for age_s, gray in frames if round(age_s, 3) >= REST_S]
-    passes = before.passes
-    if old and not (before.is_resting and pair.is_blocked):  # A crossing truck hides what has rested so far.
-        has_rested = is_stationary and _has_rested(old[-1], pair, heading, before.is_resting, has_driven)
-        passes = passes + (2 if has_driven else 1) if has_rested else 0
-    return Rest(passes, (*frames[len(old) :], (0.0, pair.grays[1])))
+def fit_rotation(pair: GrayPair) -> tuple[Matrix, Values]:
+    """Fit a camera that only rotates, and return each track's distance from that motion in pixels."""
+    focal_px = pair.intrinsics[0, 0]
+    first, second = pair.tracks.rays(pair.intrinsics)
+    x, y = first[:, :2].T
+    slopes = focal_px * np.stack([np.c_[-x * y, 1 + x * x, -y], np.c_[-1 - y * y, x * y, x]], axis=1)
+    flow = focal_px * (second - first)[:, :2]
+    scales_px = (4, 2, 1, 0.5, 0.2, 0.1, 0.1)
+    angles, squares = fit_robustly(slopes, flow, np.zeros(3), scales_px, RobustLoss.GEMAN_MCCLURE)
+    return cv2.Rodrigues(angles)[0], np.sqrt(squares)
 
 
-def _has_rested(old: Gray, pair: GrayPair, heading: Values, was_resting: bool, has_driven: bool) -> bool:
-    """Compare the end of a pair with an old frame. A vehicle that was seen to brake needs no landmarks."""
-    new = pair.grays[1]
-    # The exposure or the standard levels may have changed, so each band of gray levels gets its own offset.
-    samples = np.stack([old[::4, ::4].ravel(), new[::4, ::4].ravel()]).astype(np.float32)
-    samples[1] -= samples[0]
-    bands = np.array_split(samples[:, samples[0].argsort()], LEVEL_BANDS, axis=1)
-    levels, offsets = np.transpose([np.median(band, axis=1) for band in bands])
-    old = cv2.LUT(old, cv2.convertScaleAbs(np.arange(256) + np.interp(np.arange(256), levels, offsets)))
-    pair = pair._replace(grays=[old, new], tracks=track_corners(old, new, pair.ignored))
-    rotation, residuals_px = fit_rotation(pair)
-    landmarks = count_landmarks(pair, rotation, residuals_px, heading)
-    if np.sum(residuals_px < REST_PX) <= MIN_RESTING_FRAC * pair.tracks.tried or landmarks.refute_stop:
+def has_motionless_scenery(pair: GrayPair) -> bool:
+    """Return whether clear corners are motionless all over the image, or all across it below a blank sky.
+
+    One pair proves no stop. The faint corners of a reflection do not count.
+    """
+    regions = count_stationary_regions(pair.tracks, pair.ignored.shape)
+    if regions.lowest_frac <= MAX_CREEPING_FRAC and regions.stationary[1] <= MAX_DISTANT_REGIONS:
         return False
-    return has_driven or landmarks.prove_stop or (was_resting and landmarks.still >= KEPT_LANDMARKS)
+    columns, rows = pair.tracks.starts.astype(int).T
+    response = np.quantile(cv2.cornerMinEigenVal(pair.grays[0], 5)[rows, columns], 1 - MIN_CLEAR_FRAC)
+    missing_gain = pair.levels.gain / pair.levels.without_amplified_artifacts().gain
+    return bool(response * missing_gain**2 > CLEAR_CORNER)
+
+
+def measure_span(points: Points, size: tuple[int, ...]) -> tuple[int, float]:
+    """Return the number of cells that points occupy, and the fraction of the width that most of them span."""
+    cells = np.unique((points // (size[1] / CELL_COLUMNS, size[0] / CELL_ROWS)) @ (1, 1j)).real
+    return len(cells), float(np.ptp(np.quantile(cells, (0.1, 0.9)))) / CELL_COLUMNS if len(cells) else 0.0
+
+
+def is_solid(pair: GrayPair, points: Points, rotation: Matrix, firm_change: float) -> bool:
+    """Tell a resting scenery from raindrops, which are small, and around which the picture changes."""
+    columns, rows = points.astype(int).T
+    is_firm = _measure_changes(pair, rotation)[rows, columns] < firm_change
+    small = cv2.medianBlur(cv2.pyrDown(pair.grays[0])[::2, ::2].copy(), 5)
+    # The two sides of a cluster of drops cancel in the mean.
+    slopes = cv2.blur(cv2.Sobel(small, cv2.CV_32F, 1, 0, scale=1 / 8), (5, 5))[rows // 4, columns // 4]
+    is_aside = np.abs(columns / pair.ignored.shape[1] - 0.5) > AHEAD_FRAC
+    is_upright = is_firm & is_aside & (np.abs(slopes) > MIN_UPRIGHT_GRADIENT)
+    is_low = rows >= np.median(rows)  # The road behind the drops changes, whereas the sky does not.
+    groups = rows >= 0, is_firm, is_upright, is_low, is_firm & is_low
+    cells, firm, upright, low, firm_low = (measure_span(points[one], pair.ignored.shape)[0] for one in groups)
+    is_unchanged = firm >= max(MIN_FIRM_CELLS, MIN_FIRM_FRAC * cells) and firm_low >= MIN_FIRM_FRAC * low
+    return is_unchanged and upright >= MIN_UPRIGHT_FRAC * cells
+
+
+def _measure_changes(pair: GrayPair, rotation: Matrix) -> np.ndarray:
+    """Return how much of each patch neither a rotation nor an exposure explains, relative to its contrast."""
+    back = pair.intrinsics @ rotation.T @ np.linalg.inv(pair.intrinsics)
+    first, second = (cv2.GaussianBlur(gray.astype(np.float32) - 128, (0, 0), 2) for gray in pair.grays)
+    second = cv2.warpPerspective(second, back, first.shape[::-1], borderMode=cv2.BORDER_REPLICATE)
+    mean1, mean2, square1, square2, product = (
+        cv2.blur(image, (PATCH_PX, PATCH_PX))
+        for image in (first, second, first**2, second**2, first * second)
+    )
+    variances = np.maximum((square1 - mean1**2) * (square2 - mean2**2), 1e-6)
+    return np.asarray(np.sqrt(np.maximum(1 - (product - mean1 * mean2) ** 2 / variances, 0)))

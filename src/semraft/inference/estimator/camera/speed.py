@@ -20,15 +20,13 @@ In a compressed video whose corners show ego-motion, the margin is `DRAG_CHANCE`
 R0 / 2 above `DRAG_M_S`.
 
 This term is scaled to at most `MAX_EVIDENCE`. If the corners show no ego-motion, it counts only above
-`DRAG_M_S`, unless the camera was already slower and sees landmarks. If the scenery is motionless as well,
+`DRAG_M_S`, unless the camera is known to drive below `SLOW_M_S`. If the scenery is motionless as well,
 it can only continue a drive, because it may come from traffic.
 
-Landmarks: if the corners show no ego-motion and n regions have motionless landmarks, the distances that would
-have moved them are penalized:
+Rest: if a slow drive shows no ego-motion and most corners rest, the distances that would have moved them are
+penalized:
 
-    -min((d / CREEP_M)^2, n - 1, 2 * MAX_EVIDENCE)
-
-A camera that was not slow counts only the regions beyond the few that raindrops can imitate.
+    -min((d / CREEP_M)^2, MAX_EVIDENCE)
 """
 
 from dataclasses import dataclass, field
@@ -65,7 +63,7 @@ MAX_EVIDENCE = 5.0  # nats/pair: the limit for the road and for the corners, who
 ROAD_CHANCE = 1.0  # nats: the part of the road's evidence that chance explains.
 DRAG_CHANCE = 2.0  # nats: the same at low speeds in a video whose encoder drags faint blocks along.
 DRAG_M_S = 8.0  # m/s: running raindrops and compression artifacts imitate a road up to this speed.
-CREEP_M = 0.012  # m: the distance that moves landmarks by as much as the noise of their tracks.
+CREEP_M = 0.012  # m: the distance that moves the corners by as much as the noise of their tracks.
 BIAS = 0.02  # The relative error that remains after many pairs, because the road is not a plane.
 
 _WIDTHS = np.gradient(SPEEDS)
@@ -172,3 +170,8 @@ def update(predicted: Belief, distances_m: Values, log_likelihood: Values) -> Be
     evidence = np.interp(np.outer(predicted.durations_s, SPEEDS), distances_m, log_likelihood)
     weighted = predicted.probabilities * np.exp(evidence - evidence.max())
     return Belief(weighted / weighted.sum(), predicted.durations_s)
+
+
+def stop(belief: Belief) -> Belief:
+    """Return the belief of a camera that is known to stand."""
+    return Belief((SPEEDS == 0)[None].astype(float), belief.durations_s[:1])

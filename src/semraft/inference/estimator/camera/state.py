@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.inference.estimator.camera import speed
 from semraft.inference.estimator.camera.cadence import Cadence
-from semraft.inference.estimator.camera.credibility import Credibility, could_show_support
+from semraft.inference.estimator.camera.credibility import Credibility
 from semraft.inference.estimator.camera.exposure import Exposure
 from semraft.inference.estimator.camera.fixed_parts import FixedParts, learn_fixed_parts
 from semraft.inference.estimator.camera.heading import Heading, observe_heading
@@ -17,16 +17,18 @@ from semraft.inference.estimator.camera.mounting import Mounting, check_mounting
 from semraft.inference.estimator.camera.odometry import Odometry, Prior, distance_ratio
 from semraft.inference.estimator.camera.reflections import find_veiled_road
 from semraft.inference.estimator.camera.repeats import Repeats, is_repeat, measure_change
-from semraft.inference.estimator.camera.rest import REST_S, Rest, observe_rest
 from semraft.inference.estimator.camera.road import LEVELS, Tilt, ground_axes
+from semraft.inference.estimator.camera.scenery import Scenery, observe_scenery
 from semraft.inference.estimator.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
-from semraft.inference.estimator.camera.stationary import drop_crossing_traffic, may_be_fixed
-from semraft.inference.estimator.camera.travel import Travel
+from semraft.inference.estimator.camera.travel import CameraState, Travel
 from semraft.inference.estimator.hints import Hints, RoadMotion
 from semraft.inference.estimator.scene.correspondence.corners import GrayPair
+from semraft.sample import required
 
 USUAL_M_S = 10.0
 """The speed that is assumed while the speed is unknown."""
+NIGHT_LEVEL = 50
+"""A frame with a lower mean gray level may show its road although it has too few corners for a scenery."""
 ROCKING = 0.003
 """The maximum rotation of a stationary camera, in radians. A panning camera is solved pair by pair."""
 MAX_STD_FRAC = 0.1
@@ -67,9 +69,7 @@ class DriveState:
     """The odometry of the last pair, whose depths are compared with the next pair's depths."""
     cadence: Cadence = field(default_factory=Cadence)
     credibility: Credibility = field(default_factory=Credibility)
-    rest: Rest = field(default_factory=Rest)
-    starting_s: float = 0.0
-    """The part of half a second that is left since the camera was last stationary."""
+    scenery: Scenery = field(default_factory=Scenery)
 
     @property
     def duration_s(self) -> float:
@@ -80,11 +80,6 @@ class DriveState:
     def is_stationary(self) -> bool:
         """Whether the speed's filter takes the camera for stationary, which suffices for the flow."""
         return self.belief.below(STATIONARY_M_S) > CERTAIN
-
-    @property
-    def is_standing(self) -> bool:
-        """Whether its scenery has also rested for half a second, so that the stop is reported."""
-        return self.is_stationary and self.rest.is_resting
 
     def speed_within(self, std_frac: float) -> speed.SpeedEstimate | None:
         """Return the speed of a moving camera, if it is known with this relative standard deviation."""
@@ -98,25 +93,15 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     """Update the state with a pair that is not a cut."""
     # A repeated frame only adds its time to the next pair.
     change = measure_change(*pair.grays)
-    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, state.is_standing):
+    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, state.scenery.state == "standing"):
         return replace(state, repeats=state.repeats.repeat(pair.step_s)), Step(Hints(), is_repeated=True)
-    state, step = _update_motion(state, pair, change)
-
-    # Traffic can imitate a drive for a moment, so a start takes half a second, or a speed in a second pair.
-    has_started = not state.starting_s or (step.travel.distance_m and state.starting_s < REST_S)
-    if step.travel.distance_m != 0 and (state.is_stationary or not has_started):
-        step = step._replace(travel=Travel(duration_s=state.duration_s, may_stand=True))
-    left_s = 0.0 if has_started else max(state.starting_s - state.duration_s, 0.0)
-    return replace(state, starting_s=REST_S if state.is_stationary else left_s), step
-
-
-def _update_motion(state: DriveState, pair: GrayPair, change: float) -> tuple[DriveState, Step]:
+    elapsed_s = pair.step_s + state.repeats.frozen_s
     distance_m = _rough_distance_m(state, pair.step_s)
-    if state.belief.below(SLOW_M_S) > CERTAIN:
-        pair = drop_crossing_traffic(pair, state.heading.direction, distance_m)
 
     # The heading comes first, because the pair's rotation and its road are measured along it.
-    heading = observe_heading(state.heading, pair, distance_m, state.is_stationary)
+    heading = state.heading
+    if state.scenery.state != "standing":
+        heading = observe_heading(heading, pair, distance_m, state.belief.below(SLOW_M_S / 2) > CERTAIN)
     if heading.overturns(state.heading) and state.credibility.speed_m_s is not None:
         state = forget_road(state)
     state = replace(state, heading=heading)
@@ -125,22 +110,22 @@ def _update_motion(state: DriveState, pair: GrayPair, change: float) -> tuple[Dr
     state, measured, level = update_speed(state, pair)
     duration_s = state.belief.duration_s
     repeats = state.repeats.advance(change, pair.step_s, duration_s)
-    state = replace(state, repeats=repeats, credibility=state.credibility.with_support(pair, measured))
     is_slow = state.belief.below(SLOW_M_S) > 0.5
 
-    # A camera that is turned over or shakes, or that may be on a pole, gets no speed, and no road from it.
+    # The tracks of the last half second decide the state that is reported.
+    known = state.speed_within(MAX_ROAD_STD_FRAC)
+    speed_m_s = known.speed_m_s if known else 0.0
+    scenery = observe_scenery(state.scenery, pair, elapsed_s, measured.camera, speed_m_s, state.is_stationary)
+    state = replace(state, repeats=repeats, scenery=scenery)
+
+    # A camera that is turned over or shakes, or may see only traffic, gets no speed, and no road from it.
     if measured.odometry is not None:
         # The lower half of a turned camera is farther than the upper half, so it seems to be a reflection.
         shown = level or (measured.road and measured.road.mirrored_level) or None
         mounting = check_mounting(state.mounting, measured.odometry, pair, shown, duration_s)
         state = replace(state, mounting=mounting)
-    if state.is_stationary:
-        is_uncertain = measured.landmarks.refute_stop
-    else:
-        is_fixed = measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
-        is_uncertain = is_fixed or state.mounting.has_fault
-    if is_uncertain:
-        return state, Step(Hints(), travel=Travel(duration_s=state.duration_s))
+    if not state.is_stationary and (measured.may_be_traffic or state.mounting.has_fault):
+        return state, Step(Hints(), travel=Travel(duration_s=state.duration_s, state=_report(state)))
 
     # The speed gives the road's flow, which shows where the road ends and the hood begins.
     state, road = find_road(state, measured, level)
@@ -148,8 +133,9 @@ def _update_motion(state: DriveState, pair: GrayPair, change: float) -> tuple[Dr
     if not is_slow and (road is not None or measured.odometry is not None):
         exposure, parts = learn_fixed_parts(state.exposure, state.parts, pair, measured.camera, road)
         state = replace(state, exposure=exposure, parts=parts)
-    # Without support, the dense matches decide on the road.
-    if not state.credibility.has_support and could_show_support(pair):
+    # Until the scenery has shown a drive, the dense matches decide on the road.
+    is_night = pair.grays[0].mean() < NIGHT_LEVEL * pair.levels.without_amplified_artifacts().gain
+    if scenery.direction is None and not is_night:
         road = None
     veiled = None
     if road is not None and state.exposure is not None:
@@ -172,16 +158,16 @@ def forget_road(state: DriveState) -> DriveState:
         exposure=exposure,
         tilt=Tilt(),
         belief=speed.Belief(),
-        credibility=Credibility(state.credibility.support),
+        credibility=Credibility(),
     )
 
 
 def suggest_road(state: DriveState, pair: GrayPair) -> RoadMotion | None:
     """Return the likely road of a pair that no other pair follows, so that its speed needs no filter."""
     distance_m = _rough_distance_m(state, pair.step_s)
-    heading = observe_heading(state.heading, pair, distance_m, is_stationary=False)
+    heading = observe_heading(state.heading, pair, distance_m, is_creeping=False)
     prior = Prior(heading.direction, heading.std, distance_m, may_reverse=True)
-    measured = measure_pair(pair, prior, state.tilt, state.exposure, state.belief)
+    measured = measure_pair(pair, prior, state.tilt, state.exposure, state.belief, state.scenery)
     return find_likely_road(pair, measured, state.tilt, state.exposure, distance_m)
 
 
@@ -196,12 +182,16 @@ def update_speed(
     is_gap = _rough_distance_m(state, state.repeats.frozen_s) > pair.height_m * LEVELS[-1]
     if is_gap and not state.is_stationary:
         repeats = replace(state.repeats, frozen_s=0.0)
-        credibility = Credibility(state.credibility.support)
-        state = replace(state, belief=speed.Belief(), repeats=repeats, odometry=None, credibility=credibility)
+        state = replace(
+            state, belief=speed.Belief(), repeats=repeats, odometry=None, credibility=Credibility()
+        )
     distance_m = _rough_distance_m(state, pair.step_s)
-    may_reverse = state.belief.below(SLOW_M_S) > 0.05
-    prior = Prior(state.heading.direction, state.heading.std, distance_m, may_reverse)
-    measured = measure_pair(pair, prior, state.tilt, state.exposure, state.belief)
+    # A vehicle that overtakes can outvote the scenery, so a pair does not reverse the scenery's direction.
+    is_directed = state.scenery.state == "driving"
+    heading = state.heading.facing(state.scenery.direction if is_directed else None)
+    may_reverse = not is_directed and state.belief.below(SLOW_M_S) > 0.05
+    prior = Prior(heading.direction, heading.std, distance_m, may_reverse)
+    measured = measure_pair(pair, prior, state.tilt, state.exposure, state.belief, state.scenery)
 
     ratio = None
     if state.odometry is not None and measured.odometry is not None:
@@ -211,13 +201,11 @@ def update_speed(
             ratio = -inverse[0], inverse[1]
     predicted = speed.predict(state.belief, pair.step_s, state.repeats.frozen_s, ratio, state.cadence.odds)
     belief = speed.update(predicted, pair.height_m * LEVELS, measured.evidence)
+    if state.scenery.state == "standing":
+        belief = speed.stop(belief)
 
-    heading = state.heading.facing(measured.odometry)
+    heading = heading.facing(measured.odometry and measured.odometry.heading)
     state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
-    ordered = pair._replace(grays=pair.grays[::-1]) if is_backward else pair
-    elapsed_s = pair.step_s + state.repeats.frozen_s
-    facts = heading.direction, state.is_stationary, state.credibility.has_support
-    state = replace(state, rest=observe_rest(state.rest, ordered, elapsed_s, *facts))
     known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
     if known is None:
         return replace(state, credibility=state.credibility.without_speed(pair.step_s)), measured, None
@@ -225,7 +213,8 @@ def update_speed(
         cadence = state.cadence.advance(belief.duration_s / pair.step_s, known.speed_m_s)
         state = replace(state, cadence=cadence)
     level = known.speed_m_s * belief.duration_s / pair.height_m
-    credibility = state.credibility.with_speed(measured, known.speed_m_s, level, pair.step_s)
+    has_driven = state.scenery.direction is not None
+    credibility = state.credibility.with_speed(measured, known.speed_m_s, level, pair.step_s, has_driven)
     return replace(state, credibility=credibility), measured, level
 
 
@@ -245,18 +234,27 @@ def _rough_distance_m(state: DriveState, step_s: float) -> float:
     return step_s * (USUAL_M_S if known is None else max(known.speed_m_s, 1.0))
 
 
+def _report(state: DriveState) -> CameraState:
+    """Return the scenery's state, unless the speed's filter shows that it has just changed."""
+    shown = state.scenery.state
+    return shown if state.is_stationary == (shown == "standing") else "unknown"
+
+
 def _travel(state: DriveState, measured: Measurements) -> Travel:
     """Return the ego-motion of a pair, with None for the values that are unknown."""
     seconds = state.belief.duration_s
-    duration_s = state.duration_s
-    if state.is_standing:
+    travel = Travel(duration_s=state.duration_s, state=_report(state))
+    if travel.state == "standing":
         std_m = STATIONARY_M_S / 2 * seconds
-        return Travel(camera=measured.stationary, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
+        return replace(travel, camera=measured.stationary, distance_m=0.0, distance_std_m=std_m)
+    is_measured = measured.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None
+    if travel.state == "unknown":
+        return travel
+    if not is_measured or required(state.scenery.direction) @ measured.camera.translation > 0.5:
+        return travel
     known = state.speed_within(MAX_STD_FRAC)
     if known is None or state.heading.is_lost or not state.credibility.allows_speed:
-        has_speed = state.credibility.has_support and state.speed_within(MAX_ROAD_STD_FRAC) is not None
-        is_driving = measured.odometry is not None or has_speed
-        return Travel(camera=measured.camera if is_driving else None, duration_s=duration_s)
+        return replace(travel, camera=measured.camera)
     distance_m = known.speed_m_s * seconds
     std_m = float(np.hypot(known.std_m_s, known.speed_m_s * state.tilt.distance_std)) * seconds
-    return Travel(camera=measured.camera, distance_m=distance_m, distance_std_m=std_m, duration_s=duration_s)
+    return replace(travel, camera=measured.camera, distance_m=distance_m, distance_std_m=std_m)

@@ -2,12 +2,15 @@
 
 import math
 from dataclasses import dataclass, replace
+from typing import Literal
 
 import numpy as np
 from jaxtyping import Float32
 
 from semraft.sample.geometry.sizes import scaling
 from semraft.sample.geometry.types import CameraMotion, Scene
+
+type CameraState = Literal["driving", "standing", "unknown"]
 
 MAX_DEPTH_M = 200.0
 """Farther points have too little parallax to be measured."""
@@ -27,8 +30,8 @@ class Travel:
     """The time between the two exposures, including dropped frames that the timestamps do not show."""
     scale_std: float = 0.0
     """The relative standard deviation of the distance that is due to the lens and the height."""
-    may_stand: bool = False
-    """Whether a stop is unconfirmed or has only just ended, so that the pair cannot show a drive."""
+    state: CameraState = "unknown"
+    """The state that is reported. While it is unknown, so are the camera and the distance."""
 
     @property
     def speed_m_s(self) -> float | None:

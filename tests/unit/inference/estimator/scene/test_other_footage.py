@@ -102,7 +102,7 @@ def test_a_walking_pace_is_not_reported_while_the_floor_rests(monkeypatch):
 
     def find_distance_m(image1, image2):
         follower = CameraFollower()
-        follower.observe(image1, image2)  # The support of a drive takes two pairs.
+        follower.observe(image1, image2)  # The first pair shows the drive.
         return follower.observe(image1, image2).travel.distance_m
 
     assert find_distance_m(film_crowd(0), film_crowd(1)) is None

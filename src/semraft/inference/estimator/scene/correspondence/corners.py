@@ -61,8 +61,6 @@ class GrayPair(NamedTuple):
     tracks: CornerTracks
     step_s: float
     height_m: float
-    is_blocked: bool = False
-    """Whether crossing traffic, whose tracks are left out, hides a part of a motionless background."""
     rectifier: Rectifier | None = None
     """The rectifier that has made the images, before they were reduced."""
     levels: Levels = Levels()
