@@ -31,6 +31,10 @@
     timeline.querySelector(".now").setAttribute("transform", `translate(${(100 * (video.currentTime - start)) / (end - start)})`);
   });
 
+  const fitPicture = () => video.videoHeight && video.style.setProperty("--aspect", video.videoWidth / video.videoHeight);
+  video.addEventListener("resize", fitPicture);
+  fitPicture();
+
   // The page may have been copied without its video, or a job with other frames may have replaced the video.
   function checkVideo() {
     if (!video.error && !(Math.abs(video.duration - video.dataset.duration) > MAX_LENGTH_ERROR_S)) return;

@@ -229,7 +229,7 @@ def test_the_list_shows_the_motions_and_only_the_columns_that_a_drive_has(tmp_pa
     rows["motion"][10:14] = MOTIONS.index("unknown")
     write(tmp_path / "a_report.html", rows)
     assert list_cells() == [
-        ("duration", "0:04"),
+        ("duration", "0:04.0"),
         ("driving", "65 %"),
         ("standing", "25 %"),
         ("unknown", "10 %"),
