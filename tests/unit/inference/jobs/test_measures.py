@@ -107,7 +107,7 @@ def test_a_repeated_pair_neither_stands_nor_has_a_speed():
     facts = facts_of(distance_m=0.0, is_repeated=True)
     assert [row_of(facts)[name] for name in ("status", "speed_m_s", "yaw_deg")] == ["repeated", None, None]
     assert list_outcomes(facts, True) == ["repeated"]
-    assert list_outcomes(facts_of(duration_s=None), True) == ["refined", "no speed"]
+    assert list_outcomes(facts_of(duration_s=None), True) == ["refined", "driving", "no speed"]
 
 
 def test_the_path_follows_a_turn_and_marks_what_it_has_not_measured():
