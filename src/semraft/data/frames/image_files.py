@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.data.files.orientation import UPRIGHT
-from semraft.data.files.pictures import narrow_range, read_upright, scale_together, used_bits
+from semraft.data.files.pictures import narrow_range, read_upright, stretch_range, to_8_bits, used_bits
 from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import (
     MIN_TIME_STAMP,
@@ -25,7 +25,7 @@ from semraft.data.frames.sequences import (
 from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import WHOLE, Cut
-from semraft.sample import DamagedFile, Image
+from semraft.sample import DamagedFile, Image, required
 from semraft.storage.paths import absolute_path
 from semraft.system.notices import join_some, option
 
@@ -250,18 +250,21 @@ class ImageReader:
         self._has_turned = False
         # The second frame of a pair is the first frame of the next pair, and is read only once.
         self._stored = lru_cache(maxsize=2)(self._read_stored)
+        self._scaled = lru_cache(maxsize=2)(lambda path, bits: to_8_bits(required(self._stored(path)), bits))
 
     def read(self, *paths: Path) -> list[Image] | None:
         """Return the images, or None if one of them can't be read."""
         images = [image for path in paths if (image := self._stored(path)) is not None]
         if len(images) < len(paths):
             return None
-        if not self.has_stretched and (narrow := narrow_range(images)):
-            self.has_stretched = True
+        if not (narrow := narrow_range(images)):
+            return [self._scaled(path, self.bits) for path in paths]
+        if not self.has_stretched:
             self.frame_source.notices.append(
                 f"the narrow range of 16-bit images is stretched: {narrow[0]} to {narrow[1]} in {paths[0]}"
             )
-        return scale_together(images, self.bits)
+        self.has_stretched = True
+        return [stretch_range(image, *narrow) for image in images]
 
     def _read_stored(self, path: Path) -> np.ndarray | None:
         try:
