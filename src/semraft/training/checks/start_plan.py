@@ -13,7 +13,7 @@ from semraft.models.weights import load_model
 from semraft.runs.find import own_weights_file
 from semraft.storage.hashes import file_sha256
 from semraft.storage.shipped.public import identify
-from semraft.system.notices import option, switch
+from semraft.system.notices import flag_of, option, switch
 from semraft.training.faults.fault_config import UNSCALED_MASK
 from semraft.training.faults.unscaled_mask import has_enlarged_layer
 
@@ -75,21 +75,22 @@ def _find_other_step(config: RunConfig) -> str:
 
 def _find_other_factor(config: RunConfig, file: Path) -> str:
     weights = config.model.weights
-    trial = "RAFT's factor 0.25, because a short trial has {:.0%} more error {} it, but the run would train"
-    if UNSCALED_MASK not in config.altered and not history_of(weights):
+    is_unscaled = UNSCALED_MASK in config.altered
+    if not is_unscaled and not history_of(weights):
         ratio = _try_factor(file, config.model.arch, file_sha256(file))
         if ratio < RATIO_WITHOUT_FACTOR:
             return (
-                f"seems to lack {trial.format(1 / ratio - 1, 'with')} with the factor: convert the file "
-                f"with {switch('unscaled_mask')} first, pass {option('altered', UNSCALED_MASK)}"
+                "seems to lack RAFT's factor 0.25, which this run has (it raises the error of a short trial "
+                f"by {1 / ratio - 1:.0%}): use the file that `semraft convert {flag_of('unscaled_mask')}` "
+                f"writes, or pass {option('altered', UNSCALED_MASK)} to train without the factor"
             )
     # At step 0, the alteration removes the factor from ordinary weights, as the original study did.
-    elif UNSCALED_MASK in config.altered and config.start_step and not has_enlarged_layer(weights):
+    if is_unscaled and config.start_step and not has_enlarged_layer(weights):
         ratio = _try_factor(file, config.model.arch, file_sha256(file))
         if ratio > RATIO_WITH_FACTOR:
             return (
-                f"seems to have {trial.format(ratio - 1, 'without')} without the factor: pass a checkpoint "
-                "that was trained without it"
+                "seems to have RAFT's factor 0.25, which this run lacks (that raises the error of a short "
+                f"trial by {ratio - 1:.0%}): pass a checkpoint that was trained without the factor"
             )
     return ""
 

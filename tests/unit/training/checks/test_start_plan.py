@@ -72,7 +72,7 @@ def test_only_a_clear_trial_refutes_the_factor(altered, start_step, refused, mon
         require_fitting_weights(config)
     if refused:
         measuring(monkeypatch, refused)
-        with pytest.raises(ValueError, match=r"factor 0\.25, because a short trial has 18% more error"):
+        with pytest.raises(ValueError, match=r"factor 0\.25, .* by 18%.*accept_weights"):
             require_fitting_weights(config)
 
 
