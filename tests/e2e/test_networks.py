@@ -9,7 +9,6 @@ import pytest
 import torch
 
 import semraft
-from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
 from semraft.evaluation.export.conversion import made_pair
@@ -17,6 +16,7 @@ from semraft.plugins.registry import use_plugins
 from semraft.studies.built_in.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.plugin_folder import EXAMPLES, SHORT, assert_same_weights, call
+from tests.run_options import run_config
 
 __all__ = ["call"]  # pytest finds imported fixtures by name.
 pytestmark = pytest.mark.extended

@@ -10,7 +10,6 @@ from tyro.conf import FlagCreatePairsOff, arg
 
 from semraft.cli.spellings import with_flags
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
-from semraft.plugins.resolution import resolve_config
 
 NAME_LISTS = (
     "--data.validation",
@@ -111,17 +110,6 @@ def _split_at_commas(options: Sequence[str]) -> list[str]:
             words.append(flag)
         words += value.replace(",", " ").split()
     return words
-
-
-def run_config(
-    default: RunConfig,
-    options: Sequence[str],
-    command: str,
-    is_stored: bool = False,
-    began_at_random: bool = False,
-) -> RunConfig:
-    """Return `default` with the command-line options and what follows from them. See `resolve_config`."""
-    return resolve_config(default, *apply_options(default, options, command), is_stored, began_at_random)
 
 
 def parse_fields(default: RunConfig, options: Sequence[str], command: str) -> dict[str, Any]:

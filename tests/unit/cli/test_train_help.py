@@ -5,11 +5,11 @@ import re
 import pytest
 
 from semraft.cli import main
-from semraft.cli.options import run_config
 from semraft.cli.train_help import USUAL, options_of
 from semraft.config import RunConfig
 from semraft.config.recipes import RECIPES
 from semraft.training.faults.altered_recipes import ALTERED_RECIPES
+from tests.run_options import run_config
 
 
 def listed(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[str]:

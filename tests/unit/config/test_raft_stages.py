@@ -7,13 +7,13 @@ import numpy as np
 import pytest
 
 from semraft.cli import main
-from semraft.cli.options import run_config
 from semraft.config import DataConfig, RunConfig, changed
 from semraft.config.per_dataset import parse_roots
 from semraft.config.recipes import RECIPES
 from semraft.data.loader import training_sample
 from semraft.data.mixture import block_shares
 from semraft.training.run_data import training_data, validation_data, without_left_out
+from tests.run_options import run_config
 from tests.unit.data import fake_trees
 
 

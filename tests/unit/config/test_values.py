@@ -7,10 +7,10 @@ import pytest
 import torch
 
 from semraft import Camera, ObjectOptions
-from semraft.cli.options import run_config
 from semraft.config import RunConfig, changed, to_json
 from semraft.inference.lens.stated_lens import to_camera
 from semraft.training.requested_run import _apply_options
+from tests.run_options import run_config
 
 K = [[100.0, 0, 48], [0, 100, 32], [0, 0, 1]]
 

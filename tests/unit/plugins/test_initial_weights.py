@@ -7,13 +7,13 @@ import pytest
 
 import semraft
 from semraft.cli import main
-from semraft.cli.options import run_config
 from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
 from semraft.studies.begun_variants import has_begun_at_random
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.study import override
+from tests.run_options import run_config
 from tests.unit.training.tiny_run import CONFIG
 
 

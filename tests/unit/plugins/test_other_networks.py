@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.losses.terms import TERMS
 from semraft.plugins.registry import use_plugins
+from tests.run_options import run_config
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
 

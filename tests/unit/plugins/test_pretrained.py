@@ -9,7 +9,6 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.cli.options import run_config
 from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
@@ -17,6 +16,7 @@ from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
 from semraft.studies.study import Study, override
 from semraft.training.checks.weight_warnings import weight_warnings
+from tests.run_options import run_config
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
 

@@ -8,12 +8,13 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.cli.options import apply_options, run_config
+from semraft.cli.options import apply_options
 from semraft.config import changed, load_config, to_json, with_terms
 from semraft.config.recipes import RECIPES
 from semraft.studies import Study, runner
 from semraft.studies.built_in.catalog import STUDIES
 from semraft.studies.variant_settings import configure_study
+from tests.run_options import run_config
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 

@@ -12,7 +12,6 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.cli.options import run_config
 from semraft.config import DataConfig, ModelConfig, changed, load_config, to_json
 from semraft.config.recipes import RECIPES
 from semraft.data import shared_memory
@@ -25,6 +24,7 @@ from semraft.training import loop, open_session, run_data
 from semraft.training.records.data_changes import require_same_data
 from semraft.training.request import RunRequest
 from semraft.training.step import training_step
+from tests.run_options import run_config
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
 from tests.unit.training.tiny_run import CONFIG

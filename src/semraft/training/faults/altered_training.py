@@ -32,7 +32,7 @@ from semraft.training.faults.half_softmax import (
 )
 from semraft.training.faults.unscaled_mask import require_mask_head, without_factor
 from semraft.training.micro_batches import LossFunction
-from semraft.training.request import OpenBatches, RunRequest, Step
+from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState
 from semraft.training.step import StepResult, select_loss_function, training_step
 
@@ -78,15 +78,8 @@ def with_alterations(request: RunRequest) -> RunRequest:
             f"the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
             f"{config.optim.steps}. Give an earlier step with {option('altered', f'{fault.kind}@STEP')}."
         )
-    open_batches, step = alterations_of(config)
-    return replace(request, open_batches=open_batches, step=step)
-
-
-def alterations_of(config: RunConfig) -> tuple[OpenBatches, Step]:
-    """Return the functions that load the batches and run the steps of an altered run."""
-    altered, fault = frozenset(config.altered), fault_of(config.altered)
     open_batches = partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered))
-    return open_batches, partial(altered_step, altered, fault)
+    return replace(request, open_batches=open_batches, step=partial(altered_step, altered, fault))
 
 
 def draw_seed(config: RunConfig) -> int:
