@@ -65,9 +65,10 @@ def _require_same_origins(study: Study, folder: Path, files: Mapping[str, Path])
         for kind, name in sorted(needed.intersection(parts_of(load_config(run / CONFIG)))):
             part = f"{KINDS[kind]} {name}"
             if (part in files) != (part in recorded) and name in registries()[kind]:
+                remedy = "give the plugin's one a new name" if part in files else "pass that plugin again"
                 raise OutputExists(
                     f"{run} was trained with the {part} of {recorded.get(part, 'semraft')}, not of "
-                    f"{files.get(part, 'semraft')}: use the same code again, choose another {option('out')}"
+                    f"{files.get(part, 'semraft')}: {remedy}, choose another {option('out')}"
                 )
     if study.start:
         _require_same_origins(study.start, folder / START, files)
