@@ -114,6 +114,10 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
     unstated = frozenset(
         name for name, row in chosen.items() if "flow" in row.paths and not row.storage.zeros
     )
+    # `semraft adapt` writes only true zeros, which its tables did not state up to release 0.23.0.
+    is_predicted = all(row.paths.get("flow", "").endswith("_kitti.png") for row in rows.values())
+    if is_predicted and (root / "request.json").is_file():
+        unstated = frozenset()
     return replace(dataset, provides=fields, reading=_reading(table, stated), _unstated_zeros=unstated)
 
 
