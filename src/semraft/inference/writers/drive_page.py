@@ -29,6 +29,10 @@ MIN_GAP_PAIRS = 1.5
 """Frames are missing if two pairs start further apart than the duration of this many pairs."""
 MAX_PADDING_S = 0.11
 """Repeats up to this duration only pad the frame rate. Longer ones are a frozen or blank picture."""
+MAX_UNKNOWN_S = 1.0
+"""A stop continues across pairs of unknown motion that last at most this long."""
+MAX_UNKNOWN_FRAMES = 10
+"""The same limit for an input without times."""
 MAX_CLOCK_DIFFERENCE_S = 0.02
 """The page also states the input's times if its video differs from them by more."""
 TIMELINE_PARTS = 600
@@ -185,14 +189,16 @@ def _find_gaps(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> np.nda
 
 
 def _find_stops(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[Stretch]:
-    """Return the intervals in which the camera stands. A gap ends a stop, because it may hide a drive."""
+    """Return the intervals in which the camera stands. A gap or a cut ends one, as it may hide a drive."""
     ends = times + rows["duration"]
-    parts = np.split(np.arange(len(rows)), np.flatnonzero(_find_gaps(rows, times)) + 1)
-    return [
-        Stretch(float(times[part[first]]), float(ends[part[stop - 1]]))
-        for part in parts
-        for first, stop in _find_runs(rows["motion"][part] == MOTIONS.index("standing"))
-    ]
+    is_break = (rows["motion"] == MOTIONS.index("driving")) | (rows["cause"] == _CAUSE["cut"])
+    is_break[1:] |= _find_gaps(rows, times)
+    standing = np.flatnonzero(rows["motion"] == MOTIONS.index("standing"))
+    unknown = times[standing[1:]] - ends[standing[:-1]]
+    limit = np.where(rows["is_timed"][standing[1:]], MAX_UNKNOWN_S, MAX_UNKNOWN_FRAMES)
+    is_new = (np.diff(np.cumsum(is_break)[standing]) > 0) | (unknown > limit)
+    stops = np.split(standing, np.flatnonzero(is_new) + 1)
+    return [Stretch(float(times[pairs[0]]), float(ends[pairs[-1]])) for pairs in stops if pairs.size]
 
 
 def _keep_longest(stretches: Sequence[Stretch]) -> list[Stretch]:

@@ -188,6 +188,15 @@ def test_stops_are_listed_with_their_times_and_a_gap_ends_one(tmp_path):
     assert "stops3" in text
 
 
+@pytest.mark.parametrize(("pairs", "cause", "stops"), [(3, "unknown", 1), (15, "unknown", 2), (1, "cut", 2)])
+def test_a_moment_of_unknown_motion_does_not_divide_a_stop(tmp_path, pairs, cause, stops):
+    rows = make_rows(40)
+    rows["motion"] = MOTIONS.index("standing")
+    rows["motion"][10 : 10 + pairs] = MOTIONS.index("unknown")
+    lose_speed(rows, slice(10, 10 + pairs), cause)
+    assert f"stops{stops}" in write(tmp_path / "a_report.html", rows).text
+
+
 @pytest.mark.parametrize(
     ("is_timed", "row"), [(True, "0:02.00:03.01.00 s2:10.4"), (False, "0:02.00:03.010 framesframe 104")]
 )
