@@ -13,7 +13,7 @@ import semraft
 from semraft.data.frames import Cut
 from semraft.inference.estimator.camera.follower import CameraFollower
 from semraft.inference.estimator.camera.heading import find_lane_direction
-from semraft.inference.estimator.confidence import lower_confidence
+from semraft.inference.estimator.confidence import MAX_GUESSED, lower_confidence
 from semraft.inference.estimator.scene.picture.quality import measure_picture
 from semraft.sample.geometry.lens import centered_intrinsics
 from semraft.sample.geometry.types import Scene
@@ -100,7 +100,7 @@ def test_a_sticker_does_not_move_with_confidence():
     assert (moves & (result.scene.confidence > 0.6))[255:295, 475:565].mean() < 0.05
 
 
-@pytest.mark.parametrize(("shift_px", "confidence"), [(20, 0), (200, 1)])
+@pytest.mark.parametrize(("shift_px", "confidence"), [(20, 0), (200, MAX_GUESSED)])
 def test_only_a_flow_that_stays_in_the_image_can_be_contradicted(shift_px, confidence):
     image = np.random.default_rng(0).integers(0, 256, (96, 160, 3), np.uint8)
     flow = np.full((96, 160, 2), shift_px, np.float32)

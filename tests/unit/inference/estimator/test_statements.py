@@ -38,6 +38,32 @@ def test_a_blank_pixel_is_confident_only_as_sky_or_road(flow_px, has_road, sky, 
     assert (is_confident[:18].mean(), is_confident[22:].mean()) == (sky, ground)
 
 
+def street_of(flow_px, rng):
+    """Return a scene without a road whose flow is right, and its two textured images."""
+    image = cv2.GaussianBlur(rng.integers(0, 256, (96, 160, 3), np.uint8), (0, 0), 1)
+    ones = np.ones((96, 160), np.float32)
+    flow = np.full((96, 160, 2), (flow_px, 0), np.float32)
+    scene = replace(
+        facts_of().scene, flow=flow, confidence=ones, moving=ones < 0, has_road=False, camera=None
+    )
+    return scene, image, np.roll(image, flow_px, axis=1)
+
+
+def test_texture_that_does_not_match_is_not_confident(rng):
+    scene, image1, image2 = street_of(3, rng)
+    image2[:, 80:] = image2[::-1, 80:]
+    is_confident = lower_confidence(scene, image1, image2).confidence > MIN_CONFIDENCE
+    assert is_confident[:, :70].mean() > 0.95
+    assert is_confident[:, 95:].mean() < 0.05
+
+
+@pytest.mark.parametrize(("flow_px", "may_drive", "ground"), [(0, True, 0), (0, False, 1), (3, True, 1)])
+def test_motionless_ground_is_not_confident_in_a_drive_without_a_road(flow_px, may_drive, ground, rng):
+    is_confident = lower_confidence(*street_of(flow_px, rng), may_drive=may_drive).confidence > MIN_CONFIDENCE
+    assert is_confident[:45, :150].all()
+    assert is_confident[50:, :150].mean() == ground
+
+
 def test_the_table_has_the_confident_fraction():
     facts = facts_of()
     confidence = np.where(np.arange(60) < 15, np.float32(0.9), np.full((40, 1), 0.5, np.float32))
