@@ -61,10 +61,10 @@ def search_roughly(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
     return np.asarray(search.calc(shrink(gray1, size), shrink(gray2, size), None), np.float32)
 
 
-def search_residual(gray1: np.ndarray, warped: np.ndarray, is_fine: bool) -> Flow:
+def search_residual(gray1: np.ndarray, warped: np.ndarray) -> Flow:
     """Compute the flow that is left after image 2 has been warped to image 1, with few iterations of DIS."""
-    search = _create_brief_search(2 if is_fine else 0)
-    search.setFinestScale(0 if is_fine else 1)
+    search = _create_brief_search(refinements=0)
+    search.setFinestScale(1)
     search.setPatchStride(4)
     search.setGradientDescentIterations(8)
     return np.asarray(search.calc(gray1, warped, None), np.float32)

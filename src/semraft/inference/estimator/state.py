@@ -10,6 +10,7 @@ from semraft.inference.estimator.camera.state import DriveState
 from semraft.inference.estimator.carrying.schedule import Schedule
 from semraft.inference.estimator.imaging.levels import Levels
 from semraft.inference.estimator.scene.cars.car_state import KnownCar
+from semraft.inference.estimator.scene.correspondence.matching import Map
 from semraft.inference.estimator.scene.traffic.seeds import KnownObject
 from semraft.inference.estimator.tracking.motions import MovingTimes
 from semraft.inference.estimator.tracking.tracker import FIRST_DISCOVERED_ID, Tracker
@@ -35,6 +36,19 @@ class Observer:
     def leads_to(self, name: str) -> bool:
         """Return whether the pair with this name comes next, without a gap or a cut before it."""
         return name == self.next_name and not self.was_cut
+
+
+@dataclass(frozen=True, slots=True)
+class TextureRecord:
+    """What the latest pairs have shown at each point of a grid of half the matched size."""
+
+    scene_error: Map
+    """The mean matching error of the scene's flow, in gray levels."""
+    texture_error: Map
+    """The same with the measured offset."""
+    offset_x: Map
+    """The offset with which the texture has won the latest pair, in matched pixels."""
+    offset_y: Map
 
 
 @dataclass(frozen=True)
@@ -70,6 +84,7 @@ class State:
     discovered: Discovered = Discovered()
     tracks: ObjectTracks = field(default_factory=dict)
     """The tracks of the labeled objects."""
+    texture: TextureRecord | None = None
 
 
 @dataclass(frozen=True)
@@ -78,6 +93,7 @@ class Link:
 
     traffic: Future[Traffic] = field(default_factory=Future)
     memory: Future[Memory] = field(default_factory=Future)
+    texture: Future[TextureRecord | None] = field(default_factory=Future)
 
     def close(self, state: State = State()) -> Link:
         """Set the parts that are still missing."""
@@ -85,8 +101,11 @@ class Link:
             self.traffic.set_result(state.traffic)
         if not self.memory.done():
             self.memory.set_result(state.memory)
+        if not self.texture.done():
+            self.texture.set_result(state.texture)
         return self
 
     def to_state(self, observer: Observer, tracks: ObjectTracks, discovered: Discovered) -> State:
-        """Wait for both parts, and complete them with the other fields."""
-        return State(observer, self.traffic.result(), self.memory.result(), discovered, tracks)
+        """Wait for all parts, and complete them with the other fields."""
+        traffic, memory = self.traffic.result(), self.memory.result()
+        return State(observer, traffic, memory, discovered, tracks, self.texture.result())

@@ -58,6 +58,7 @@ from semraft.inference.estimator.scene.stages import (
 )
 from semraft.inference.estimator.scene.traffic.stage import add_traffic
 from semraft.inference.estimator.state import Link, Memory, Observer, State, Traffic
+from semraft.inference.estimator.texture import follow_texture
 from semraft.inference.estimator.tracking.facts import Outlook
 from semraft.inference.estimator.tracking.marks import confirm_moving, mark_tracked, outline_objects
 from semraft.inference.estimator.tracking.motions import ObjectMotion
@@ -103,8 +104,9 @@ def estimate_flow(incoming: Link, outgoing: Link, seen: Observation, predict_flo
             carried := carry(incoming.traffic.result(), incoming.memory.result(), views)
         ):
             corrected, traffic, memory = carried
-            outgoing.close(State(traffic=traffic, memory=memory))
-            return finish(views, NO_INPUT_FLOW, corrected)
+            outgoing.traffic.set_result(traffic)
+            outgoing.memory.set_result(memory)
+            return finish(incoming, outgoing, views, NO_INPUT_FLOW, corrected)
         return solve(incoming, outgoing, views, predict_flow)
     finally:
         # A pair that has failed or has no scene leaves nothing, and the next pair must not wait for it.
@@ -121,7 +123,7 @@ def solve(incoming: Link, outgoing: Link, views: Views, predict_flow: FlowSource
     draft = choose(proposed)
     corrected, memory = correct(incoming.memory.result(), views, draft)
     outgoing.memory.set_result(memory)
-    return finish(views, input_flow, corrected)
+    return finish(incoming, outgoing, views, input_flow, corrected)
 
 
 def observe(observer: Observer, pair: DrivePair) -> tuple[Observation, Observer]:
@@ -227,23 +229,36 @@ def correct(memory: Memory, views: Views, draft: Draft) -> tuple[Corrected, Memo
     return corrected._replace(scene=confirmed), memory
 
 
-def finish(views: Views, input_flow: InputFlow, corrected: Corrected) -> Estimate:
-    """Keep only the depths and the confidence that the images support, and return to the frames' pixels."""
-    scene, own_flow, sources = corrected
-    if views.seen.pair.needs_large_flow:
-        scene = lower_confidence(
-            scene, views.working.image1, views.working.image2, views.seen.pinhole.hints.fixed
-        )
+def finish(
+    incoming: Link, outgoing: Link, views: Views, input_flow: InputFlow, corrected: Corrected
+) -> Estimate:
+    """Return to the frames' pixels, and let their texture correct the flow."""
+    scene = keep_supported(views, corrected)
+    backward = _refine_backward(views, input_flow, corrected.own_flow) if input_flow.needs_backward else None
+    scene = views.distort(scene, input_flow)
+    # Walkers, poles and fine detail differ from the scene by too little for one pair to show it.
+    scene, texture = follow_texture(incoming.texture.result(), views, scene)
+    outgoing.texture.set_result(texture)
+    return views.restore(input_flow, scene, backward)
+
+
+def keep_supported(views: Views, corrected: Corrected) -> Scene:
+    """Keep only the depths and the confidence that the images support."""
+    scene, _, sources = corrected
     if sources is not None:
         # The drive knows the camera's motion better than one pair does, and gives the depth its scale.
         travel = views.seen.motion.travel.resized(views.rectified.size, scene.moving.shape)
         scene = adopt_travel(scene, travel)
+    if views.seen.pair.needs_large_flow:
+        image1, image2, *_ = views.working
+        may_drive = sources is not None and scene.status != "standing"
+        scene = lower_confidence(scene, image1, image2, views.seen.pinhole.hints.fixed, may_drive)
+    if sources is not None:
         scene = keep_measured_depth(scene, sources)
         # A vehicle's shadow has its flow and no depth, but is no part of it.
         outline_objects(scene.moving, sources.objects, sources.readings)
         scene.moving[sources.fixed] = False
-    backward = _refine_backward(views, input_flow, own_flow) if input_flow.needs_backward else None
-    return views.restore(input_flow, scene, backward)
+    return scene
 
 
 def _refine_backward(views: Views, input_flow: InputFlow, forward: Flow) -> Flow:

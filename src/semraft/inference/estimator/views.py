@@ -1,5 +1,6 @@
 """A pair in the pixels of its frames, of its pinhole and of the working size, and the way back."""
 
+import math
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -12,10 +13,10 @@ from semraft.inference.estimator.scene.foreground.carried_labels import carry_la
 from semraft.inference.estimator.scene.inputs import SceneInputs
 from semraft.inference.estimator.scene.picture.quality import denoise_pair
 from semraft.inference.estimator.tracking.marks import useful_labels
-from semraft.inference.lens.restoring import restore_estimate
-from semraft.sample import Estimate, Flow, Image, Mask, required
+from semraft.inference.lens.restoring import restore_estimate, restore_flow
+from semraft.sample import Estimate, Flow, Image, Mask
 from semraft.sample.geometry.bars import mark_bars, mark_black_corners
-from semraft.sample.geometry.sizes import interpolate, limit_side, resize_flow, resize_mask
+from semraft.sample.geometry.sizes import interpolate, limit_side, reduced_size, resize_flow, resize_mask
 from semraft.sample.geometry.types import Scene
 
 MAX_SMALL_STEP_S = 1 / 16
@@ -69,36 +70,57 @@ class Views(NamedTuple):
             return flow
         return resize_flow(self.seen.pinhole.rectify_flow(flow), self.working.size)
 
+    @property
+    def frame_size(self) -> tuple[int, int]:
+        """The height and width of the frames."""
+        return self.frames[0].shape[0], self.frames[0].shape[1]
+
+    def distort(self, scene: Scene, input_flow: InputFlow) -> Scene:
+        """Convert a scene of the pinhole to one of the frames. A reduced scene stays reduced."""
+        rectifier = self.seen.pinhole.rectifier
+        if rectifier is None:
+            return scene
+        # An enlarged flow has little detail, and a video stores its colors at half the height and width.
+        max_pixels = max(2 * scene.moving.size, MIN_CONVERTED_PIXELS)
+        if not self.seen.pair.needs_large_flow:
+            max_pixels = min(max_pixels, math.prod(self.frame_size) // 4)
+        border_flow = input_flow.estimate.flows[-1] if input_flow.is_of_frames else None
+        if border_flow is None:
+            rectifier = rectifier.resized(reduced_size(self.frame_size, max_pixels))
+        scene = scene.resized(rectifier.size, self.rectified.hints.fixed, on_demand=True)
+        flow = restore_flow(rectifier, scene.flow, self.frames, self.fixed, border_flow)
+        return rectifier.scene_to_frame(scene, flow)
+
     def restore(
         self, input_flow: InputFlow, scene: Scene | None = None, backward: Flow | None = None
     ) -> Estimate:
-        """Combine an input flow with its refined scene and backward flow, in the pixels of the frames."""
+        """Combine an input flow with the result of `distort` and the backward flow, at the frames' size."""
         given = input_flow.estimate
         if scene is None:
-            return given if input_flow.is_of_frames else self._to_frames(given, None)
-        if not input_flow.is_of_frames:
-            return self._to_frames(with_scene(replace(given, backward_flow=backward), scene), None)
-        refined = with_scene(Estimate(flows=[], backward_flow=backward), scene)
-        refined = self._to_frames(refined, given.flows[-1])
-        return with_scene(replace(given, backward_flow=refined.backward_flow), required(refined.scene))
+            return given if input_flow.is_of_frames else self._to_frames(given)
+        others = replace(given, flows=given.flows[:-1], backward_flow=backward)
+        if input_flow.is_of_frames:
+            backward = self._to_frames(Estimate(flows=[], backward_flow=backward)).backward_flow
+            others = replace(others, backward_flow=backward)
+        else:
+            others = self._to_frames(others)
+        if scene.moving.shape != self.frame_size:
+            scene = scene.resized(self.frame_size, self.fixed_in_frames, on_demand=True)
+        moving = None if scene.is_rejected else scene.moving
+        return replace(others, flows=[*others.flows, scene.flow], moving1=moving, scene=scene)
 
-    def _to_frames(self, estimate: Estimate, border_flow: Flow | None) -> Estimate:
-        size = self.rectified.size
-        height, width = estimate.flows[-1].shape[:2]
+    @property
+    def fixed_in_frames(self) -> Mask | None:
+        """The pixels of `fixed`, and those that the drive has found to be fixed to the camera."""
+        masks = [mask for mask in (self.seen.frame_motion.hints.fixed, self.fixed) if mask is not None]
+        return masks[0] | masks[-1] if masks else None
+
+    def _to_frames(self, estimate: Estimate) -> Estimate:
+        estimate = resize_estimate(estimate, self.rectified.size)
         rectifier = self.seen.pinhole.rectifier
-        if (height, width) != size and estimate.scene is None:
-            estimate = resize_estimate(estimate, size)
-        elif (height, width) != size and estimate.scene is not None:
-            scene = estimate.scene.resized(size, self.rectified.hints.fixed, on_demand=True)
-            others = resize_estimate(replace(estimate, flows=estimate.flows[:-1]), size)
-            estimate = with_scene(replace(others, flows=[*others.flows, scene.flow]), scene)
-        if rectifier is None:
-            return estimate
-        # An enlarged flow has little detail, and a video stores its colors at half the height and width.
-        max_pixels = max(2 * height * width, MIN_CONVERTED_PIXELS)
-        if not self.seen.pair.needs_large_flow:
-            max_pixels = min(max_pixels, size[0] * size[1] // 4)
-        return restore_estimate(rectifier, estimate, *self.frames, self.fixed, border_flow, max_pixels)
+        return (
+            estimate if rectifier is None else restore_estimate(rectifier, estimate, self.frames, self.fixed)
+        )
 
 
 def build_views(seen: Observation) -> Views:
@@ -128,12 +150,6 @@ def build_views(seen: Observation) -> Views:
     rectified = SceneInputs(seen.rectified.image1, seen.rectified.image2, None, ids, hints)
     working = rectified.reduced(limit_side(rectified.size, seen.pair.max_side))
     return Views(seen, denoise_pair(*raw_images, seen.levels), fixed, rectified, working)
-
-
-def with_scene(estimate: Estimate, scene: Scene) -> Estimate:
-    """Replace the scene of an estimate, and with it the last flow and the moving pixels."""
-    moving = None if scene.is_rejected else scene.moving
-    return replace(estimate, flows=[*estimate.flows[:-1], scene.flow], moving1=moving, scene=scene)
 
 
 def resize_estimate(

@@ -23,16 +23,17 @@ class Pinhole:
 
     Args:
         fixed: The pixels of the frames that the user has marked as fixed to the camera.
+        max_pixels: Larger frames with a distortion are reduced to this size before they are rectified.
 
     Attributes:
         size: The height and width of the pinhole's images.
         hints: The matrix K of the pinhole, and its pixels that show nothing of the scene.
     """
 
-    def __init__(self, camera: Camera, fixed: Mask | None = None) -> None:
+    def __init__(self, camera: Camera, fixed: Mask | None = None, max_pixels: float = np.inf) -> None:
         self.camera = camera
         self.fixed = fixed
-        self.rectifier = None if camera.is_pinhole else Rectifier(camera)
+        self.rectifier = None if camera.is_pinhole else Rectifier(camera, max_pixels)
         self.size = required(camera.size) if self.rectifier is None else self.rectifier.size
         self.hints = Hints(intrinsics=camera.intrinsics, fixed=fixed)
         if self.rectifier is not None:

@@ -12,7 +12,7 @@ from semraft.inference.lens.flow_conversion import Field, FlowConverter, sample_
 from semraft.sample.geometry.camera import Camera, has_only_distortion
 from semraft.sample.geometry.derived import once_per_frame
 from semraft.sample.geometry.matrix import Matrix
-from semraft.sample.geometry.sizes import interpolate, resize_mask, scaling
+from semraft.sample.geometry.sizes import interpolate, reduced_size, scaling, shrink
 from semraft.sample.geometry.types import CameraMotion, Region, Scene
 
 MAX_TANGENTS = (1.8, 1.0)
@@ -37,6 +37,10 @@ pixel of the frame is interpolated from unseen pixels."""
 class Rectifier:
     """Converts images to the pinhole, and results back to the pixels of the frames.
 
+    Args:
+        max_pixels: Larger frames are reduced to this size before they are rectified.
+        pinhole: The pinhole's size and matrix K. By default, it shows the frames with their detail.
+
     Attributes:
         size: The height and width of the pinhole's images.
         intrinsics: The pinhole's matrix K.
@@ -44,13 +48,20 @@ class Rectifier:
         beyond: The frame's pixels that the pinhole does not show.
     """
 
-    def __init__(self, camera: Camera) -> None:
+    def __init__(
+        self,
+        camera: Camera,
+        max_pixels: float = np.inf,
+        pinhole: tuple[tuple[int, int], Matrix] | None = None,
+    ) -> None:
         assert camera.size is not None
         self.camera = camera
         rays = _rays_of_pixels(camera, camera.size)
-        self.size, self.intrinsics = _choose_pinhole(camera, rays)
+        self._source_size = reduced_size(camera.size, max_pixels)
+        self.size, self.intrinsics = pinhole or _choose_pinhole(camera, rays, self._source_size)
         self._from_pinhole = cv2.transform(rays, self.intrinsics[:2])
         self._from_frame = _project_grid(camera, self.intrinsics, self.size)
+        self._from_source = cv2.transform(self._from_frame, scaling(camera.size, self._source_size)[:2])
         self.beyond = ~_is_inside(self._from_pinhole, self.size, 1)
         rim = np.ones((2 * round(RIM_FRAC * max(self.size)) + 1,) * 2, np.uint8)
         self._is_seen = _is_inside(self._from_frame, camera.size, 0.5)
@@ -59,6 +70,16 @@ class Rectifier:
         table_size, to_table = _lay_out_table(self.size)
         table = _project_grid(camera, to_table @ self.intrinsics, table_size)
         self._to_frame = FlowConverter(self._from_pinhole, table, to_table, self.size)
+        self._resized: dict[tuple[int, int], Rectifier] = {}
+
+    def resized(self, frame_size: tuple[int, int]) -> Rectifier:
+        """Return the rectifier between frames of another height and width, and a pinhole of their detail."""
+        if frame_size != self.beyond.shape and frame_size not in self._resized:
+            size = reduced_size(self.size, MAX_UNCALIBRATED_GROWTH * frame_size[0] * frame_size[1])
+            pinhole = size, scaling(self.size, size) @ self.intrinsics
+            camera = self.camera.warped(scaling(self.beyond.shape, frame_size), frame_size)
+            self._resized[frame_size] = Rectifier(camera, pinhole=pinhole)
+        return self._resized.get(frame_size, self)
 
     def complete_hints(self, hints: Hints, fixed: Region | None) -> Hints:
         """Add the pinhole's matrix K to its hints, and its pixels that are unseen or `fixed` in the frame."""
@@ -94,9 +115,9 @@ class Rectifier:
         column, row = self._from_pinhole[y, x].round().clip(0, np.subtract(self.size[::-1], 1))
         return int(column), int(row)
 
-    def flow_to_frame(self, flow: Field, max_pixels: float = np.inf) -> Field:
-        """Convert a flow of the pinhole, on a grid of at most `max_pixels`. Zero flow stays exactly zero."""
-        return self._to_frame.convert(flow, max_pixels)
+    def flow_to_frame(self, flow: Field) -> Field:
+        """Convert a flow of the pinhole. Zero flow stays exactly zero."""
+        return self._to_frame.convert(flow, np.inf)
 
     def flow_to_pinhole(self, flow: Field, max_pixels: float = np.inf) -> Field:
         """Convert a flow of the frames, on a grid of at most `max_pixels`."""
@@ -113,19 +134,18 @@ class Rectifier:
         """Give a motion the matrix K of the frames, which holds near their center."""
         return None if motion is None else replace(motion, intrinsics=self.camera.intrinsics.copy())
 
-    def scene_to_frame(self, scene: Scene, flow: Field, max_pixels: float) -> Scene:
+    def scene_to_frame(self, scene: Scene, flow: Field) -> Scene:
         """Convert a scene of the pinhole's size, given its converted flow. Beyond it, nothing is known."""
         is_known = ~self.beyond
 
         def convert(values: np.ndarray) -> np.ndarray:
             return np.asarray(_sample_nearest(values, self._from_pinhole) * is_known)
 
-        beyond = resize_mask(self.beyond, flow.shape)
-        of_border = flow[beyond]  # The caller may change the flow before it reads the static flow.
+        of_border = flow[self.beyond]  # The caller may change the flow before it reads the static flow.
 
         def convert_static_flow() -> Field:
-            static_flow = self.flow_to_frame(scene.static_flow, max_pixels)
-            static_flow[beyond] = of_border
+            static_flow = self.flow_to_frame(scene.static_flow)
+            static_flow[self.beyond] = of_border
             return static_flow
 
         converted = replace(
@@ -158,8 +178,9 @@ def _lay_out_table(size: tuple[int, ...]) -> tuple[tuple[int, int], Matrix]:
 
 @once_per_frame
 def _rectify(image: np.ndarray, rectifier: Rectifier) -> np.ndarray:
-    method = cv2.INTER_CUBIC if rectifier.beyond.size <= MAX_CUBIC_PIXELS else cv2.INTER_LINEAR
-    return sample_at(image, rectifier._from_frame, method)
+    source = shrink(image, rectifier._source_size)
+    method = cv2.INTER_CUBIC if source.shape[0] * source.shape[1] <= MAX_CUBIC_PIXELS else cv2.INTER_LINEAR
+    return sample_at(source, rectifier._from_source, method)
 
 
 def _sample_nearest(values: np.ndarray, positions: Field) -> np.ndarray:
@@ -192,7 +213,9 @@ def _rays_of_pixels(camera: Camera, size: tuple[int, int]) -> Field:
     return np.ascontiguousarray(rays)
 
 
-def _choose_pinhole(camera: Camera, rays: Field) -> tuple[tuple[int, int], Matrix]:
+def _choose_pinhole(
+    camera: Camera, rays: Field, source_size: tuple[int, int]
+) -> tuple[tuple[int, int], Matrix]:
     """Return the size and the matrix K of a pinhole that shows the frame's rays, up to the limits."""
     height, width = rays.shape[:2]
     focal = camera.intrinsics.diagonal()[:2]
@@ -202,6 +225,7 @@ def _choose_pinhole(camera: Camera, rays: Field) -> tuple[tuple[int, int], Matri
     high = np.minimum(border.max(axis=0), limits)
     growth = MAX_UNCALIBRATED_GROWTH if has_only_distortion(camera) else MAX_GROWTH
     focal = focal * min((growth * height * width / np.prod(focal * (high - low))) ** 0.5, 1)
+    focal = focal * (source_size[1] / width)
     columns, rows = np.ceil(focal * (high - low)).astype(int) + 1
     center = -low * focal
     return (int(rows), int(columns)), np.array(

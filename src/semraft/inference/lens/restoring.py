@@ -26,41 +26,40 @@ MIN_BORDER_FRAC = 0.002
 
 
 def restore_estimate(
-    rectifier: Rectifier,
-    estimate: Estimate,
-    image1: Image,
-    image2: Image,
-    fixed: Mask | None,
-    input_flow: Field | None,
-    max_pixels: int,
+    rectifier: Rectifier, estimate: Estimate, frames: tuple[Image, Image], fixed: Mask | None
 ) -> Estimate:
-    """Convert the estimate of the pinhole's images to two frames, whose `fixed` pixels get zero flow.
-
-    The pixels beyond the pinhole keep the caller's `input_flow`, if there is one. The flows are converted
-    on a grid of at most `max_pixels`.
-    """
-    flows = [rectifier.flow_to_frame(flow, max_pixels) for flow in estimate.flows]
-    if input_flow is None:
-        _fill_border(flows[-1], image1, image2, rectifier.beyond)
-    else:
-        # Files mark unknown flow with huge values.
-        is_known = np.abs(input_flow).max(axis=2) < max(input_flow.shape)
-        np.copyto(flows[-1], input_flow, where=(rectifier.beyond & is_known)[..., None])
+    """Convert the flows and the maps of a network from the pinhole's images to two frames."""
     fields: dict[str, Any] = {
         name: rectifier.labels_to_frame(values)
         for name in ("occluded1", "labels1", "labels2", "uncertainty")
         if (values := getattr(estimate, name)) is not None
     }
     if estimate.backward_flow is not None:
-        fields["backward_flow"] = rectifier.flow_to_frame(estimate.backward_flow)
-        _fill_border(fields["backward_flow"], image2, image1, rectifier.beyond)
-    for flow in (flows[-1], fields.get("backward_flow")):
-        if flow is not None and fixed is not None:
-            flow[resize_mask(fixed, flow.shape)] = 0
-    if estimate.scene is not None:
-        fields["scene"] = rectifier.scene_to_frame(estimate.scene, flows[-1], max_pixels)
-        fields["moving1"] = None if estimate.moving1 is None else fields["scene"].moving
-    return replace(estimate, flows=flows, **fields)
+        fields["backward_flow"] = restore_flow(rectifier, estimate.backward_flow, frames[::-1], fixed)
+    return replace(estimate, flows=list(map(rectifier.flow_to_frame, estimate.flows)), **fields)
+
+
+def restore_flow(
+    rectifier: Rectifier,
+    flow: Field,
+    frames: tuple[Image, Image],
+    fixed: Mask | None,
+    border_flow: Field | None = None,
+) -> Field:
+    """Convert a flow of the pinhole to two frames, whose `fixed` pixels get zero flow.
+
+    The pixels beyond the pinhole keep the caller's `border_flow`, if there is one.
+    """
+    flow = rectifier.flow_to_frame(flow)
+    if border_flow is None:
+        _fill_border(flow, *frames, rectifier.beyond)
+    else:
+        # Files mark unknown flow with huge values.
+        is_known = np.abs(border_flow).max(axis=2) < max(border_flow.shape)
+        np.copyto(flow, border_flow, where=(rectifier.beyond & is_known)[..., None])
+    if fixed is not None:
+        flow[resize_mask(fixed, flow.shape)] = 0
+    return flow
 
 
 def _fill_border(flow: Field, image1: Image, image2: Image, beyond: Mask) -> None:

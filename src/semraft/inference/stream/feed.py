@@ -120,7 +120,9 @@ class Feed:
         assert camera.size is not None
         if (size := reduced_size(camera.size, self._max_pixels)) != camera.size:
             camera = camera.warped(scaling(camera.size, size), size)
-        self._pinhole = Pinhole(camera, self.options.mask_for(size))
+        # Only a network would see more detail than is matched.
+        max_pixels = self.options.max_matched_pixels if self.is_drive and self.settings.fast else np.inf
+        self._pinhole = Pinhole(camera, self.options.mask_for(size), max_pixels)
 
     def reduce(self, frames: FramePair) -> FramePair:
         """Reduce frames whose results are only drawn to the size at which they are matched."""

@@ -14,6 +14,7 @@ from semraft.inference.estimator.imaging.levels import _percentiles
 from semraft.inference.estimator.scene import stages
 from semraft.inference.lens.bending import with_bending
 from semraft.inference.lens.rectification import Rectifier
+from semraft.sample.geometry.sizes import resize_flow
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 from tests.unit.inference.corridor import corridor
 
@@ -63,9 +64,23 @@ def test_an_enlarged_flow_is_converted_to_a_distorted_frame_on_a_coarse_grid():
     rows, columns = np.indices(rectifier.size, np.float32)
     flow = np.dstack([(columns - 500) / 20, (rows - 300) / 30])
     flow[-200:] = 0
-    exact, coarse = rectifier.flow_to_frame(flow), rectifier.flow_to_frame(flow, 640 * 360)
-    assert 0 < np.median(np.abs(coarse - exact)[:400]) < 0.02
+    reduced = rectifier.resized((360, 640))
+    coarse = resize_flow(reduced.flow_to_frame(resize_flow(flow, reduced.size)), (720, 1280))
+    assert 0 < np.median(np.abs(coarse - rectifier.flow_to_frame(flow))[:400]) < 0.02
     assert not coarse[-100:].any()
+
+
+def test_a_large_frame_is_rectified_at_the_matched_size(rng):
+    frame = cv2.resize(
+        rng.integers(0, 256, (18, 32, 3), np.uint8), (1280, 720), interpolation=cv2.INTER_CUBIC
+    )
+    camera = with_bending(assume_camera(FrameShape.of(frame), is_fisheye=False), 12)
+    whole, reduced = Rectifier(camera), Rectifier(camera, max_pixels=640 * 360)
+    assert np.abs(2 * np.array(reduced.size) - whole.size).max() <= 3
+    to_whole = whole.intrinsics @ np.linalg.inv(reduced.intrinsics)
+    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    expected = cv2.warpAffine(whole.image_to_pinhole(frame), to_whole[:2], reduced.size[::-1], flags=flags)
+    assert cv2.absdiff(reduced.image_to_pinhole(frame), expected)[~reduced.unseen].mean() < 1
 
 
 def test_a_flow_on_a_coarse_grid_stays_on_one_when_it_is_converted_to_a_distorted_frame():

@@ -7,12 +7,15 @@ from semraft.inference.estimator.camera.exposure import Exposure, gradient
 from semraft.inference.estimator.camera.fixed_parts import WINDOW_PX, FixedParts
 from semraft.inference.estimator.camera.road import road_homography
 from semraft.inference.estimator.hints import RoadMotion
-from semraft.inference.estimator.scene.correspondence.matching import Gray, Map, Region
+from semraft.inference.estimator.scene.correspondence.matching import Gray, Map, Region, length, transform
+from semraft.inference.estimator.scene.ego_motion.camera import to_pixels
 
 MIN_REFLECTION = 0.1
 """Reflections count where their mean squared gradient is above this value."""
 MIN_VEILED_DIP = 0.05
 """The minimum angle below the horizon at which reflections can obscure the road, in radians."""
+MIN_ROAD_PX = 1.0
+"""A road with less flow stays sharp in the recent mean, so that its own texture resembles a reflection."""
 VEHICLE_LEVELS = 4.0
 """A vehicle's edges differ by this from the recent mean and the moving road, and by half from image 2."""
 ROAD_RATIO = 0.7
@@ -37,6 +40,8 @@ def find_veiled_road(
     rows, columns = (np.arange(side, dtype=np.float32) for side in veiled.shape)
     dip = slope[0] * columns + (slope[1] * rows[:, None] + slope[2])
     veiled &= (dip > MIN_VEILED_DIP) & ~_find_vehicles(changes, road, dip / slope[1])
+    pixels = np.stack(np.meshgrid(columns, rows))
+    veiled &= length(to_pixels(transform(road_homography(road), pixels)) - pixels) > MIN_ROAD_PX
     return veiled if veiled.mean() > 0.005 else None
 
 
