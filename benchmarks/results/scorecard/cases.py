@@ -20,6 +20,7 @@ from benchmarks.results import (
     planes,
     turned,
     vehicles,
+    walkers,
 )
 from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
 from benchmarks.results.scene_geometry import kitti_samples
@@ -39,7 +40,7 @@ from semraft.sample.geometry.sizes import resize_flow, resize_mask
 SUBFOLDERS = (
     *("cameras", "dashcams", "fixed_cameras", "jam", "middlebury", "night_highway"),
     *("kitti2012", "kitti2012_rebuilt", "kitti2015_pairs", "kitti_history", "kitti_odometry_01"),
-    *("kitti_raw", "kitti_unrectified", "sintel_pairs"),
+    *("kitti_raw", "kitti_unrectified", "sintel_pairs", "walkers"),
 )
 CHANGED_FRAC = 0.01
 DASHCAM_FRAMES = 36
@@ -326,6 +327,14 @@ def score_vehicles(frames: Frames, clip: str) -> Measures:
     return {"EPE, px": np.mean(errors_px), "not marked as moving, %": 100 * np.mean(is_missed)}
 
 
+def score_walkers(frames: Frames, name: str) -> Measures:
+    """Score the first span of a clip's walkers and corners, in a fast stream."""
+    clip = walkers.read_clip(frames.data, name, walkers.FIRST + walkers.SPAN + 1)
+    results = frames.stream(clip.frames, clip.rate, fast=True)[walkers.FIRST :]
+    losses = walkers.score_clip(clip, [np.asarray(result.flow) for result in results])
+    return {"lost walkers, %": 100 * np.mean(losses.walkers), "lost corners, %": 100 * losses.corners}
+
+
 def score_in_stream(frames: Frames, name: str, earlier: int, fast: bool) -> Measures:
     """Score the roads or the moving vehicles of a pair that follows some frames of a stream."""
     pairs = [*planes.read_pairs(frames.data), *planes.read_pairs(frames.data, "vehicles")]
@@ -354,6 +363,7 @@ GROUPS = {
     # The search for reflections begins at the tenth frame, when the mean image is least reliable.
     "tenth-frame": Group(partial(score_in_stream, earlier=8, fast=False), VEILED),
     "after-30-frames": Group(partial(score_in_stream, earlier=30, fast=True), VEILED),
+    "walkers": Group(score_walkers, walkers.HARD_CLIPS),
     "vehicles": Group(score_vehicles, ["hills", "reflections", "city", "gentle_bend", "freeway"]),
     "longest-flow": Group(score_longest_flow, ["reflections 335 347", "reflections 245 258"]),
     "worst-background": Group(score_worst_background, list(FIXED_FRAMES)),
