@@ -43,13 +43,13 @@ MIN_TEXTURE = 6
 """The range of the gray levels in a window that can confirm a flow."""
 MAX_MISMATCH = 0.15
 """It does so if the matching error is below this fraction of that range."""
-NEAR_PX = 15
+NEAR_PX = 31
 """The side of the square in which such texture also confirms the pixels that share its flow."""
 SHARED_FRAC = 0.2
 """They may differ from its flow by this fraction, and by `MIN_DISTANCE_PX`."""
 MOTIONLESS_PX = 0.5
 MAX_GUESSED = 0.5
-"""The highest confidence of a pixel that nothing confirms. Nothing refutes it either, so it is not 0."""
+"""The factor on the confidence of a pixel that nothing confirms. Nothing refutes it either, so it is not 0."""
 
 
 def lower_confidence(
@@ -77,7 +77,7 @@ def lower_confidence(
         is_supported &= ~is_ground | (length(flow) > MOTIONLESS_PX)
     is_refuted = _find_refuted(gray1, gray2, pixels, targets)
     is_supported, is_refuted = (resize_mask(mask, scene.moving.shape) for mask in (is_supported, is_refuted))
-    confidence = np.where(is_supported, scene.confidence, np.minimum(scene.confidence, MAX_GUESSED))
+    confidence = np.where(is_supported, scene.confidence, MAX_GUESSED * scene.confidence)
     confidence *= ~is_refuted
     if fixed is not None:
         confidence = np.where(resize_mask(fixed, confidence.shape), scene.confidence, confidence)

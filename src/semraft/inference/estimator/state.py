@@ -40,7 +40,7 @@ class Observer:
 
 @dataclass(frozen=True, slots=True)
 class TextureRecord:
-    """What the latest pairs have shown at each point of a grid of half the matched size."""
+    """What the latest pairs have shown at each point of a reduced grid of the frames."""
 
     scene_error: Map
     """The mean matching error of the scene's flow, in gray levels."""

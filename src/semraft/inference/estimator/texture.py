@@ -42,8 +42,10 @@ BLUR_PX = 1.0
 """Without this blur, the bilinear interpolation would bias a slow flow by a tenth of a pixel."""
 SHADING_PX = 19
 """The mean of a window of this side is removed, because the exposure may change."""
+MIN_GRID_PIXELS = 320 * 180
+"""The grid has half the matched height and width, or at least this size if the frames have it."""
 WINDOW = 7
-"""The side of the square that shares an offset, on a grid of half the matched size."""
+"""The side of the square that shares an offset, on that grid."""
 ERROR_WINDOW = 5
 DAMPING = 0.5
 """The squared gradient, in gray levels per pixel, at which the texture and the scene have equal weights."""
@@ -78,7 +80,7 @@ def follow_texture(
     if not seen.is_in_drive:
         return scene, (record if seen.motion.is_repeated else None)
     size = reduced_size(limit_side(views.frame_size, seen.pair.max_side), seen.pair.options.max_pixels)
-    grid = size[0] // 2, size[1] // 2
+    grid = reduced_size(size, max(size[0] * size[1] / 4, MIN_GRID_PIXELS))
     fixed = mark_bars(*views.frames, views.fixed_in_frames)
     fixed = np.zeros(grid, bool) if fixed is None else resize_mask(fixed, grid)
     if scene.moving.size < fixed.size:
