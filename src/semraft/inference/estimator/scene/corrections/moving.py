@@ -6,6 +6,7 @@ import numpy as np
 from semraft.inference.estimator.scene.choice.proposals import Proposals
 from semraft.inference.estimator.scene.correspondence.matches import ObjectIds
 from semraft.inference.estimator.scene.correspondence.matching import (
+    CLEAR_GAIN,
     Map,
     Positions,
     Region,
@@ -24,6 +25,8 @@ MIN_GROUNDED_FRAC = 0.1
 """The fraction of a moving region that must lie below the horizon, or off its epipolar lines."""
 MAX_SUNKEN_FRAC = 1 / 3
 """Slower traffic covers a smaller fraction of a row of the road."""
+PROVEN_COST = 0.25
+"""The mean matching cost below which a region has its true match."""
 _MIN_REGION = 3
 _MAX_GAP = 7
 
@@ -48,6 +51,7 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
     if road is not None and moving.any():
         moving = _drop_beyond_sky(proposals, targets, moving, road)
+        moving = _drop_unproven(proposals, targets, moving)
     for box, mask in object_masks(objects):
         moves = deviates[box][mask].mean() > 0.5
         if not moves and road is not None:
@@ -81,6 +85,20 @@ def _drop_beyond_sky(proposals: Proposals, targets: Positions, moving: Region, r
     count, parts = connected_parts(moving)
     grounded = np.bincount(parts[moving & ((road > 0) | ~on_line)], minlength=count)
     return np.asarray((grounded > MIN_GROUNDED_FRAC * np.bincount(parts[moving], minlength=count))[parts])
+
+
+def _drop_unproven(proposals: Proposals, targets: Positions, moving: Region) -> Region:
+    """Unmark the regions that match neither well, nor clearly better than the static scene.
+
+    The posts of a railing also resemble their neighbors, which gives them the flow of slower traffic.
+    """
+    count, parts = connected_parts(moving)
+    areas = np.maximum(np.bincount(parts[moving], minlength=count), 1)
+    own, static = (
+        np.bincount(parts[moving], proposals.pair.cost(ends)[moving], count) / areas
+        for ends in (targets, proposals.candidates.static)
+    )
+    return np.asarray(moving & ((own < PROVEN_COST) | (static - own > CLEAR_GAIN))[parts])
 
 
 def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:
