@@ -3,7 +3,7 @@
     python -m benchmarks.results.walkers --data FOLDER [--methods dis raft-sintel.pth] [--first-spans]
 
 A walker moves by a pixel or two per frame, so no single pair would count it as an outlier. The scores
-therefore add the flow up. benchmarks/results/dashcams.md defines them.
+therefore add the flow up. docs/accuracy.md defines them.
 """
 
 import argparse
@@ -150,7 +150,7 @@ def predict_flows(clip: Clip, method: str) -> Iterable[Flow]:
         results = semraft.predict_video(semraft.load(), clip.file, fast=method == "fast")
         return (np.asarray(result.flow) for result in islice(results, FIRST, len(clip.frames) - 1))
     model = semraft.load(method)
-    return (np.asarray(semraft.predict(model, *pair, finish="none")) for pair in pairs)
+    return (np.asarray(semraft.predict(model, *pair, finish="none", num_updates=12)) for pair in pairs)
 
 
 def main() -> None:
