@@ -120,9 +120,10 @@ def test_studies_report_the_scores_of_their_finished_runs(expected):
         rows = [row for row in rows_of("table.csv") if row["variant"] != "initial weights"]
         done = [name for name, state in stored["states"].items() if state == "done"]
         assert {row["variant"] for row in rows} == {name.partition("-seed")[0] for name in done}
+        seeds = {name.partition("-seed")[2] for name in done}
+        shared = [seed for seed in seeds if all(f"{row['variant']}-seed{seed}" in done for row in rows)]
         for row in rows:
-            seeds = [name for name in done if name.startswith(f"{row['variant']}-seed")]
-            errors = [last_error(f"{folder}/runs/{name}", row["split"]) for name in seeds]
+            errors = [last_error(f"{folder}/runs/{row['variant']}-seed{n}", row["split"]) for n in shared]
             assert float(row["epe"]) == pytest.approx(mean(errors), abs=1e-3)
         if Path(f"{folder}.csv").exists():
             for row, stored_row in zip(rows, rows_of(f"{folder}.csv"), strict=True):

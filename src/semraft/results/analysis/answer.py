@@ -63,7 +63,7 @@ def group_rows(numbers: Summary) -> dict[str, list[JointComparison]]:
     groups: dict[str, list[JointComparison]] = {}
     parts = {"": table_rows(numbers)}
     if (before := numbers["before_break"]) and before["step"] != numbers["step"]:
-        parts[f" at step {before['step']}"] = before["results"]
+        parts[f" at step {before['step']} (chosen afterwards)"] = before["results"]
     for when, entries in parts.items():
         for entry in entries:
             title = numbers["split_titles"].get(entry["split"], entry["split"])
@@ -117,9 +117,10 @@ def write_rows(numbers: Summary, endings: Mapping[tuple[str, str, str], str]) ->
         text = _describe_row(numbers, entry, f"the {NAME}" if other == NAME else reference)
         ending = endings.get((variant, other, split), "")
         lacks_verdict = entry["reason"] not in (stated, "not-significant") and other != NAME
-        if lacks_verdict and not (entry["better_in"] or entry["worse_in"] or ending):
+        is_decided = entry["better_in"] or entry["worse_in"]
+        if lacks_verdict and not (is_decided or ending):
             text += f" (no verdict: {OUTCOMES[str(entry['reason'])]})"
-        if entry.get("remark") and not ending:
+        if entry.get("remark") and not ending and (entry["reason"] != "broken-runs" or is_decided):
             kinds = {kind for of_runs in entry["run_outcomes"].values() for kind in of_runs}
             flaw = next((words for words, flaws in FLAWS.items() if kinds & {*flaws}), "are not counted")
             ending = f"but some of these runs {flaw}"

@@ -50,6 +50,7 @@ def describe_findings(numbers: Summary) -> list[str]:
     steps = {run["step"] for run in numbers["runs"]}
     when = f" up to step {max(steps)}" if len(steps) == 1 and not numbers["step"] else ""
     when = " so far" if any(map(is_pending, others)) else when
+    when = " in the records that are intact" if numbers.get("cut_files") else when
     # The outcome excuses the rise of a very short run, and one that the noise may explain.
     if risen := list(filter(_measure_rise, others)):
         who = f"{counted(len(risen), 'run')} of {name_variants(run['variant'] for run in risen)}"

@@ -31,7 +31,8 @@ LEFT_FRAC = 0.2
 RULE = (
     "Each repetition starts from the same weights and has one change. It cures the run if its error ends at "
     "about the run's best level, or lower. A lower learning rate hides any fault, so it must end "
-    f"{100 * CLEAR_RISE:g} % below that level. Otherwise it only holds the error."
+    f"{100 * CLEAR_RISE:g} % below that level. Otherwise it only holds the error. If the run has never "
+    "beaten zero flow, a repetition must do so."
 )
 """What `judge_repetitions` applies."""
 UNKNOWN = (

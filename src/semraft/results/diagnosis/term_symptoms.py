@@ -170,8 +170,8 @@ def _find_absent_gradient(record: Record, term: str) -> Finding | None:
         return None
     if not values.any():
         evidence = f"{term} was 0 in every step, so it had no gradient: check its class ids and its mask"
-    # A term that is 0 only at times may have met its pixels after the trial before the first step.
-    elif term in record.without_gradient and values.all():
+    # A term that is mostly 0 may have met its pixels after the trial before the first step.
+    elif term in record.without_gradient and np.count_nonzero(values) > len(values) / 2:
         evidence = f"{term} had no gradient before the first step, and none was measured later"
     else:
         return None

@@ -83,6 +83,8 @@ def _describe_settings(diagnosis: Diagnosis) -> Iterator[str]:
     step = max(record.last_step, record.first_step)
     peak = optim.cycle_at(step - 1).peak
     yield f"learning rate: peak {peak:g}, and {optim.rate_at(step - 1):.3g} at step {step}"
+    if record.config.model.heads and optim.head_lr:
+        yield f"learning rate of the heads: peak {optim.head_lr:g}"
     for term in record.config.loss.terms:
         steps, weights = record.pulse.finite(f"weight_{term.name}")
         has_changed = len(steps) and not math.isclose(weights[-1], term.weight, rel_tol=1e-3)

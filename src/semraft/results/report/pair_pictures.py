@@ -185,8 +185,9 @@ def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
 
 def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "flat"]) -> str:
     """Encode an RGB image as a data URI: lossy for `photo`, and lossless for `flat` (labels)."""
+    quality = 75 if image.shape[1] >= MAX_PICTURE_WIDTH_PX else 95  # A page enlarges small images.
     suffix, options = {
-        "photo": (".webp", [cv2.IMWRITE_WEBP_QUALITY, 75]),
+        "photo": (".webp", [cv2.IMWRITE_WEBP_QUALITY, quality]),
         # With OpenCV's default PNG compression, label images are almost three times as large.
         "flat": (".png", [cv2.IMWRITE_PNG_COMPRESSION, 9]),
     }[kind]

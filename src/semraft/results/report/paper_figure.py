@@ -171,6 +171,8 @@ def _make_keys(groups: Plotted, panels: Sequence[Panel], step: int | None, end: 
         is_judged = any(plotted.outcome["kind"] for group in groups.values() for plotted in group)
         label = "failed or unfinished seed" if is_judged else "seed with a curve that got worse"
         keys[label] = Line2D([], [], color="gray", linestyle=":", marker="x", markersize=3)
+    if any(curve.kind == "apart" and not curve.is_dotted for curve in curves):
+        keys["seed outside the means"] = Line2D([], [], color="gray", linewidth=0.4)
     if any(panel.is_by_iteration for panel in panels):
         for label, color in zip(("first iteration", "last iteration"), _color_iterations(2), strict=True):
             keys[label] = Line2D([], [], color=color)

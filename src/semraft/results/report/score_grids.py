@@ -67,7 +67,7 @@ def variant_grid(tables: Sequence[Table]) -> Grid:
         for row in table.mean_rows:
             by_variant.setdefault(row.variant, {})[table.split] = row
     every = [row for table in tables for row in table.mean_rows]
-    steps = [str(step) for step in sorted({row.step for row in every if row.seeds and row.step})]
+    steps = [str(step) for step in sorted({row.step for row in every if row.seeds and row.step is not None})]
     has_seeds = any(row.seeds for row in every)
     costs = [name for name in COSTS if any(name in row.costs for row in every)]
     cells = []

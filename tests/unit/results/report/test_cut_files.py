@@ -43,9 +43,10 @@ def test_the_viewer_and_the_report_name_the_file_and_show_the_other_runs(whole, 
     page = Page(Pages(study / inside).current()).text
     text = " ".join(write_report([study / inside], tmp_path / "table.md").split())
     assert f"{name} is truncated" in page.partition("Summary")[0]  # The notice stands beside the answer.
+    assert "v1-seed0" in page
+    assert re.search(r" v1 [12] \*?1\.70", text)
     for shown in (page, text):
         assert f"{name} is truncated" in shown
-        assert "v1-seed0" in shown
         assert "study is unfinished" not in shown
 
 

@@ -88,7 +88,8 @@ def test_curves_begin_at_the_initial_weights_and_show_an_unfinished_seed(tmp_pat
     assert means == pytest.approx([logged(study, name, SPLIT, "epe")[:2].mean() for name in ("base", "v1")])
     assert {tuple(line.get_xydata()[0]) for line in lines} == {(0, 2.5)}
     labels = [text.get_text() for text in figures[0].legends[0].get_texts()]
-    assert labels == ["base (2 of 3 seeds)", "v1 (2 of 3 seeds, 1 unfinished)", "failed or unfinished seed"]
+    assert labels[:2] == ["base (2 of 3 seeds)", "v1 (2 of 3 seeds, 1 unfinished)"]
+    assert labels[2:] == ["failed or unfinished seed", "seed outside the means"]
 
 
 def test_a_study_that_broke_is_drawn_beyond_the_step_of_its_scores(tmp_path, figures):
