@@ -30,7 +30,7 @@ def write_dataset(pairs: Sequence[PlanePair], out: Path) -> None:
     for pair in pairs:
         write_pair(pair, out / pair.name)
         paths = {column: f"{pair.name}/{name}" for column, name in FILE_NAMES.items()}
-        rows.append(paths | {"scene": pair.name, "split": "val"})
+        rows.append(paths | {"zeros": "valid", "scene": pair.name, "split": "val"})
     write_table(out / "pairs.csv", rows)
     classes = [
         {"name": kind, "id": class_id, "common": COMMON_CLASSES.get(kind, "")}

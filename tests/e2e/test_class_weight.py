@@ -24,7 +24,7 @@ def train(tmp_path, rng):
     image = rng.integers(0, 256, (64, 96, 3), np.uint8)
     for name in ("0.png", "1.png"):
         write_image(tmp_path / name, image)
-    (tmp_path / "pairs.csv").write_text("image1,image2,labels1,flow\n0.png,1.png,mask.png,0.flo\n")
+    (tmp_path / "pairs.csv").write_text("image1,image2,labels1,flow,zeros\n0.png,1.png,mask.png,0.flo,valid")
 
     def train(term, *options, commons=("road", "large_vehicle", "large_vehicle", "")):
         rows = zip(range(5), [*ERRORS_PX, "cone"], [*commons, "street_object"], strict=True)
