@@ -175,17 +175,12 @@ class CameraFollower:
         self.state = None
         tracked_pairs = []
         for frame_pair in islice(pairs, WARM_UP_PAIRS):
-            if min(frame_pair.image1.shape[:2]) < MIN_SIDE_PX:
+            images = frame_pair.image1, frame_pair.image2
+            if min(images[0].shape[:2]) < MIN_SIDE_PX:
                 break
-            previous_state, pair = self._track(
-                frame_pair.image1, frame_pair.image2, True, frame_pair.duration_s
-            )
+            previous_state, pair = self._track(*images, True, frame_pair.duration_s)
             is_resized = self.state is not None and self.state.parts.fixed.shape != pair.ignored.shape
-            if (
-                is_resized
-                or _has_one_blank_frame(pair)
-                or _is_cut(pair, frame_pair.image1, frame_pair.image2)
-            ):
+            if is_resized or _has_one_blank_frame(pair) or _is_cut(pair, *images):
                 break
             self.state, step = update_state(previous_state, pair)
             if not step.is_repeated:

@@ -7,6 +7,7 @@ import numpy as np
 from jaxtyping import Float
 
 from semraft.inference.estimator.camera.odometry import mounted_heading, search_odometry
+from semraft.inference.estimator.camera.rest import has_motionless_scenery
 from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values
 from semraft.inference.estimator.scene.correspondence.matching import Gray
 from semraft.sample.geometry.matrix import Matrix
@@ -32,7 +33,7 @@ STREAK_GAIN = 12
 LONG_PX = 4.0
 """A measurement has a weight of 1 if its tracks are this long, and no track disagrees."""
 MIN_AGREEING_FRAC = 0.5
-"""If a smaller fraction of the tracks are inliers, the lane's direction is added as a bearing."""
+"""If the motion explains a smaller fraction of the tracks, the lane's direction is added as a bearing."""
 LANE_WEIGHT = 0.3
 """The weight of that bearing. The lane differs from the heading in a bend and when changing lanes."""
 MIN_GRADIENT = 1.5
@@ -95,11 +96,11 @@ def observe_heading(before: Heading, pair: GrayPair, distance_m: float, is_creep
     odometry = search_odometry(pair, distance_m)
     agreeing = 0.0
     if odometry is not None and odometry.is_driving:
-        agreeing = len(odometry.starts) / len(pair.tracks.starts)
+        agreeing = odometry.explained / len(pair.tracks.starts)
         length_px = np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))
         weight = agreeing**2 * min(length_px / LONG_PX, 1) ** 0.5
         heading = add_bearing(heading, weight * mounted_heading(odometry, distance_m))
-    if agreeing < MIN_AGREEING_FRAC and not is_creeping:
+    if agreeing < MIN_AGREEING_FRAC and not is_creeping and (agreeing or not has_motionless_scenery(pair)):
         image_weight = 0.5 if agreeing == 0 else 0.0
         lines = cv2.addWeighted(streaks, 1, pair.grays[0], image_weight, 0)
         if (lane := find_lane_direction(lines, pair.intrinsics)) is not None:

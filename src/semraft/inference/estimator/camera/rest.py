@@ -13,10 +13,9 @@ from semraft.sample.geometry.matrix import Matrix
 
 CELL_COLUMNS, CELL_ROWS = 15, 8
 """A group of tracks is measured by the cells of this grid that it occupies, and not by its density."""
-MIN_FIRM_CELLS = 8
-MIN_FIRM_FRAC = 0.6
-FIRM_CHANGE = 0.04, 0.055
-"""The largest change around a firm corner relative to the contrast, and the same if a stop is expected."""
+MIN_FIRM_FRAC = 0.5
+FIRM_LIMITS = {False: (0.04, 8), True: (0.055, 5)}
+"""The largest change around a firm corner, and the fewest cells with one, by whether a stop is expected."""
 PATCH_PX = 21
 MIN_UPRIGHT_FRAC = 0.15
 MIN_UPRIGHT_GRADIENT = 1.0
@@ -63,10 +62,11 @@ def measure_span(points: Points, size: tuple[int, ...]) -> tuple[int, float]:
     return len(cells), float(np.ptp(np.quantile(cells, (0.1, 0.9)))) / CELL_COLUMNS if len(cells) else 0.0
 
 
-def is_solid(pair: GrayPair, points: Points, rotation: Matrix, firm_change: float) -> bool:
+def is_solid(pair: GrayPair, points: Points, rotation: Matrix, is_expected: bool) -> bool:
     """Tell a resting scenery from raindrops, which are small, and around which the picture changes."""
     columns, rows = points.astype(int).T
-    is_firm = _measure_changes(pair, rotation)[rows, columns] < firm_change
+    max_change, min_cells = FIRM_LIMITS[is_expected]
+    is_firm = _measure_changes(pair, rotation)[rows, columns] < max_change
     small = cv2.medianBlur(cv2.pyrDown(pair.grays[0])[::2, ::2].copy(), 5)
     # The two sides of a cluster of drops cancel in the mean.
     slopes = cv2.blur(cv2.Sobel(small, cv2.CV_32F, 1, 0, scale=1 / 8), (5, 5))[rows // 4, columns // 4]
@@ -75,7 +75,7 @@ def is_solid(pair: GrayPair, points: Points, rotation: Matrix, firm_change: floa
     is_low = rows >= np.median(rows)  # The road behind the drops changes, whereas the sky does not.
     groups = rows >= 0, is_firm, is_upright, is_low, is_firm & is_low
     cells, firm, upright, low, firm_low = (measure_span(points[one], pair.ignored.shape)[0] for one in groups)
-    is_unchanged = firm >= max(MIN_FIRM_CELLS, MIN_FIRM_FRAC * cells) and firm_low >= MIN_FIRM_FRAC * low
+    is_unchanged = firm >= max(min_cells, MIN_FIRM_FRAC * cells) and firm_low >= MIN_FIRM_FRAC * low
     return is_unchanged and upright >= MIN_UPRIGHT_FRAC * cells
 
 

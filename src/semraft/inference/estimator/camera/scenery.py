@@ -3,8 +3,7 @@
 The scenery is the group of tracks that spans the image most widely. A camera drives if the scenery spreads
 from one point, and stands if a rotation explains it. Otherwise the state is unknown.
 
-A fast drive shows within one pair, and leaves few tracks that last. Creeping and raindrops look like a stop
-within one pair, and move only over half a second. So the same rule is applied to the tracks of both lengths.
+A fast drive leaves few tracks that last, and creeping shows in no single pair, so both lengths are tested.
 """
 
 from dataclasses import dataclass, replace
@@ -14,7 +13,7 @@ import numpy as np
 from jaxtyping import Bool
 
 from semraft.inference.estimator.camera.odometry import CLEAR_PX, UNKNOWN_STD, Prior, fit_odometry
-from semraft.inference.estimator.camera.rest import FIRM_CHANGE, fit_rotation, is_solid, measure_span
+from semraft.inference.estimator.camera.rest import fit_rotation, is_solid, measure_span
 from semraft.inference.estimator.camera.speed import SLOW_M_S
 from semraft.inference.estimator.camera.travel import CameraState
 from semraft.inference.estimator.scene.correspondence.corners import GrayPair, Values, track_corners
@@ -99,7 +98,8 @@ def observe_scenery(
         grays = [first, pair.grays[1]]
         window = pair._replace(grays=grays, tracks=track_corners(grays[0], grays[1], pair.ignored))
         odometry = fit_odometry(window, Prior(-camera.translation, UNKNOWN_STD, 1.0, may_reverse=True))
-        state, direction = decide_state(window, odometry and odometry.camera, FIRM_CHANGE[is_at_rest])
+        expects_stop = is_at_rest or before.has_stopped
+        state, direction = decide_state(window, odometry and odometry.camera, expects_stop)
     if state == "driving":
         return Scenery(state, direction, frames=frames)
     if state == "standing" and old_frames and not is_fast:
@@ -111,13 +111,13 @@ def observe_scenery(
 
 
 def decide_state(
-    pair: GrayPair, camera: CameraMotion | None, firm_change: float | None = None
+    pair: GrayPair, camera: CameraMotion | None, expects_stop: bool | None = None
 ) -> tuple[CameraState, Values | None]:
     """Return the state that some tracks show, and the direction of travel of a drive.
 
     Args:
         camera: The drive that fits the moving tracks best, in either direction along its axis.
-        firm_change: One of `FIRM_CHANGE` for tracks of half a second. Shorter tracks prove no stop.
+        expects_stop: Whether the camera has braked or stood. It is None for one pair, which proves no stop.
     """
     starts = pair.tracks.starts
     size = pair.ignored.shape
@@ -127,7 +127,7 @@ def decide_state(
     columns, rows = starts.astype(int).T
     # Clouds, reflections and frozen compression blocks rest in a drive too, but their corners are faint.
     clarity = np.minimum(cv2.cornerMinEigenVal(pair.grays[0], 5)[rows, columns] / CLEAR_CORNER, 1)
-    rests = (clarity == 1) & (residuals_px < REST_PX[firm_change is not None])
+    rests = (clarity == 1) & (residuals_px < REST_PX[expects_stop is not None])
     rests &= (rows > SCENERY_ROWS[0] * size[0]) & (rows < SCENERY_ROWS[1] * size[0])
 
     def is_scenery(group: Group, *rivals: Group) -> bool:
@@ -139,7 +139,7 @@ def decide_state(
     passing: list[Group] = []
     if camera is not None:
         parallax_px = _measure_parallax(pair, camera)
-        limit_px = CLEAR_PX if firm_change is None else WINDOW_PARALLAX_PX
+        limit_px = CLEAR_PX if expects_stop is None else WINDOW_PARALLAX_PX
         moves = residuals_px > limit_px
         passing = [moves & (sign * parallax_px > limit_px) for sign in (1, -1)]
         for sign, group, opposite in zip((1, -1), passing, passing[::-1], strict=True):
@@ -153,9 +153,9 @@ def decide_state(
             is_widest = is_scenery(group, opposite, rests & (rows > top))
             if is_widest and _passes_camera(pair, group, direction, sign * np.median(parallax_px[group])):
                 return "driving", direction
-    if firm_change is None or not is_scenery(rests, *passing):
+    if expects_stop is None or not is_scenery(rests, *passing):
         return "unknown", None
-    return "standing" if is_solid(pair, starts[rests], rotation, firm_change) else "unknown", None
+    return "standing" if is_solid(pair, starts[rests], rotation, expects_stop) else "unknown", None
 
 
 def _measure_parallax(pair: GrayPair, camera: CameraMotion) -> Values:

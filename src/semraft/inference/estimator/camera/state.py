@@ -91,17 +91,17 @@ class DriveState:
 
 def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     """Update the state with a pair that is not a cut."""
+    is_standing = state.scenery.state == "standing"
     # A repeated frame only adds its time to the next pair.
     change = measure_change(*pair.grays)
-    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, state.scenery.state == "standing"):
+    if is_repeat(pair.grays, pair.tracks, change, state.repeats.change, is_standing):
         return replace(state, repeats=state.repeats.repeat(pair.step_s)), Step(Hints(), is_repeated=True)
     elapsed_s = pair.step_s + state.repeats.frozen_s
     distance_m = _rough_distance_m(state, pair.step_s)
 
     # The heading comes first, because the pair's rotation and its road are measured along it.
-    heading = state.heading
-    if state.scenery.state != "standing":
-        heading = observe_heading(heading, pair, distance_m, state.belief.below(SLOW_M_S / 2) > CERTAIN)
+    is_creeping = state.belief.below(SLOW_M_S / 2) > CERTAIN
+    heading = state.heading if is_standing else observe_heading(state.heading, pair, distance_m, is_creeping)
     if heading.overturns(state.heading) and state.credibility.speed_m_s is not None:
         state = forget_road(state)
     state = replace(state, heading=heading)
