@@ -5,7 +5,7 @@ import pytest
 import semraft
 from semraft.data.files.pictures import write_image
 from semraft.inference.writers.trajectory import Waypoint, extend_path
-from tests.unit.inference.jobs.drives import drive_frames
+from tests.unit.inference.jobs.drives import turning_pairs
 from tests.unit.inference.jobs.pair_facts import facts_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
@@ -16,7 +16,7 @@ def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_
     """evo matches poses by their times, and COLMAP drops an image whose mask has another name."""
     files = ["1305031102.175304.png", "1305031102.275312.png", "1305031102.374991.jpg"]
     (folder := tmp_path / "rgb").mkdir()
-    for file, image in zip(files, drive_frames(), strict=False):
+    for file, image in zip(files, (pair.sample.image1 for pair in turning_pairs()), strict=False):
         write_image(folder / file, image)
     out = tmp_path / "out"
     camera = {"field_of_view": 80, "camera_height": 1.3}

@@ -185,10 +185,8 @@ class CameraFollower:
             self.state, step = update_state(previous_state, pair)
             if not step.is_repeated:
                 tracked_pairs.append((pair, previous_state.repeats.frozen_s, self.state.scenery))
-            is_known = step.travel.distance_m == 0 or (
-                step.travel.distance_m and not self.state.heading.is_disputed
-            )
-            if len(tracked_pairs) >= ENOUGH_PAIRS and is_known:
+            is_known = step.travel.distance_m and not self.state.heading.is_disputed
+            if len(tracked_pairs) >= ENOUGH_PAIRS and (is_known or step.travel.distance_m == 0):
                 break
         return tracked_pairs
 
@@ -272,5 +270,4 @@ def _reset_after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
         is_same_camera = old_dy @ new_dy / (np.linalg.norm(old_dy) * np.linalg.norm(new_dy) + 1) > 0.5
     scenery = Scenery(direction=None if is_cut else state.scenery.direction)
     reset_state = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None, scenery=scenery)
-    reset_state = replace(reset_state, credibility=Credibility())
-    return reset_state if is_same_camera else _initial_state(gray.shape)
+    return replace(reset_state, credibility=Credibility()) if is_same_camera else _initial_state(gray.shape)

@@ -17,6 +17,7 @@ from semraft.sample.geometry.types import CameraMotion
 
 MAX_NOISE_TRACKS = 32
 """This many tracks of noise may fit a drive by chance."""
+KNOWN_STD_M_S = 0.6
 MEAN_FRAMES = 20
 """The mean image of this many frames shows the reflections and little of the street."""
 
@@ -47,7 +48,6 @@ def measure_pair(
     if odometry is not None and (not odometry.is_driving or len(odometry.starts) <= chance_tracks):
         odometry = None
 
-    is_creeping = seen.state == "driving" and before.below(speed.SLOW_M_S) > speed.CERTAIN
     rotation = np.eye(3)
     evidence = np.zeros(len(LEVELS))
     lowest = 0.0
@@ -57,6 +57,7 @@ def measure_pair(
     else:
         rotation, residuals_px = fit_rotation(pair)
         # The tracks of half a second still show a drive that has just ended.
+        is_creeping = seen.state == "driving" and before.below(speed.SLOW_M_S) > speed.CERTAIN
         if is_creeping and 2 * np.sum(residuals_px < STILL_PX) > pair.tracks.tried:
             evidence -= np.minimum((pair.height_m * LEVELS / speed.CREEP_M) ** 2, speed.MAX_EVIDENCE)
 
@@ -70,7 +71,8 @@ def measure_pair(
         # An encoder keeps noise as grain. The little that a filter leaves matters only if no drive is seen.
         graininess = max(pair.levels.copied_texture, pair.levels.noisiness if odometry is None else 0.0)
         road = match_road(_subtract_mean(pair, exposure), pair, camera, odometry, tilt, graininess)
-        may_be_drag = odometry is None and not is_creeping
+        is_known = before.below(speed.DRAG_M_S) > speed.CERTAIN and before.estimate().std_m_s < KNOWN_STD_M_S
+        may_be_drag = odometry is None and not (seen.state == "driving" and is_known)
         evidence += _weigh_road(road, pair, lowest, may_be_drag)
     stationary = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
     return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic)

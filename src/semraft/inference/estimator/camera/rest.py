@@ -1,7 +1,4 @@
-"""The measurements of a scenery that rests.
-
-Motionless corners are not sufficient evidence, because many things stay fixed while driving too.
-"""
+"""The measurements of a scenery that rests. Many things rest in the image of a driving camera too."""
 
 import cv2
 import numpy as np

@@ -31,7 +31,7 @@ TEST_EVERY_S = 0.16
 MAX_HIDDEN_S = 4.0
 """For this long after a stop, whatever shows no drive is taken for traffic."""
 MIN_CELLS = 6
-MIN_SPAN_FRAC, WIDE_FRAC = 0.3, 0.6
+MIN_SPAN_FRAC, WIDE_FRAC = 0.3, 0.5
 """The fractions of the image's width that any scenery spans, and that a wide one spans."""
 SCENERY_ROWS = 0.15, 0.75
 """Outside these fractions of the height, a resting corner may belong to a hood or to text."""
@@ -41,7 +41,7 @@ WINDOW_PARALLAX_PX = 1.5
 """A scenery that spreads by less in half a second belongs to a vehicle that rocks or inches forward."""
 MIN_FITTING_FRAC = 0.4
 """A drive explains this fraction of the moving tracks. Noise and crowds move in all directions."""
-AXIAL_COSINE = 0.9
+AXIAL_COSINE = 0.95
 """A camera looks along its path if its axis has a larger cosine with it."""
 MIN_BACKWARD_CELLS, MIN_SIDEWAYS_CELLS = 18, 42
 """Traffic easily imitates a drive in these directions, so they need a larger scenery."""
@@ -147,10 +147,14 @@ def decide_state(
             if is_chance or 2 * group.sum() < rests.sum():
                 continue
             direction = -sign * camera.rotation.T @ camera.translation
-            # Hills and clouds may span even more than a wide street, but they rest above it.
-            is_street = direction[2] > AXIAL_COSINE and measure_span(starts[group], size)[1] > WIDE_FRAC
-            top = np.quantile(rows[group], 0.25) if is_street else 0
-            is_widest = is_scenery(group, opposite, rests & (rows > top))
+            is_widest = is_scenery(group, opposite, rests)
+            cells, span_frac = measure_span(starts[group], size)
+            # Hills and reflections may span more than a street, which unlike traffic reaches the horizon.
+            if not is_widest and direction[2] > AXIAL_COSINE and span_frac > WIDE_FRAC:
+                top, upper = np.quantile(rows[group], (0.1, 0.25))
+                horizon = pair.intrinsics[1] @ direction / direction[2]
+                is_street = top < horizon and cells > measure_span(starts[rests], size)[0]
+                is_widest = is_scenery(group, opposite, rests & (rows > upper) & (not is_street))
             if is_widest and _passes_camera(pair, group, direction, sign * np.median(parallax_px[group])):
                 return "driving", direction
     if expects_stop is None or not is_scenery(rests, *passing):

@@ -20,7 +20,7 @@ In a compressed video whose corners show ego-motion, the margin is `DRAG_CHANCE`
 R0 / 2 above `DRAG_M_S`.
 
 This term is scaled to at most `MAX_EVIDENCE`. If the corners show no ego-motion, it counts only above
-`DRAG_M_S`, unless the camera is known to drive below `SLOW_M_S`. If the scenery is motionless as well,
+`DRAG_M_S`, unless the camera is known to drive more slowly. If the scenery is motionless as well,
 it can only continue a drive, because it may come from traffic.
 
 Rest: if a slow drive shows no ego-motion and most corners rest, the distances that would have moved them are

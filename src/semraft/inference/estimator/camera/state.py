@@ -116,6 +116,8 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     known = state.speed_within(MAX_ROAD_STD_FRAC)
     speed_m_s = known.speed_m_s if known else 0.0
     scenery = observe_scenery(state.scenery, pair, elapsed_s, measured.camera, speed_m_s, state.is_stationary)
+    if state.scenery.has_stopped and scenery.state == "driving":  # The filter has missed the start.
+        state = replace(state, belief=speed.Belief(durations_s=np.array([duration_s])))
     state = replace(state, repeats=repeats, scenery=scenery)
 
     # A camera that is turned over or shakes, or may see only traffic, gets no speed, and no road from it.
@@ -181,10 +183,8 @@ def update_speed(
     # After a long freeze, the frames may share no road, so that no match could refute its whole distance.
     is_gap = _rough_distance_m(state, state.repeats.frozen_s) > pair.height_m * LEVELS[-1]
     if is_gap and not state.is_stationary:
-        repeats = replace(state.repeats, frozen_s=0.0)
-        state = replace(
-            state, belief=speed.Belief(), repeats=repeats, odometry=None, credibility=Credibility()
-        )
+        state = replace(state, repeats=replace(state.repeats, frozen_s=0.0), odometry=None)
+        state = replace(state, belief=speed.Belief(), credibility=Credibility())
     distance_m = _rough_distance_m(state, pair.step_s)
     # A vehicle that overtakes can outvote the scenery, so a pair does not reverse the scenery's direction.
     is_directed = state.scenery.state == "driving"
