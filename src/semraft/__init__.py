@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from semraft.training.api import train as train
 
 
-__version__ = "0.24.0"
+__version__ = "0.25.0"
 
 _HOMES = {
     "Adaptation": "semraft.training.adaptation",
