@@ -49,7 +49,7 @@ SHARED_FRAC = 0.2
 """They may differ from its flow by this fraction, and by `MIN_DISTANCE_PX`."""
 MOTIONLESS_PX = 0.5
 MAX_GUESSED = 0.5
-"""The factor on the confidence of a pixel that nothing confirms. Nothing refutes it either, so it is not 0."""
+"""The factor on the confidence of a pixel that is neither confirmed nor refuted."""
 
 
 def lower_confidence(
