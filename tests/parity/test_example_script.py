@@ -230,7 +230,7 @@ def as_vector(model):
     ("arch", "recipe"),
     [
         pytest.param("small", "viper-v1", marks=pytest.mark.extended),
-        pytest.param("small", "viper-baseline", marks=pytest.mark.extended),
+        pytest.param("small", "viper-baseline", marks=pytest.mark.slow),
         # Only RAFT large has batch norm and the convex upsampling.
         pytest.param("large", "viper-v1", marks=pytest.mark.slow),
     ],
