@@ -130,7 +130,7 @@ def weigh_texture(
 @once_per_frame
 def _keep_texture(gray: Gray) -> Map:
     smooth = np.asarray(cv2.GaussianBlur(gray.astype(np.float32), (5, 5), BLUR_PX))
-    return smooth - local_mean(smooth, SHADING_PX)
+    return np.asarray(smooth - local_mean(smooth, SHADING_PX))
 
 
 def _recall(record: TextureRecord | None, sources: Positions) -> list[Map]:

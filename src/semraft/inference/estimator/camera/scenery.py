@@ -99,7 +99,7 @@ def observe_scenery(
         window = pair._replace(grays=grays, tracks=track_corners(grays[0], grays[1], pair.ignored))
         odometry = fit_odometry(window, Prior(-camera.translation, UNKNOWN_STD, 1.0, may_reverse=True))
         expects_stop = is_at_rest or before.has_stopped
-        state, direction = decide_state(window, odometry and odometry.camera, expects_stop)
+        state, direction = decide_state(window, None if odometry is None else odometry.camera, expects_stop)
     if state == "driving":
         return Scenery(state, direction, frames=frames)
     if state == "standing" and old_frames and not is_fast:

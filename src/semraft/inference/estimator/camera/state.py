@@ -204,7 +204,7 @@ def update_speed(
     if state.scenery.state == "standing":
         belief = speed.stop(belief)
 
-    heading = heading.facing(measured.odometry and measured.odometry.heading)
+    heading = heading.facing(None if measured.odometry is None else measured.odometry.heading)
     state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
     known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
     if known is None:
