@@ -43,13 +43,13 @@ def train(arguments: Sequence[str]) -> None:
     own = _take_own_options(words)
     resume = words[:1] == ["--resume"]
     source, named = _take_source(words)
+    if resume:
+        _require_resumable(words, own)
     base, _ = read_recipe(source)
     if HELP_FLAGS & set(words):
         shown = with_recipe_weights(base, ()) if source in RECIPE_WEIGHTS else base
         print(train_help(named, shown, "--help-all" in words))
         return
-    if resume:
-        _require_resumable(words, own)
     fields = parse_fields(base, words, f"train {named}")
     output = fields.pop("output", None)
     if own.get("print_config") or own.get("profile"):
