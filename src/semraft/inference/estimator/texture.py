@@ -54,7 +54,7 @@ PAIR_WEIGHT = 0.2
 """The weight of the latest pair in the mean errors."""
 MIN_GAIN = 0.3
 """The texture wins if its offset lowers the mean error by this many gray levels."""
-MAX_RATIO = 0.8
+MAX_RATIO = 0.75
 """It must also lower that error to this fraction, which a fit to noise does not."""
 GAP = 7
 """Narrower gaps between the points that the texture wins are the blank parts of the same thing."""
