@@ -12,11 +12,12 @@ from benchmarks.tools.write_tables import MANUAL, MARKED, PAGES, ROOT, build_tab
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
 FLOW_REVISION = 22
 """The last change of a pair's refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
-VIDEO_REVISION = 25
+VIDEO_REVISION = 27
 """The last change of the flow of a video, which makes only the tables `OF_VIDEOS` stale."""
 OF_VIDEOS = {
     *("cars-drives", "conditions-dashcams", "conditions-night", "conditions-streams"),
     *("dashcams", "held-out-dashcams", "history", "moving-objects", "sequences"),
+    *("walkers", "walkers-first-spans"),
 }
 HELD_OUT = {"held-out", "held-out-cars", "held-out-compression", "held-out-dashcams", "held-out-vehicles"}
 """No script can measure these tables, because the folder of real data omits their pairs."""

@@ -1,6 +1,6 @@
 """Score the flow of walking people and of corners over 14 pairs, on clips of JAAD.
 
-    python -m benchmarks.results.walkers --data FOLDER [--methods dis raft-sintel.pth] [--first-spans]
+    python -m benchmarks.results.walkers --data FOLDER [--methods dis FILE.pth] [--first-spans] [--store]
 
 A walker moves by a pixel or two per frame, so no single pair would count it as an outlier. The scores
 therefore add the flow up. docs/accuracy.md defines them.
