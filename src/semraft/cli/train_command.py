@@ -42,9 +42,11 @@ def train(arguments: Sequence[str]) -> None:
         return
     own = _take_own_options(words)
     resume = words[:1] == ["--resume"]
+    if resume and (names := sorted(own.keys() & {"validate_only", "profile"})):
+        raise ValueError(f"{flag_of(names[0])} cannot resume a run: use --from RUN instead of --resume RUN")
     source, named = _take_source(words)
     if resume:
-        _require_resumable(words, own)
+        _require_resumable(words)
     base, _ = read_recipe(source)
     if HELP_FLAGS & set(words):
         shown = with_recipe_weights(base, ()) if source in RECIPE_WEIGHTS else base
@@ -99,10 +101,8 @@ def _take_source(words: list[str]) -> tuple[str | Path, str]:
     return source if first == "--from" and source.exists() else require_run(source), f"{first} {source}"
 
 
-def _require_resumable(words: Sequence[str], own: dict[str, Any]) -> None:
+def _require_resumable(words: Sequence[str]) -> None:
     """Raise a ValueError unless all options may follow `--resume RUN`."""
-    for name in own.keys() & {"validate_only", "profile"}:
-        raise ValueError(f"{flag_of(name)} cannot resume a run: use --from RUN instead of --resume RUN")
     others = list(words)
     for name in RESUMABLE_FIELDS:
         _take(others, flag_of(name))
