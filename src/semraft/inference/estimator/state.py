@@ -107,5 +107,6 @@ class Link:
 
     def to_state(self, observer: Observer, tracks: ObjectTracks, discovered: Discovered) -> State:
         """Wait for all parts, and complete them with the other fields."""
-        traffic, memory = self.traffic.result(), self.memory.result()
+        traffic = self.traffic.result()
+        memory = self.memory.result()
         return State(observer, traffic, memory, discovered, tracks, self.texture.result())

@@ -106,8 +106,9 @@ def describe_attempts(run: RunOutcome, titles: Mapping[str, str]) -> Iterator[st
     yield f"{run['run']} was restarted, and its curves are those of its last attempt."
     for number, every in enumerate(attempts, 1):
         place = f"In the abandoned attempt {number} of {run['run']}"
-        found = ((facts, it) for it in FINDINGS for facts in sorted(every, key=_rank) if it in facts)
-        if worst := next(found, None):
+        ranked = sorted(every, key=_rank)
+        findings = ((facts, finding) for finding in FINDINGS for facts in ranked if finding in facts)
+        if worst := next(findings, None):
             yield f"{place}, {_describe_finding([[worst[0]]], worst[1], titles)}"
         elif len(attempts) <= MAX_LISTED and (facts := min(every, key=_rank, default=None)):
             name = name_curve(facts["curve"], facts["metric"], titles)

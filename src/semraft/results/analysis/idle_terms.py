@@ -33,7 +33,9 @@ def list_idle_terms(run: Run, other: Run, split: str) -> list[str]:
     for symptom in run.verdict.get("symptoms") or ():
         if symptom["name"] == "dead-term" and symptom.get("first_step", 1) <= first_measurement:
             idle.add(symptom.get("term", ""))
-    own = [
+    added = [
         term for term in run.config.get("loss.terms", ()) if term not in other.config.get("loss.terms", ())
     ]
-    return [term["name"] for term in own if term["name"] in idle or not (term["weight"] or term.get("share"))]
+    return [
+        term["name"] for term in added if term["name"] in idle or not (term["weight"] or term.get("share"))
+    ]

@@ -139,13 +139,13 @@ def _weights_for_any_seed(run: Run, runs: Sequence[Run]) -> str:
     def split(run: Run) -> list[str]:
         return re.split(r"(\d+)", run.config.get("model.weights") or "")
 
-    own = split(run)
+    run_parts = split(run)
     for other in runs:
-        if other.seed != run.seed and len(parts := split(other)) == len(own):
-            pairs = list(zip(own, parts, strict=True))
+        if other.seed != run.seed and len(parts := split(other)) == len(run_parts):
+            pairs = list(zip(run_parts, parts, strict=True))
             if {pair for pair in pairs if pair[0] != pair[1]} == {(str(run.seed), str(other.seed))}:
                 return "".join(part if part == others else "{seed}" for part, others in pairs)
-    return "".join(own)
+    return "".join(run_parts)
 
 
 def _shares_start(run: Run, runs: Sequence[Run]) -> bool:

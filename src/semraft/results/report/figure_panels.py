@@ -101,10 +101,10 @@ def _find_curves(name: str, named: Mapping[str, Source]) -> list[Source]:
     if name in named:
         return [named[name]]
     meanings = {parse_tag(name, keeps_val=True)} & {*named.values()} or {parse_tag(name)}
-    found = [source for key, source in named.items() if source in meanings or fnmatchcase(key, name)]
+    curves = [source for key, source in named.items() if source in meanings or fnmatchcase(key, name)]
     # The bare name of a metric stands for all sets that have it.
-    if found := found or [(split, metric) for split, metric in named.values() if metric == name]:
-        return found
+    if curves := curves or [(split, metric) for split, metric in named.values() if metric == name]:
+        return curves
     known = dict.fromkeys([*get_close_matches(name, named), *named])
     raise ValueError(
         f"{option('curves')}: no run has the curve {name!r}. They have {join_some([*known], MAX_NAMED)}"
